@@ -89,6 +89,11 @@ const INSTANCE: &[Setting] = &[
         "commits go with the next one",
     ),
     (
+        "limits.full_lag_ms_max",
+        "mean lag of the slowest full copy, while tails get small flushes every 10 ms",
+        "tails get every flush at once",
+    ),
+    (
         "limits.flush_bytes_max",
         "log of one flush",
         "a longer record travels in pieces",

@@ -110,6 +110,9 @@ pub struct Limits {
     pub window_bytes_max: u64,
     /// Flushes of less than 32 KiB sent but not durable yet. What is committed meanwhile goes with the next one.
     pub small_flushes_max: usize,
+    /// By how many milliseconds the slowest full copy may follow the fastest on average, while tails get small flushes only every
+    /// 10 ms. 0: tails get every flush at once.
+    pub full_lag_ms_max: u64,
     /// Log of one flush, in bytes; a longer record travels in fragments.
     pub flush_bytes_max: usize,
     /// Sent batches kept for copies that are behind, in bytes. A copy further behind catches up from its peers.
@@ -133,6 +136,7 @@ impl Default for Limits {
         Limits {
             window_bytes_max: 64 << 20,
             small_flushes_max: 1,
+            full_lag_ms_max: 2,
             flush_bytes_max: 1 << 20,
             retained_bytes_max: 128 << 20,
             readahead_pages_max: 4096,

@@ -299,6 +299,7 @@ async fn ship(record: &VolumeRecord, copies: Copies, contents: Contents, status:
     let limits = ShipperLimits {
         window_bytes_max: 64,
         small_flushes_max: usize::MAX,
+        full_lag_max: Duration::ZERO,
         retained_bytes_max: 256 << 20,
     };
     let shipper = Shipper::new(record.volume, path, record.members(), Position::ZERO, Lsn::ZERO, limits);

@@ -236,6 +236,7 @@ impl<'a> Reign<'a> {
         let limits = ShipperLimits {
             window_bytes_max: config.limits.window_bytes_max,
             small_flushes_max: config.limits.small_flushes_max,
+            full_lag_max: Duration::from_millis(config.limits.full_lag_ms_max),
             retained_bytes_max: config.limits.retained_bytes_max,
         };
         let floor = Floor::new(

@@ -374,6 +374,7 @@ impl World {
         let limits = ShipperLimits {
             window_bytes_max: (1 + self.random.below(20)) * FLUSH_BYTES,
             small_flushes_max: 1 + self.random.below(16) as usize,
+            full_lag_max: Duration::from_millis(10 * self.random.below(4)),
             retained_bytes_max: 200 + self.random.below(20) * 200,
         };
         let (last, branch) = (opened.last, opened.branch);

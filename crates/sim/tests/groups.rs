@@ -136,6 +136,7 @@ struct World {
 const LIMITS: ShipperLimits = ShipperLimits {
     window_bytes_max: 80,
     small_flushes_max: usize::MAX,
+    full_lag_max: Duration::ZERO,
     retained_bytes_max: 1 << 20,
 };
 

@@ -12,7 +12,9 @@
 mod announcing;
 mod answers;
 mod copy;
+mod gathering;
 mod group;
+mod lag;
 mod membership;
 mod sending;
 
@@ -48,6 +50,9 @@ pub struct ShipperLimits {
     /// is paused, or slower than the others, makes neither this instance's memory nor its own queue grow without end. Both
     /// yield to one flush.
     pub retained_bytes_max: u64,
+    /// While the slowest full copy of a busy group follows the fastest by less than this on average, the tails get small batches
+    /// once a tick. Zero: always at once.
+    pub full_lag_max: Duration,
 }
 
 /// What the shell has to do.
@@ -141,6 +146,8 @@ pub struct Shipper {
     starved: BTreeSet<(usize, GroupId, SegmentId)>,
     /// Copies that are left alone for a while.
     stalled: BTreeSet<(GroupId, SegmentId)>,
+    /// Groups that had a batch since the last tick, or one for their tails at that tick.
+    busy: BTreeSet<GroupId>,
     /// Flushes that wait for a group to wake, and those behind them.
     waiting: VecDeque<FlushParts>,
     /// Of other groups: the first batch of each that has no write quorum yet.
@@ -188,6 +195,7 @@ impl Shipper {
             flights: Flights::new(),
             starved: BTreeSet::new(),
             stalled: BTreeSet::new(),
+            busy: BTreeSet::new(),
             waiting: VecDeque::new(),
             missing: BTreeSet::new(),
             kept: BTreeSet::new(),

@@ -1,5 +1,6 @@
 //! Each state machine against answers written by hand. Whole histories run in `sim`.
 
+mod gathering;
 mod groups;
 mod heat;
 mod marks;

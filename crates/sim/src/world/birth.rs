@@ -123,6 +123,7 @@ impl World {
         let limits = ShipperLimits {
             window_bytes_max: 10 * FLUSH_BYTES,
             small_flushes_max: usize::MAX,
+            full_lag_max: Duration::ZERO,
             retained_bytes_max: 4000,
         };
         let mut shipper = Shipper::new(record.volume, path, record.members(), Position::ZERO, Lsn::ZERO, limits);

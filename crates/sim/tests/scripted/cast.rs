@@ -332,6 +332,7 @@ impl Writer {
         ShipperLimits {
             window_bytes_max: 1000,
             small_flushes_max: usize::MAX,
+            full_lag_max: Duration::ZERO,
             retained_bytes_max: 1 << 20,
         }
     }

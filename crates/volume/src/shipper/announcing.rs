@@ -85,6 +85,8 @@ impl Shipper {
     /// Time passes: announcements, and another try with copies that were left alone.
     pub fn tick(&mut self, now: Duration, effects: &mut Vec<ShipperEffect>) {
         self.try_again(now, effects);
+        // Before the announcement: a tail that hears of log which it lacks asks its peers.
+        self.send_gathered(now, effects);
         if self.floor_announced_at + FLOOR_PAUSE <= now {
             self.floor_announced_at = now;
             self.loud.append(&mut self.lagging);

@@ -47,7 +47,7 @@ impl Shipper {
             }
             _ => {}
         }
-        self.advance(segment, effects);
+        self.advance(now, segment, effects);
         self.feed(segment, effects);
         self.feed_starved(segment, effects);
     }
@@ -97,11 +97,12 @@ impl Shipper {
     }
 
     /// The durable LSN: the last record end up to which a write quorum of every group concerned is complete.
-    fn advance(&mut self, segment: SegmentId, effects: &mut Vec<ShipperEffect>) {
+    fn advance(&mut self, now: Duration, segment: SegmentId, effects: &mut Vec<ShipperEffect>) {
         let Some(group) = self.group_of_mut(segment) else {
             return;
         };
         group.count();
+        group.measure_lag(now);
         let id = group.id;
         self.list(id);
         let (complete, missing) = (self.first.quorum, self.missing.first());

@@ -1,12 +1,14 @@
 //! One protection group, as the shipper sees it: its copies, and the batches that they do not all have.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use quorum::Membership;
-use units::{GroupId, Lsn, Position, SegmentId};
+use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
 use wire_format::{EncodedBatch, Member};
 
 use super::copy::Copy;
+use super::lag::Lag;
 
 /// A batch that is kept for copies which lack it.
 #[derive(Debug)]
@@ -36,6 +38,9 @@ pub(super) struct Group {
     pub(super) quorum: Lsn,
     /// What the shipper's sets have of it: the first batch without a write quorum, and the first that is kept.
     pub(super) listed: Listed,
+    /// The first batch that the tails get only with the next tick.
+    pub(super) withheld_from: Option<Lsn>,
+    pub(super) full_lag: Lag,
 }
 
 /// How a group stands in the shipper's sets.
@@ -57,11 +62,24 @@ impl Group {
             durable: last.unwrap_or(Position::ZERO),
             quorum: Lsn::ZERO,
             listed: Listed::default(),
+            withheld_from: None,
+            full_lag: Lag::default(),
         }
     }
 
     pub(super) fn members(&self) -> Vec<Member> {
         self.copies.values().map(|copy| copy.member.clone()).collect()
+    }
+
+    pub(super) fn copies_of_kind(&self, kind: SegmentKind) -> impl Iterator<Item = &Copy> {
+        self.copies.values().filter(move |copy| copy.member.kind == kind)
+    }
+
+    pub(super) fn measure_lag(&mut self, now: Duration) {
+        let complete = || self.copies_of_kind(SegmentKind::Full).map(|copy| copy.complete);
+        if let Some((slowest, fastest)) = complete().min().zip(complete().max()) {
+            self.full_lag.measure(now, slowest, fastest);
+        }
     }
 
     /// Every copy is complete up to here.

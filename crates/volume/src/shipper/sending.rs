@@ -1,6 +1,6 @@
 //! What is sent to the copies, and what is kept for those that lack it.
 
-use units::{GroupId, Lsn, Position, SegmentId};
+use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
 use wire_format::frame::BATCH_BYTES_MAX;
 use wire_format::message::Request;
 use wire_format::{Batch, EncodedBatch, FlushHeader};
@@ -110,6 +110,7 @@ impl Shipper {
 
     /// Keeps a part of a flush and sends it to the copies of its group.
     fn keep(&mut self, id: GroupId, sent: Sent, effects: &mut Vec<ShipperEffect>) {
+        self.gather(id, sent.end, sent.batch.bytes().len());
         let Some(group) = self.group_mut(id) else {
             return;
         };
@@ -179,7 +180,9 @@ impl Shipper {
         };
         let from = copy.sent_through.max(copy.complete);
         let next = group.sent.partition_point(|sent| sent.end <= from);
-        for sent in group.sent.range(next..) {
+        let withheld_from = group.withheld_from.filter(|_| copy.member.kind == SegmentKind::Tail);
+        let is_due = |sent: &&Sent| withheld_from.is_none_or(|withheld| sent.end < withheld);
+        for sent in group.sent.range(next..).take_while(is_due) {
             if limit <= flights[copy.node] {
                 self.starved.insert((copy.node, group.id, segment));
                 return;

@@ -37,6 +37,7 @@ fn flush(end: u64, boundary: u64) -> FlushParts {
 pub(super) struct Writer {
     pub(super) shipper: Shipper,
     pub(super) effects: Vec<ShipperEffect>,
+    pub(super) now: Duration,
 }
 
 impl Writer {
@@ -62,6 +63,7 @@ impl Writer {
         let mut writer = Writer {
             shipper: Shipper::new(volume, path, members, position(1, 100), lsn(100), limits),
             effects: Vec::new(),
+            now: NOW,
         };
         (1..=6).for_each(|copy| writer.connect(copy, position(1, 100)));
         writer.effects.clear();
@@ -69,7 +71,7 @@ impl Writer {
     }
 
     pub(super) fn hear(&mut self, copy: u8, response: Response) {
-        self.shipper.response(NOW, id(copy), &response, &mut self.effects);
+        self.shipper.response(self.now, id(copy), &response, &mut self.effects);
     }
 
     pub(super) fn connect(&mut self, copy: u8, complete: Position) {
@@ -103,7 +105,7 @@ impl Writer {
         submitted.expect("a small flush");
     }
 
-    fn submit_bytes(&mut self, end: u64, bytes: usize) {
+    pub(super) fn submit_bytes(&mut self, end: u64, bytes: usize) {
         self.try_bytes(end, bytes).expect("a flush that fits a message");
     }
 
@@ -117,7 +119,7 @@ impl Writer {
     }
 
     /// (copy, end, previous) of every batch sent.
-    fn sent(&mut self) -> Vec<(SegmentId, Lsn, Position)> {
+    pub(super) fn sent(&mut self) -> Vec<(SegmentId, Lsn, Position)> {
         let sent = self.effects.drain(..).filter_map(|effect| match effect {
             ShipperEffect::Send {
                 segment,
@@ -133,6 +135,7 @@ pub(super) fn limits() -> ShipperLimits {
     ShipperLimits {
         window_bytes_max: 100,
         small_flushes_max: usize::MAX,
+        full_lag_max: Duration::ZERO,
         retained_bytes_max: 1 << 20,
     }
 }
@@ -255,6 +258,7 @@ fn only_durable_flushes_are_forgotten_for_a_copy_that_stays_away() {
     let mut writer = Writer::new(ShipperLimits {
         window_bytes_max: 1000,
         small_flushes_max: usize::MAX,
+        full_lag_max: Duration::ZERO,
         retained_bytes_max: 1,
     });
     writer.shipper.disconnected(id(6));
@@ -274,6 +278,7 @@ fn only_so_much_is_on_its_way_to_a_copy_that_does_not_answer() {
     let mut writer = Writer::new(ShipperLimits {
         window_bytes_max: 1000,
         small_flushes_max: usize::MAX,
+        full_lag_max: Duration::ZERO,
         retained_bytes_max: 1000,
     });
     let mut sent_to_paused = Vec::new();

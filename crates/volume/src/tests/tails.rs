@@ -103,7 +103,7 @@ fn a_copy_that_no_journal_can_help_is_asked_how_far_it_got() {
     assert!(opener.swapped().is_some());
 }
 
-fn kind(copy: u8) -> SegmentKind {
+pub(super) fn kind(copy: u8) -> SegmentKind {
     if copy % 2 == 1 {
         SegmentKind::Full
     } else {
