@@ -1,6 +1,6 @@
 //! A block of a layer in memory.
 //!
-//! Invariant: every version was decoded once, when the block was read, so that decoding any of them again cannot fail.
+//! Invariant: every version was checked when the block was read, so that decoding it cannot fail.
 
 use std::sync::Arc;
 
@@ -20,17 +20,18 @@ pub(crate) struct Block {
     keys: Arc<[u32]>,
 }
 
-const CHECKED: &str = "every version of the block was decoded before";
+const CHECKED: &str = "every version of the block was checked before";
 
 impl Block {
     /// A block from its bytes; an error if they do not hold versions in the order of their keys.
     pub(crate) fn read(bytes: Bytes) -> Result<Block, CodecError> {
         let mut keys = Vec::new();
         let mut last: Option<Key> = None;
-        let mut entries = entries(bytes.clone());
-        loop {
-            let at = bytes.len() - entries.input.remaining();
-            let Some((key, _)) = entries.next()? else { break };
+        let mut input = Reader::new(bytes.clone());
+        while 0 < input.remaining() {
+            let at = bytes.len() - input.remaining();
+            let key = Key::read(&mut input)?;
+            Version::skip(&mut input)?;
             match last.as_ref().map(|last| last.cmp(&key)) {
                 Some(std::cmp::Ordering::Equal) => continue,
                 Some(std::cmp::Ordering::Greater) => return Err(CodecError::Malformed("order of keys")),

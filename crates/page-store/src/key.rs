@@ -202,6 +202,20 @@ impl Version {
         }
     }
 
+    /// Passes over a version. It accepts what [`Version::read`] accepts.
+    pub(crate) fn skip(input: &mut Reader) -> Result<(), CodecError> {
+        input.position("version")?;
+        match input.u8("version")? {
+            DELTA | DELTA_FROM_NOTHING | ENTRY | HEADER | UNREADABLE_RECORD | BATCH_RECORDS => {
+                input.skip_bytes("version").map(drop)
+            }
+            IMAGE if input.skip_bytes("image")? == PAGE_BYTES => Ok(()),
+            TRUNCATED => input.u32("truncation").map(drop),
+            ENTRY_GONE => Ok(()),
+            _ => Err(CodecError::Malformed("version")),
+        }
+    }
+
     pub(crate) fn read(input: &mut Reader) -> Result<Version, CodecError> {
         let position = input.position("version")?;
         let value = match input.u8("version")? {
@@ -227,5 +241,28 @@ impl Version {
             _ => return Err(CodecError::Malformed("version")),
         };
         Ok(Version { position, value })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipping_and_reading_a_version_end_at_the_same_byte() {
+        for kind in 0..=u8::MAX {
+            for (announced, given) in [(0, 0), (3, 2), (3, 4), (PAGE_BYTES, PAGE_BYTES), (1 << 40, 1)] {
+                let mut out = Writer::default();
+                out.position(Position::ZERO);
+                out.u8(kind);
+                out.count(announced);
+                out.raw(&vec![0; given]);
+                let bytes = out.finish();
+                let (mut skipping, mut reading) = (Reader::new(bytes.clone()), Reader::new(bytes));
+                let skipped = Version::skip(&mut skipping).ok().map(|()| skipping.remaining());
+                let read = Version::read(&mut reading).ok().map(|_| reading.remaining());
+                assert_eq!(skipped, read, "kind {kind}, {given} of {announced} bytes");
+            }
+        }
     }
 }

@@ -53,10 +53,12 @@ impl Reader {
         }
     }
 
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.bytes.len()
     }
 
+    #[inline]
     pub fn take(&mut self, count: usize, of: &'static str) -> Result<Bytes, CodecError> {
         if self.bytes.len() < count {
             return Err(CodecError::Short(of));
@@ -64,12 +66,22 @@ impl Reader {
         Ok(self.bytes.split_to(count))
     }
 
+    /// Passes over bytes behind their length, and answers how many they were.
+    #[inline]
+    pub fn skip_bytes(&mut self, of: &'static str) -> Result<usize, CodecError> {
+        let count = self.count(1, of)?;
+        self.bytes.advance(count);
+        Ok(count)
+    }
+
+    #[inline]
     pub fn array<const COUNT: usize>(&mut self, of: &'static str) -> Result<[u8; COUNT], CodecError> {
         let array = *self.bytes.first_chunk::<COUNT>().ok_or(CodecError::Short(of))?;
         self.bytes.advance(COUNT);
         Ok(array)
     }
 
+    #[inline]
     pub fn u8(&mut self, of: &'static str) -> Result<u8, CodecError> {
         Ok(self.array::<1>(of)?[0])
     }
@@ -83,7 +95,20 @@ impl Reader {
     }
 
     /// Seven bits a byte, lowest first; at most ten bytes.
+    #[inline]
     pub fn varint(&mut self, of: &'static str) -> Result<u64, CodecError> {
+        let low = |byte: u8| u64::from(byte & 0x7F);
+        let (value, length) = match *self.bytes {
+            [first @ ..0x80, ..] => (low(first), 1),
+            [first, second @ ..0x80, ..] => (low(first) | low(second) << 7, 2),
+            [first, second, third @ ..0x80, ..] => (low(first) | low(second) << 7 | low(third) << 14, 3),
+            _ => return self.long_varint(of),
+        };
+        self.bytes.advance(length);
+        Ok(value)
+    }
+
+    fn long_varint(&mut self, of: &'static str) -> Result<u64, CodecError> {
         let mut value = 0u64;
         for (at, byte) in self.bytes.iter().enumerate().take(10) {
             let bits = u64::from(byte & 0x7F);
@@ -103,6 +128,7 @@ impl Reader {
         })
     }
 
+    #[inline]
     pub fn u32(&mut self, of: &'static str) -> Result<u32, CodecError> {
         u32::try_from(self.varint(of)?).map_err(|_| CodecError::Malformed(of))
     }
@@ -113,6 +139,7 @@ impl Reader {
 
     /// A number of elements of at least `element_bytes_min` bytes each: more than can follow is refused before anything
     /// is allocated.
+    #[inline]
     pub fn count(&mut self, element_bytes_min: usize, of: &'static str) -> Result<usize, CodecError> {
         let count = self.varint(of)?;
         let limit = (self.remaining() / element_bytes_min.max(1)) as u64;
@@ -123,15 +150,18 @@ impl Reader {
     }
 
     /// Bytes behind their length.
+    #[inline]
     pub fn bytes(&mut self, of: &'static str) -> Result<Bytes, CodecError> {
         let count = self.count(1, of)?;
         self.take(count, of)
     }
 
+    #[inline]
     pub fn lsn(&mut self, of: &'static str) -> Result<Lsn, CodecError> {
         Ok(Lsn::from_raw(self.varint(of)?))
     }
 
+    #[inline]
     pub fn epoch(&mut self, of: &'static str) -> Result<Epoch, CodecError> {
         Ok(Epoch::from_raw(self.varint(of)?))
     }
@@ -143,6 +173,7 @@ impl Reader {
         Ok(Lsn::from_raw(base.raw().wrapping_add_signed(delta)))
     }
 
+    #[inline]
     pub fn page_key(&mut self, of: &'static str) -> Result<PageKey, CodecError> {
         let relation = RelationKey {
             tablespace: self.u32(of)?,
@@ -182,14 +213,17 @@ impl Writer {
         Vec::from(self.bytes).into_boxed_slice().into()
     }
 
+    #[inline]
     pub fn written(&self) -> &[u8] {
         &self.bytes
     }
 
+    #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
         self.bytes.put_slice(bytes);
     }
 
+    #[inline]
     pub fn u8(&mut self, value: u8) {
         self.bytes.put_u8(value);
     }
@@ -198,6 +232,7 @@ impl Writer {
         self.u8(u8::from(value));
     }
 
+    #[inline]
     pub fn varint(&mut self, mut value: u64) {
         while 0x80 <= value {
             self.bytes.put_u8(value as u8 | 0x80);
@@ -206,19 +241,23 @@ impl Writer {
         self.bytes.put_u8(value as u8);
     }
 
+    #[inline]
     pub fn count(&mut self, count: usize) {
         self.varint(count as u64);
     }
 
+    #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.count(bytes.len());
         self.raw(bytes);
     }
 
+    #[inline]
     pub fn lsn(&mut self, lsn: Lsn) {
         self.varint(lsn.raw());
     }
 
+    #[inline]
     pub fn epoch(&mut self, epoch: Epoch) {
         self.varint(epoch.raw());
     }
@@ -229,6 +268,7 @@ impl Writer {
         self.varint((delta << 1) as u64 ^ (delta >> 63) as u64);
     }
 
+    #[inline]
     pub fn page_key(&mut self, key: PageKey) {
         let relation = key.fork.relation;
         for number in [relation.tablespace, relation.database, relation.relation] {
@@ -245,7 +285,18 @@ mod tests {
 
     #[test]
     fn numbers_read_back_at_their_edges() {
-        for value in [0, 1, 127, 128, 16_383, 16_384, u64::from(u32::MAX), u64::MAX] {
+        for value in [
+            0,
+            1,
+            127,
+            128,
+            16_383,
+            16_384,
+            (1 << 21) - 1,
+            1 << 21,
+            u64::from(u32::MAX),
+            u64::MAX,
+        ] {
             let mut writer = Writer::default();
             writer.varint(value);
             writer.lsn_near(Lsn::from_raw(value), Lsn::from_raw(1000));
