@@ -1,6 +1,7 @@
 //! A simulated instance: the real opening, then the real shipper.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use units::{Epoch, Lsn, Position, SegmentId};
 use volume::{Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperLimits, VolumeRecord};
