@@ -26,7 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("page-store", &["units", "engine", "timeline", "wire-format", "io"]),
     (
         "node-core",
-        &["units", "timeline", "segment", "page-store", "wire-format"],
+        &["units", "engine", "timeline", "segment", "page-store", "wire-format"],
     ),
     (
         "sim",
@@ -54,8 +54,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "units",
             "engine",
             "timeline",
-            "wal",
-            "redo",
             "segment",
             "page-store",
             "node-core",
@@ -68,6 +66,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("control-plane", &["units", "telemetry"]),
     ("owned-settings", &[]),
     ("page-cache", &["units"]),
+    // No crate of an engine.
     (
         "compute",
         &[
@@ -75,8 +74,21 @@ const ARROWS: &[(&str, &[&str])] = &[
             "engine",
             "timeline",
             "quorum",
+            "volume",
+            "wire-format",
+            "node-link",
+            "telemetry",
+            "control-plane",
+        ],
+    ),
+    (
+        "compute-postgresql",
+        &[
+            "compute",
+            "units",
+            "engine",
+            "timeline",
             "wal",
-            "redo",
             "skeleton",
             "volume",
             "wire-format",
@@ -84,7 +96,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "node-link",
             "supervision",
             "telemetry",
-            "control-plane",
             "owned-settings",
             "page-cache",
         ],
@@ -108,6 +119,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "node-link",
             "storage-node",
             "compute",
+            "compute-postgresql",
             "control-plane",
             "proxy",
             "supervision",

@@ -9,7 +9,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use compute::settings::OWNED;
+use compute_postgresql::settings::OWNED;
 use owned_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -304,7 +304,7 @@ fn fixed() -> String {
         ),
         (
             "copies that are made at once",
-            compute::CHANGES_MAX.to_string(),
+            volume::holder::CHANGES_MAX.to_string(),
             "the next ones wait",
         ),
         (

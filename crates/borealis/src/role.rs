@@ -122,7 +122,13 @@ fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
                 let config = configuration::of_storage(layout, &cluster, name)?;
                 let control = Client::new(&layout.control_socket());
                 tokio::task::spawn_local(heartbeat::run(control, config.clone()));
-                apart(storage_node::run(config, Arc::new(redo::PostgreSql), metrics, stop)).await?;
+                apart(storage_node::run(
+                    config,
+                    vec![Arc::new(redo::PostgreSql)],
+                    metrics,
+                    stop,
+                ))
+                .await?;
             }
             "control" => {
                 let config = configuration::of_control(layout, &cluster)?;
@@ -131,7 +137,7 @@ fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
             "proxy" => proxy::run(configuration::of_proxy(layout, &cluster)?, metrics, stop).await?,
             "instance" => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
-                match apart(compute::run(config, metrics, stop)).await {
+                match apart(compute_postgresql::run(config, metrics, stop)).await {
                     Ok(()) => {}
                     Err(compute::InstanceError::Replaced(why)) => {
                         eprintln!("error: {why}");

@@ -11,7 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use compute::config::InstanceConfig;
+use compute_postgresql::config::InstanceConfig;
 use control_plane::ControlConfig;
 use proxy::ProxyConfig;
 use storage_node::StorageConfig;
@@ -247,7 +247,7 @@ pub fn remove_storage(layout: &Layout, name: &str) -> Result<()> {
 fn configure_proxy(layout: &Layout) -> Result<()> {
     let settings = serde_json::json!({
         "writer_file": "run/writer",
-        "handover_socket": compute::config::ENDPOINT_SOCKET,
+        "handover_socket": compute_postgresql::config::ENDPOINT_SOCKET,
     });
     let settings: ProxyConfig = serde_json::from_value(settings)?;
     configuration::store(layout, "proxy", &settings)
@@ -387,7 +387,7 @@ mod tests {
         assert_eq!((told.connections_max, told.listen.as_str()), (7, "127.0.0.1:5434"));
         assert_eq!(
             told.handover_socket,
-            Some(layout.directory().join(compute::config::ENDPOINT_SOCKET))
+            Some(layout.directory().join(compute_postgresql::config::ENDPOINT_SOCKET))
         );
         let told = configuration::of_storage(&layout, &cluster, "storage-3").expect("readable");
         assert_eq!(told.listen, cluster.storage[2].address());

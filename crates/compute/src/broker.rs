@@ -17,14 +17,15 @@ use node_link::Outbox;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Notify;
-use units::{ForkKey, Lsn, PAGE_BYTES, PageKey};
+use units::{ForkKey, Lsn, PageKey};
 use wire_format::SentPage;
 use wire_format::broker::{
     ANSWER_PAGES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion, BrokerRequest, ERROR_BYTES_MAX, FORKS_LISTED_MAX,
     ForkSize, PagesHead, REQUEST_BYTES, Status,
 };
 
-use crate::metrics::{BACKENDS, BACKENDS_REFUSED, READ_AHEAD_HITS, READ_AHEAD_PAGES, count_question};
+use crate::catalog::Forks;
+use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
 use crate::pages::{PageSource, ReadPagesError};
 use crate::read_ahead::ReadAhead;
 
@@ -37,23 +38,6 @@ const ANNOUNCED_MAX: usize = 1024;
 /// Pause after a backend could not be let in, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is known of a fork in the volume.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ForkInfo {
-    /// Its size, `None` if it does not exist.
-    pub blocks: Option<u32>,
-    /// Whether its relation has an INIT fork, which makes it an unlogged one.
-    pub unlogged: bool,
-}
-
-/// What the broker knows of the volume's forks: the catalog of the log as far as it was received.
-pub trait Forks {
-    /// What is known of one.
-    fn fork(&self, fork: ForkKey) -> ForkInfo;
-    /// The first `count_max` after `after` of a tablespace and of a database, if one is given.
-    fn list(&self, tablespace: Option<u32>, database: Option<u32>, after: ForkKey, count_max: usize) -> Vec<ForkSize>;
-}
-
 /// The broker's view of the volume.
 pub struct Broker {
     source: Rc<PageSource>,
@@ -62,19 +46,19 @@ pub struct Broker {
     arrived: Notify,
     backends: Cell<usize>,
     backends_max: usize,
-    wal_file_bytes: u64,
+    record_end: Box<dyn Fn(Lsn) -> Lsn>,
     /// Pages given to backends out of the read-ahead cache.
     pub pages_read_ahead: Cell<u64>,
 }
 
 impl Broker {
-    /// A broker over `source` and `forks`.
+    /// A broker over `source` and `forks`. `record_end` gives the end of the last log record that a backend means by an LSN.
     pub fn new(
         source: Rc<PageSource>,
         forks: Rc<RefCell<dyn Forks>>,
         readahead_pages_max: usize,
         backends_max: usize,
-        wal_file_bytes: u64,
+        record_end: impl Fn(Lsn) -> Lsn + 'static,
     ) -> Rc<Broker> {
         Rc::new(Broker {
             source,
@@ -83,7 +67,7 @@ impl Broker {
             arrived: Notify::new(),
             backends: Cell::new(0),
             backends_max,
-            wal_file_bytes,
+            record_end: Box::new(record_end),
             pages_read_ahead: Cell::new(0),
         })
     }
@@ -178,7 +162,7 @@ impl Broker {
                 count,
                 together,
             } => {
-                let needed = without_page_header(needed, self.wal_file_bytes);
+                let needed = (self.record_end)(needed);
                 match self.pages(key, needed, (count, together), announced).await {
                     Ok(given) => given.answer(number, out),
                     Err(error) => {
@@ -197,7 +181,7 @@ impl Broker {
     }
 
     async fn answer_fork(&self, number: u32, fork: ForkKey, needed: Lsn, out: &mut Outbox) {
-        let needed = without_page_header(needed, self.wal_file_bytes);
+        let needed = (self.record_end)(needed);
         // What is durable was received before.
         if let Err(durable) = self.source.reach(needed).await {
             let text = format!("the log of its change at {needed} is durable up to {durable} only");
@@ -344,7 +328,8 @@ impl Given {
             number,
             status: Status::Ok,
             value: self.pages.len() as u32,
-            payload_bytes: (PagesHead::bytes_of(self.pages.len()) + self.pages.len() * PAGE_BYTES) as u32,
+            payload_bytes: (PagesHead::bytes_of(self.pages.len())
+                + self.pages.iter().map(|page| page.len()).sum::<usize>()) as u32,
         };
         out.push(Bytes::copy_from_slice(&header.encode()));
         out.push(head.encode().into());
@@ -374,19 +359,15 @@ fn answer_forks(number: u32, forks: &[ForkSize], out: &mut Outbox) {
     answer(number, Status::Ok, forks.len() as u32, payload, out);
 }
 
-/// PostgreSQL's insert position may stand just behind the header of a WAL page, where no record ever ends: the record
-/// before it ends at the page's beginning.
-fn without_page_header(lsn: Lsn, wal_file_bytes: u64) -> Lsn {
-    const SHORT_HEADER: u64 = 24;
-    const LONG_HEADER: u64 = 40;
-    let at = lsn.raw();
-    let behind_long_header = at % wal_file_bytes == LONG_HEADER;
-    let behind_short_header = at % PAGE_BYTES as u64 == SHORT_HEADER && SHORT_HEADER < at % wal_file_bytes;
-    match (behind_long_header, behind_short_header) {
-        (true, _) => Lsn::from_raw(at - LONG_HEADER),
-        (_, true) => Lsn::from_raw(at - SHORT_HEADER),
-        _ => lsn,
-    }
+/// Counts a question of a backend.
+fn count_question(question: &BrokerQuestion) {
+    let at = match question {
+        BrokerQuestion::ForkBlocks { .. } => 0,
+        BrokerQuestion::ListForks { .. } => 1,
+        BrokerQuestion::ReadPage { .. } => 2,
+        BrokerQuestion::ReadAhead { .. } => return,
+    };
+    QUESTIONS.add(at, 1);
 }
 
 #[cfg(test)]
@@ -394,6 +375,7 @@ mod tests {
     use units::Epoch;
 
     use super::*;
+    use crate::catalog::ForkInfo;
     use crate::fake_node::{Node, copy, on_one_thread};
 
     /// Every fork has a hundred blocks.
@@ -434,7 +416,7 @@ mod tests {
                 limit,
                 limit,
             );
-            let broker = Broker::new(Rc::new(source), Rc::new(RefCell::new(Hundred)), 64, 1, 16 << 20);
+            let broker = Broker::new(Rc::new(source), Rc::new(RefCell::new(Hundred)), 64, 1, |lsn| lsn);
             broker
                 .page(fork.page(0), Lsn::from_raw(300), 8)
                 .await
@@ -443,21 +425,5 @@ mod tests {
             both.sort_unstable();
             assert_eq!(both, [(0, Lsn::from_raw(300)), (1, durable)]);
         });
-    }
-
-    #[test]
-    fn an_lsn_behind_a_page_header_is_the_page_boundary() {
-        const FILE: u64 = 16 << 20;
-        let check = |at: u64, expected: u64| {
-            assert_eq!(
-                without_page_header(Lsn::from_raw(at), FILE),
-                Lsn::from_raw(expected),
-                "at {at}"
-            );
-        };
-        check(8192 + 24, 8192);
-        check(8192 + 32, 8192 + 32);
-        check(FILE + 40, FILE);
-        check(8192 + 40, 8192 + 40); // a record may well end there: only the first page of a file has the long header
     }
 }

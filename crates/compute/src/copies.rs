@@ -8,7 +8,6 @@ use node_link::{Caller, LinkEvent, NodeLink};
 use tokio::sync::mpsc;
 use units::{GroupId, Position, SegmentId, SegmentKind, Zone};
 use volume::VolumeRecord;
-use volume::record::GroupRecord;
 use wire_format::frame::encode_request;
 use wire_format::{Member, Request};
 
@@ -25,8 +24,8 @@ pub(crate) struct Copies {
     caller: Caller,
     log: BTreeMap<SegmentId, NodeLink>,
     pub(crate) reads: Vec<Rc<Copy>>,
-    /// How often copies were added.
-    pub(crate) additions: u64,
+    /// How often copies were added or removed.
+    pub(crate) changes: u64,
     sender: mpsc::UnboundedSender<LogEvent>,
     pub(crate) events: mpsc::UnboundedReceiver<LogEvent>,
     pub(crate) bytes_sent: Rc<Cell<u64>>,
@@ -34,17 +33,17 @@ pub(crate) struct Copies {
 
 impl Copies {
     /// Starts connecting to group 0's members.
-    pub(crate) fn connect(members: &[Member], caller: &Caller, bytes_sent: Rc<Cell<u64>>) -> Copies {
+    pub(crate) fn connect(members: &[Member], caller: &Caller) -> Copies {
         // Bounded by what the shipper has in flight: every event answers a message, or is one of a connection's two ends.
         let (sender, events) = mpsc::unbounded_channel();
         let mut copies = Copies {
             caller: caller.clone(),
             log: BTreeMap::new(),
             reads: Vec::new(),
-            additions: 0,
+            changes: 0,
             sender,
             events,
-            bytes_sent,
+            bytes_sent: Rc::default(),
         };
         copies.add(GroupId::FIRST, members);
         copies
@@ -53,7 +52,7 @@ impl Copies {
     /// Starts connecting to more members of a group; which of them are connected already.
     pub(crate) fn add(&mut self, group: GroupId, members: &[Member]) -> Vec<SegmentId> {
         let mut connected = Vec::new();
-        self.additions += 1;
+        self.changes += 1;
         for member in ring(members) {
             let segment = member.segment;
             if let Some(link) = self.log.get(&segment) {
@@ -94,14 +93,14 @@ impl Copies {
 
     /// Closes the connections to copies that belong to no group any more.
     pub(crate) fn remove(&mut self, gone: &BTreeSet<SegmentId>) {
+        self.changes += 1;
         self.log.retain(|segment, _| !gone.contains(segment));
         self.reads.retain(|copy| !gone.contains(&copy.segment));
     }
 
     /// Closes the connections to copies that the record does not name.
     pub(crate) fn keep_members(&mut self, record: &VolumeRecord) {
-        let members = record.groups.iter().flat_map(GroupRecord::all_members);
-        let members: BTreeSet<SegmentId> = members.map(|member| member.segment).collect();
+        let members: BTreeSet<SegmentId> = record.listed().map(|member| member.segment).collect();
         self.log.retain(|segment, _| members.contains(segment));
         self.reads.retain(|copy| members.contains(&copy.segment));
     }

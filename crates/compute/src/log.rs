@@ -20,7 +20,7 @@ use wire_format::message::Standing;
 use wire_format::{Item, Member, Refusal, Request, Response};
 
 use crate::pages::Copy;
-use crate::state::{StateError, StateReader, said};
+use crate::state::{StateReader, Unreachable, said};
 
 /// Bytes asked for at once.
 const BYTES_AT_ONCE: u32 = 4 << 20;
@@ -37,7 +37,7 @@ pub enum LogError {
         /// Whose share it is.
         group: GroupId,
         /// Why.
-        error: StateError,
+        error: Unreachable,
     },
     /// It is not kept any more.
     #[error("log below {oldest} is not kept any more")]
@@ -98,7 +98,8 @@ impl LogReader {
         }
     }
 
-    pub(crate) fn group(&mut self, group: GroupId) -> Result<&StateReader, LogError> {
+    /// Asks the full copies of a group.
+    pub fn group(&mut self, group: GroupId) -> Result<&StateReader, LogError> {
         if !self.groups.contains_key(&group) {
             let members = self.members.get(&group).ok_or(LogError::UnknownGroup(group))?;
             // A tail has let go what every full copy has.
@@ -122,7 +123,7 @@ impl LogReader {
     }
 
     /// How the copies of a group stand, as many as tell within `limit` after the first.
-    pub(crate) async fn standings(&mut self, group: GroupId, limit: Duration) -> Result<Vec<Standing>, LogError> {
+    pub async fn standings(&mut self, group: GroupId, limit: Duration) -> Result<Vec<Standing>, LogError> {
         let reader = self.group(group)?;
         let request = |copy: &Copy| Request::TellStanding { segment: copy.segment };
         let first = reader.ask("how far the log goes", request, |response| match response {

@@ -2,33 +2,46 @@
 
 use std::time::Duration;
 
+use control_plane::message;
 use node_link::LinkEvent;
 use tokio::time::{Instant, timeout_at};
-use volume::{Opened, Opening, OpeningEffect, OpeningError};
+use units::Epoch;
+use volume::fleet::{Identities, Pace};
+use volume::rescue::Rescue;
+use volume::{BeingMade, Opened, Opening, OpeningEffect, OpeningError, VolumeRecord};
 
 use crate::copies::{Copies, LogEvent};
-use crate::record::Record;
-use crate::reign::Ended;
-use crate::rescue::Rescue;
-use crate::status::SharedStatus;
+use crate::ended::Ended;
+use crate::fleet::FleetWatch;
+use crate::metadata::Metadata;
+use crate::status::{ChangeStatus, InstanceStatus, SharedStatus};
+use crate::system::random_bytes;
 
+/// The control process calls a node silent that it has not heard of for so long: also one that it never heard, since it started.
+const SILENT_AFTER_MS: u64 = 4_000;
 const TICK: Duration = Duration::from_millis(5);
 
 /// Opens the volume in the taken epoch. `record` is as it was read with the epoch.
 pub(crate) async fn open(
-    mut opening: Opening,
-    record: &Record,
+    epoch: Epoch,
+    record: VolumeRecord,
+    metadata: &Metadata,
     copies: &mut Copies,
-    mut rescue: Rescue,
+    watch: &FleetWatch,
     limit: Duration,
     status: &SharedStatus,
 ) -> Result<Opened, Ended> {
     let began = Instant::now();
-    // New copies take as long as there is to copy: what counts is that they get on.
-    let mut got_on_at = began;
+    let mut opening = Opening::new(epoch, record.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
+    let mut rescue = Rescue::new(
+        watch.now(),
+        record,
+        Pace::default(),
+        Identities::from_seed(random_bytes()?),
+    );
     let mut ticks = tokio::time::interval(TICK);
     let mut effects = Vec::new();
-    for group in rescue.groups(&record.now()) {
+    for group in rescue.groups(watch.now(), &mut watch.fleet.borrow_mut()) {
         tracing::warn!(%group, "volume.open: it has lost its write quorum, and is to get new copies");
         opening.look_at(group, &mut effects);
     }
@@ -45,9 +58,9 @@ pub(crate) async fn open(
                         opening.connected(segment, &mut effects);
                     }
                 }
-                OpeningEffect::Create { node, request } => rescue.create(&node, request),
+                OpeningEffect::Create { node, request } => watch.call(node, request, || ()),
                 OpeningEffect::CompareAndSwap(next) => {
-                    let swapped = timeout_at(Instant::now() + limit, record.change(|_| next))
+                    let swapped = timeout_at(Instant::now() + limit, metadata.swap(&next))
                         .await
                         .map_err(|_| {
                             Ended::Broken(
@@ -65,7 +78,7 @@ pub(crate) async fn open(
         if !effects.is_empty() {
             continue;
         }
-        rescue.tell(&opening, &mut status.borrow_mut());
+        tell(&opening, &rescue, watch, &mut status.borrow_mut());
         tokio::select! {
             event = copies.events.recv() => {
                 let Some(LogEvent { segment, event }) = event else {
@@ -81,11 +94,9 @@ pub(crate) async fn open(
             }
             _ = ticks.tick() => {
                 opening.tick(began.elapsed(), &mut effects).map_err(ended)?;
-                let rescued = rescue.tick(&mut opening, &record.now(), &mut effects);
-                if rescued.map_err(|error| Ended::Unusable(error.to_string()))? {
-                    got_on_at = Instant::now();
-                }
-                if limit < got_on_at.elapsed() {
+                let rescued = rescue.tick(watch.now(), &mut watch.fleet.borrow_mut(), &mut opening, &mut effects);
+                rescued.map_err(|error| Ended::Unusable(error.to_string()))?;
+                if rescue.progressed_at() + limit < watch.now() {
                     let missing = opening.missing().join(", ");
                     return Err(Ended::Broken(format!("{} took too long; without an answer: {missing}", opening.activity())));
                 }
@@ -100,5 +111,81 @@ fn ended(error: OpeningError) -> Ended {
         OpeningError::RecordOutdated { .. } | OpeningError::Record(_) | OpeningError::Groups { .. } => {
             Ended::Unusable(error.to_string())
         }
+    }
+}
+
+/// Tells what the opening does, and what an operator who waits for it can do.
+fn tell(opening: &Opening, rescue: &Rescue, watch: &FleetWatch, status: &mut InstanceStatus) {
+    const ACTIVITY: &str = "making a new copy before the volume is opened";
+    let made = opening.being_made();
+    status.activity = opening.activity().to_owned();
+    if made.is_empty() && !opening.short().is_empty() {
+        status.activity += &remark(&opening.missing(), &watch.registry.borrow(), rescue.has_lost_copies());
+    }
+    let change = |made: BeingMade| ChangeStatus {
+        leaving: made.leaving.unwrap_or_default(),
+        ..ChangeStatus::of(made.group, &made.joining, ACTIVITY, &watch.fleet.borrow())
+    };
+    status.changes = made.into_iter().map(change).collect();
+    status.without_spare = rescue.without_spare().iter().cloned().collect();
+}
+
+/// What there is to say of the nodes that an opening waits for. Nobody is advised to give up nodes that are only starting.
+fn remark(missing: &[String], nodes: &[message::StorageNode], has_lost_copies: bool) -> String {
+    let waited_for = || nodes.iter().filter(|node| missing.contains(&node.name));
+    if has_lost_copies || waited_for().any(|node| !node.is_alive && SILENT_AFTER_MS <= node.silent_ms) {
+        return ": too few answer; `borealis storage replace` gives up those that are lost for good".to_owned();
+    }
+    let starting: Vec<&str> = waited_for()
+        .filter(|node| node.is_alive)
+        .map(|node| node.name.as_str())
+        .collect();
+    match starting.as_slice() {
+        [] => String::new(),
+        [one] => format!(": {one} is starting"),
+        several => format!(": {} are starting", several.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_nodes_that_are_silent_are_to_be_given_up() {
+        let node = |name: &str, is_alive, silent_ms| message::StorageNode {
+            name: name.to_owned(),
+            zone: "a".to_owned(),
+            address: String::new(),
+            wish: message::StorageWish::Keep,
+            is_alive,
+            is_overdue: false,
+            silent_ms,
+            disk_used_bytes: 0,
+            disk_total_bytes: 0,
+            held_bytes: 0,
+            sync_us: None,
+        };
+        let missing = ["one".to_owned(), "two".to_owned()];
+        let young = [
+            node("one", true, 100),
+            node("two", true, 0),
+            node("three", false, 900_000),
+        ];
+        assert_eq!(remark(&missing, &young, false), ": one, two are starting");
+        assert_eq!(remark(&missing[1..], &young, false), ": two is starting");
+        let unheard = [node("one", false, 300), node("two", false, 300)];
+        assert_eq!(
+            remark(&missing, &unheard, false),
+            "",
+            "the control process has just started, too"
+        );
+        assert_eq!(remark(&missing, &[], false), "");
+        let silent = [node("one", true, 100), node("two", false, SILENT_AFTER_MS)];
+        assert!(remark(&missing, &silent, false).contains("lost for good"));
+        assert!(
+            remark(&missing, &young, true).contains("lost for good"),
+            "a copy may be lost where its node lives"
+        );
     }
 }

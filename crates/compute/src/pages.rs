@@ -19,7 +19,7 @@ use wire_format::{Refusal, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
 use crate::groups::Groups;
-use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_HEDGED, READS_UNDER_WAY, count_failure};
+use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_HEDGED, READS_UNDER_WAY};
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
@@ -332,6 +332,16 @@ impl PageSource {
             Err(error) => Err(Failure::Other(error.to_string())),
         }
     }
+}
+
+/// Counts a read of pages that failed.
+fn count_failure(error: &ReadPagesError) {
+    let at = match error {
+        ReadPagesError::Unreachable { .. } => 0,
+        ReadPagesError::Wrong { .. } => 1,
+        ReadPagesError::Fenced { .. } => 2,
+    };
+    READS_FAILED.add(at, 1);
 }
 
 enum Failure {

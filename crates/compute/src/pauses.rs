@@ -1,6 +1,6 @@
 //! Pauses between reigns that break young.
 //!
-//! Every reign that opens the volume leaves a timeline in its record for ever. A PostgreSQL that cannot start, for want of its
+//! Every reign that opens the volume leaves a timeline in its record for ever. A server that cannot start, for want of its
 //! port perhaps, would add one every two seconds until the record is too long to be read. So such reigns become rare, while a
 //! writer that was killed, or copies that were away, are not waited for.
 
@@ -8,13 +8,13 @@ use std::time::Duration;
 
 /// The first pause; doubles up to the limits below.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest pause where reigns leave nothing behind, and for a PostgreSQL that is killed again and again.
+/// The longest pause where reigns leave nothing behind, and for a server that is killed again and again.
 const PAUSE_SHORT_MAX: Duration = Duration::from_secs(2);
-/// The longest pause where PostgreSQL does not work.
+/// The longest pause where the server does not work.
 pub const PAUSE_LONG_MAX: Duration = Duration::from_secs(60);
 /// A reign that lasted so long was sound: the next begins at once.
 const SOUND_AFTER: Duration = Duration::from_secs(5);
-/// So many times in a row a PostgreSQL that had started may end young, as if somebody had killed it. Beyond it, it does not work.
+/// So many times in a row a server that had started may end young, as if somebody had killed it. Beyond it, it does not work.
 const KILLED_MAX: u32 = 20;
 
 /// How far a reign came.
@@ -22,9 +22,9 @@ const KILLED_MAX: u32 = 20;
 pub(crate) enum Stage {
     /// The volume was not opened. No other limit but the copies' and the metadata store's patience.
     Opening,
-    /// The volume's record has its timeline, but PostgreSQL was never available.
+    /// The volume's record has its timeline, but the server was never available.
     Opened,
-    /// PostgreSQL was available.
+    /// The server was available.
     Available,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum Stage {
 #[derive(Default, Debug)]
 pub(crate) struct Pauses {
     pause: Duration,
-    /// Reigns in a row that ended young after PostgreSQL was available.
+    /// Reigns in a row that ended young after the server was available.
     killed: u32,
 }
 

@@ -1,254 +1,176 @@
 //! One reign: from its epoch to its end.
 
-mod asking;
-mod ending;
-mod telling;
-
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use control_plane::Client;
-use replication_protocol::Event;
-use skeleton::Skeleton;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use units::{Epoch, GroupId, Position};
-use volume::{Opening, Shipper, ShipperLimits, VolumeRecord};
-use wal::Marks;
+use volume::fleet::{Identities, Pace};
+use volume::holder::Holder;
+use volume::{Opened, Shipper, ShipperLimits, VolumeRecord};
 
-use crate::InstanceConfig;
-use crate::broker::Broker;
-use crate::cache::Cache;
 use crate::catalog::Catalog;
+use crate::config::Instance;
 use crate::copies::Copies;
-use crate::fleet::Fleet;
+use crate::database::{Database, Received, Server, VolumeEnd};
+use crate::ended::{Ended, broken};
+use crate::fleet::FleetWatch;
 use crate::floor::Floor;
-use crate::flush::FlushBuilder;
-use crate::growth::Growth;
+use crate::holding::Holding;
 use crate::log::LogReader;
-use crate::membership::Memberships;
-use crate::metrics::{LOG_RECEIVED_BYTES, OPEN_SECONDS, POSTGRESQL_STARTS};
+use crate::metadata::Metadata;
+use crate::metrics::OPEN_SECONDS;
 use crate::pages::PageSource;
 use crate::pauses::Stage;
-use crate::postgresql::{self, Postmaster};
-use crate::postgresql_log::PostgresqlLog;
-use crate::record::Record;
-use crate::replication::{Replication, Walsender, now_us};
-use crate::rescue::Rescue;
-use crate::settings::StartFacts;
-use crate::settings_that_worked::SettingsThatWorked;
 use crate::shipping::{Shipping, TICK};
 use crate::state::StateReader;
-use crate::status::SharedStatus;
-use crate::{creation, data_directory, import, inheritance, open, settings, shared_memory};
-use asking::{caller, patiently, take_epoch, user_settings};
+use crate::status::{InstanceState, Role, SharedStatus};
+use crate::system::{now_us, random_bytes};
+use crate::{creation, epoch, open};
 
 /// How long the end of the log may take to be read: another group's share of it is not worth more.
 const LOG_LIMIT: Duration = Duration::from_secs(2);
-/// How long killed processes may take to be gone.
-const KILL_LIMIT: Duration = Duration::from_secs(10);
+/// How long the volume may take for what completes the log after an orderly end,
+const COMPLETION_LIMIT: Duration = Duration::from_secs(5);
+/// and the last copies after the quorum.
+const LAST_COPIES_LIMIT: Duration = Duration::from_millis(500);
 
-/// How a reign ended.
-#[derive(Debug)]
-pub(crate) enum Ended {
-    /// As it was told to.
-    Stopped,
-    /// Something broke: the next reign begins.
-    Broken(String),
-    /// PostgreSQL does not start as things are, and says why: the next reign begins, but somebody has to put it right.
-    Refused(String),
-    /// Another instance has the volume: no other reign begins.
-    Replaced(String),
-    /// Something is wrong that another reign would find again: the process ends, and whoever started it says so.
-    Unusable(String),
+/// What goes on from reign to reign.
+pub(crate) struct Process<D> {
+    pub(crate) instance: Instance,
+    pub(crate) database: D,
+    pub(crate) control: Client,
+    pub(crate) watch: Rc<FleetWatch>,
+    pub(crate) status: SharedStatus,
+    /// How far the last reign came.
+    pub(crate) stage: Cell<Stage>,
 }
 
-/// A reign that broke, and over what.
-pub(crate) fn broken(what: &str, error: &dyn std::fmt::Display) -> Ended {
-    Ended::Broken(format!("{what}: {error}"))
-}
-
-/// Runs one reign to its end, and tells in `stage` how far it came. `kept` goes on from reign to reign. When it returns, every
-/// process of its PostgreSQL is gone.
-pub(crate) async fn reign(
-    config: &InstanceConfig,
-    status: &SharedStatus,
-    kept: (&OnceCell<Rc<Fleet>>, &Rc<RefCell<Cache>>),
-    stage: &Cell<Stage>,
-    stop: watch::Receiver<bool>,
-) -> Ended {
-    let mut stopping = stop.clone();
-    let begun = tokio::select! {
-        begun = Reign::begin(config, status, kept, stage) => begun,
-        _ = stopping.wait_for(|stop| *stop) => return Ended::Stopped,
-    };
-    let mut reign = match begun {
-        Ok(reign) => reign,
-        Err(ended) => return ended,
-    };
-    let ended = reign.run(stop).await;
-    status.borrow_mut().activity = "ending PostgreSQL".to_owned();
-    // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
-    // is nothing left to kill.
-    if let Err(error) = reign.postmaster.kill_all(KILL_LIMIT) {
-        return Ended::Unusable(format!(
-            "PostgreSQL does not die, so nothing may take its place: {error}"
-        ));
-    }
-    if let Err(error) = shared_memory::remove_leftover(&config.data_directory()) {
-        tracing::warn!(%error, "postgresql.end: a segment of shared memory stays behind");
-    }
-    reign.keep_what_is_left().await;
-    match ended {
-        Ended::Broken(why) if reign.postmaster.gave_up() => match reign.complaints() {
-            Some(complaints) => Ended::Refused(complaints),
-            None => Ended::Broken(why),
-        },
-        ended => ended,
-    }
-}
-
-struct Reign<'a> {
-    config: &'a InstanceConfig,
-    status: &'a SharedStatus,
-    stage: &'a Cell<Stage>,
+struct Reign<'a, D: Database> {
+    process: &'a Process<D>,
+    server: D::Server,
     shipping: Shipping,
-    memberships: Memberships,
+    holding: Holding,
     floor: Floor,
-    postmaster: Postmaster,
-    log: PostgresqlLog,
-    /// What users set, as this PostgreSQL read it.
-    settings: SettingsThatWorked,
-    flushes: FlushBuilder,
-    growth: Growth,
-    copies_known: u64,
     catalog: Rc<RefCell<Catalog>>,
     source: Rc<PageSource>,
-    broker: Rc<Broker>,
-    _serving: Serving,
-    replication: Replication,
-    timeline: u32,
-    bytes_received: u64,
-    cache: Rc<RefCell<Cache>>,
-    /// When the cache was last looked after.
-    cache_seen: Instant,
+    /// The changes of the copies that the source knows of.
+    copy_changes: u64,
 }
 
-/// The page broker's task: it ends with its reign, also with one that never came to start PostgreSQL.
-struct Serving(tokio::task::JoinHandle<()>);
-
-impl Drop for Serving {
-    fn drop(&mut self) {
-        self.0.abort();
+impl<D: Database> Process<D> {
+    /// Runs one reign to its end. When it returns, every process of its server is gone.
+    pub(crate) async fn reign(&self, mut stop: watch::Receiver<bool>) -> Ended {
+        self.stage.set(Stage::Opening);
+        let begun = tokio::select! {
+            begun = self.begin() => begun,
+            _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
+        };
+        let mut reign = match begun {
+            Ok(reign) => reign,
+            Err(ended) => return ended,
+        };
+        let ended = reign.ship(&mut stop).await.err().unwrap_or(Ended::Stopped);
+        self.status.borrow_mut().activity = format!("ending {}", D::NAME);
+        // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
+        // is nothing left to kill.
+        if let Err(ended) = reign.server.kill() {
+            return ended;
+        }
+        if let Err(why) = reign.end_in_order().await {
+            tracing::warn!(?why, "instance.end: the next writer begins as after a crash");
+        }
+        match ended {
+            Ended::Broken(_) => reign.server.complaints().map_or(ended, Ended::Refused),
+            ended => ended,
+        }
     }
-}
 
-impl<'a> Reign<'a> {
-    /// Everything up to the moment at which PostgreSQL is started.
-    async fn begin(
-        config: &'a InstanceConfig,
-        status: &'a SharedStatus,
-        (fleet, cache): (&OnceCell<Rc<Fleet>>, &Rc<RefCell<Cache>>),
-        stage: &'a Cell<Stage>,
-    ) -> Result<Reign<'a>, Ended> {
+    /// Takes an epoch and opens the volume, which it makes first if there is none.
+    async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
+        let Process {
+            instance,
+            control,
+            status,
+            watch,
+            ..
+        } = self;
         let began = Instant::now();
-        let control = Client::new(&config.control_socket);
-        let caller = caller(config)?;
-        let fleet = fleet.get_or_init(|| Fleet::watch(&control, &caller));
-        let address = format!("{}:{}", config.listen_address, config.port);
-        match patiently(status, async || control.writer().await).await? {
-            Some(writer) if writer.name != config.name => {
-                return Err(Ended::Replaced(format!("{} is the writer", writer.name)));
-            }
-            Some(writer) if writer.address == address => {}
-            _ => {
-                patiently(status, async || {
-                    control.set_writer(config.name.clone(), address.clone()).await
-                })
-                .await?
-            }
-        }
-        // Settings that PostgreSQL does not understand cost neither an epoch nor a timeline.
-        let settings = user_settings(config, None)?;
-        let mut taken = take_epoch(config, &control, status).await?;
+        epoch::claim(instance, control, status).await?;
+        self.database.check_settings()?;
+        let mut taken = epoch::take(instance, control, status).await?;
         if taken.record.is_none() {
-            creation::create(config, &caller, &control, status, &taken).await?;
-            taken = take_epoch(config, &control, status).await?;
+            creation::create(instance, &self.database, control, status, &taken).await?;
+            taken = epoch::take(instance, control, status).await?;
         }
-        import::clear_scratch(config).map_err(|error| broken("remove what the volume was made from", &error))?;
         let epoch = Epoch::from_raw(taken.epoch);
         let text = taken
             .record
             .ok_or_else(|| Ended::Broken("the volume's record is gone".to_owned()))?;
         let record = VolumeRecord::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
-        let volume = record.volume;
-        tracing::info!(%volume, %epoch, "volume.open");
-        let mut copies = Copies::connect(&record.members(), &caller, Rc::new(Cell::new(0)));
-        let opening = Opening::new(epoch, record.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
-        let record = Rc::new(Record::new(&control, epoch, taken.revision, record));
-        let limit = Duration::from_millis(config.limits.opening_ms_max);
-        let opened = open::open(opening, &record, &mut copies, Rescue::new(fleet.clone()), limit, status).await?;
-        stage.set(Stage::Opened);
+        if record.engine != D::ENGINE {
+            let why = format!(
+                "the volume has the log of {}, and this instance runs {}",
+                record.engine,
+                D::ENGINE
+            );
+            return Err(Ended::Unusable(why));
+        }
+        tracing::info!(volume = %record.volume, %epoch, "volume.open");
+        let mut copies = Copies::connect(&record.members(), &instance.caller);
+        let metadata = Metadata::new(control, epoch, taken.revision);
+        let limit = Duration::from_millis(instance.limits.opening_ms_max);
+        let opened = open::open(epoch, record, &metadata, &mut copies, watch, limit, status).await?;
+        self.stage.set(Stage::Opened);
         OPEN_SECONDS.observe_duration(began.elapsed());
         tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
+        let identities = Identities::from_seed(random_bytes()?);
+        let holder = Holder::new(epoch, opened.record.clone(), Pace::default(), identities);
+        Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
+    }
 
-        status.borrow_mut().activity = "making the data directory".to_owned();
-        postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
-            .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
-        let base = Position::new(opened.last.epoch, opened.branch);
-        cache
-            .borrow_mut()
-            .begin(config.cache_memory.as_deref(), volume, epoch, base);
-        let marks = Marks::decode(&opened.marks).map_err(|error| broken("the marks at the end of the log", &error))?;
-        if marks.end != opened.branch {
-            return Err(Ended::Unusable(format!(
-                "the log ends at {}, but its marks are as of {}",
-                opened.branch, marks.end
-            )));
-        }
+    /// Everything up to the moment at which the server is started.
+    async fn begin(&self) -> Result<Reign<'_, D>, Ended> {
+        let (opened, copies, holding) = self.open().await?;
+        self.status.borrow_mut().activity = "making the data directory".to_owned();
+        let (epoch, record, limits) = (opened.path.epoch(), &opened.record, &self.instance.limits);
+        let limit = Duration::from_millis(limits.opening_ms_max);
         let reader = StateReader {
             copies: copies.of_first_group(),
             epoch,
             at: opened.branch,
             limit,
         };
-        let state = |error: crate::state::StateError| broken("the state at the end of the log", &error);
-        let (geometry, groups_count) = (opened.record.geometry(), opened.record.groups.len());
-        let catalog = reader.catalog(geometry, groups_count).await.map_err(state)?;
-        let time = now_us() / 1_000_000;
-        let mut log = LogReader::new(&opened.record, opened.path.clone(), &caller, LOG_LIMIT);
+        let catalog = reader.catalog(record.geometry(), record.groups.len()).await;
+        let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
+        let mut log = LogReader::new(record, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
         log.know(GroupId::FIRST, copies.of_first_group());
-        let inputs = reader
-            .skeleton_inputs(&catalog, &mut log, marks, time)
-            .await
-            .map_err(state)?;
-        let wal_file_bytes = inputs.control.wal_file_bytes();
-        let skeleton = Skeleton::build(inputs).map_err(|error| broken("the skeleton", &error))?;
-        // Again: a writer before this one could change them until now.
-        let settings = user_settings(config, Some(settings))?;
-        let end = (volume, opened.last);
-        let begun = Position::new(epoch, skeleton.checkpoint.end);
-        data_directory::write(config, &skeleton, catalog.tablespaces(), end)
-            .and_then(|()| inheritance::expect(config, volume, end.1, begun))
-            .map_err(|error| broken("write the data directory", &error))?;
-
-        let limits = ShipperLimits {
-            window_bytes_max: config.limits.window_bytes_max,
-            small_flushes_max: config.limits.small_flushes_max,
-            full_lag_max: Duration::from_millis(config.limits.full_lag_ms_max),
-            retained_bytes_max: config.limits.retained_bytes_max,
+        let end = VolumeEnd {
+            opened: &opened,
+            catalog: &catalog,
+            reader: &reader,
+            log,
         };
-        let floor = Floor::new(
-            record.clone(),
-            fleet.clone(),
-            catalog.durable_times.as_ref(),
-            opened.branch,
-        );
-        let mut shipping = Shipping::new(Shipper::of(opened, limits), copies)?;
-        let memberships = Memberships::new(fleet.clone(), record.clone());
-        let marks = shipping.ship_checkpoint(&skeleton, marks, limit).await?;
-        inheritance::begin(config, volume, epoch).map_err(|error| broken("write the data directory", &error))?;
+        let (restored, flush) = self.database.restore(end).await?;
+
+        let floor = Floor::new(record, catalog.durable_times.as_ref(), opened.branch);
+        let shipper_limits = ShipperLimits {
+            window_bytes_max: limits.window_bytes_max,
+            small_flushes_max: limits.small_flushes_max,
+            full_lag_max: Duration::from_millis(limits.full_lag_ms_max),
+            retained_bytes_max: limits.retained_bytes_max,
+        };
+        let mut shipping = Shipping::new(Shipper::of(opened, shipper_limits), copies)?;
+        let end = flush.end;
+        shipping.submit(flush)?;
+        if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {
+            return Err(Ended::Broken(
+                "no write quorum took the first record of the reign".to_owned(),
+            ));
+        }
 
         let catalog = Rc::new(RefCell::new(catalog));
         let source = Rc::new(PageSource::new(
@@ -256,212 +178,174 @@ impl<'a> Reign<'a> {
             shipping.copies.reads.clone(),
             (catalog.clone(), shipping.groups.clone()),
             shipping.durable(),
-            Duration::from_millis(config.limits.page_read_ms_max),
-            Duration::from_millis(config.limits.hedge_ms),
+            Duration::from_millis(limits.page_read_ms_max),
+            Duration::from_millis(limits.hedge_ms),
         ));
-        let broker = Broker::new(
-            source.clone(),
-            catalog.clone(),
-            config.limits.readahead_pages_max,
-            config.limits.backends_max,
-            wal_file_bytes,
-        );
-        let serving = Serving(tokio::task::spawn_local({
-            let (broker, socket) = (broker.clone(), config.broker_socket());
-            async move {
-                if let Err(error) = broker.serve(&socket).await {
-                    tracing::error!(%error, "broker.serve");
-                }
-            }
-        }));
-        let mut name = [0; 8];
-        getrandom::fill(&mut name).map_err(|error| broken("random bytes", &error))?;
-        let synchronous_name = format!("borealis_{:016x}", u64::from_le_bytes(name));
-        let facts = StartFacts {
-            start: marks.end,
-            synchronous_name: &synchronous_name,
-            user_preload_libraries: &settings.libraries,
-            cache_memory: cache.borrow().path(),
-        };
-        let command = settings::command(config, &facts);
-        let (postmaster, log) = Postmaster::start(command).map_err(|error| broken("start PostgreSQL", &error))?;
-        POSTGRESQL_STARTS.increment();
-        let log = PostgresqlLog::forward(log);
-        tracing::info!(pid = postmaster.pid(), took = ?began.elapsed(), "postgresql.start");
-        {
-            let mut status = status.borrow_mut();
-            status.role = Some("writer".to_owned());
-            status.epoch = Some(epoch.raw());
-            status.postmaster_pid = Some(postmaster.pid());
-            status.activity = "starting PostgreSQL".to_owned();
-        }
-        let walsender = Walsender {
-            socket: config.socket_directory().join(format!(".s.PGSQL.{}", config.port)),
-            name: synchronous_name,
-            timeline: marks.state.timeline,
-        };
+        let server = self.database.start(restored, catalog.clone(), source.clone())?;
+        let mut status = self.status.borrow_mut();
+        status.role = Some(Role::Writer);
+        status.epoch = Some(epoch.raw());
+        status.postmaster_pid = Some(server.pid());
+        status.activity = format!("starting {}", D::NAME);
         Ok(Reign {
-            flushes: FlushBuilder::new(marks, catalog.clone(), wal_file_bytes, config.limits.flush_bytes_max)
-                .noting_in(cache.clone()),
-            growth: Growth::new(record, fleet.clone()),
-            copies_known: 0,
-            config,
-            status,
-            stage,
+            process: self,
+            server,
             shipping,
-            memberships,
+            holding,
             floor,
-            postmaster,
-            log,
-            settings,
             catalog,
             source,
-            broker,
-            _serving: serving,
-            replication: Replication::new(walsender, marks.end),
-            timeline: marks.state.timeline,
-            bytes_received: 0,
-            cache: cache.clone(),
-            cache_seen: Instant::now(),
+            copy_changes: 0,
         })
     }
+}
 
-    /// Ships PostgreSQL's log until something ends the reign.
-    async fn run(&mut self, mut stop: watch::Receiver<bool>) -> Ended {
-        match self.ship(&mut stop).await {
-            Ok(()) => Ended::Stopped,
-            Err(ended) => ended,
-        }
-    }
-
+impl<D: Database> Reign<'_, D> {
+    /// Ships the server's log until the server has stopped as it was told, or something ends the reign.
     async fn ship(&mut self, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
         let mut ticks = tokio::time::interval(TICK);
-        let mut durable = self.shipping.durable();
         let mut deadline: Option<Instant> = None;
         loop {
-            let room = self.shipping.shipper.can_submit();
+            let has_room = self.shipping.shipper.can_submit();
             tokio::select! {
-                event = self.shipping.copies.events.recv() => {
-                    let event = event.ok_or_else(|| Ended::Broken("every connection was closed".to_owned()))?;
+                Some(event) = self.shipping.copies.events.recv() => {
                     self.shipping.event(event)?;
                     while let Ok(event) = self.shipping.copies.events.try_recv() {
                         self.shipping.event(event)?;
                     }
                 }
-                event = self.replication.next(), if room => {
-                    let event = event.map_err(|error| broken("replication", &error))?;
-                    // A dead PostgreSQL is noticed at once, not with the next tick.
-                    if event == Event::StreamEnded && self.has_ended(deadline.is_some())? {
-                        return Ok(());
+                received = self.server.receive(), if has_room => {
+                    match received? {
+                        Received::StreamStarted => self.become_available(),
+                        // The reign notices a dead server at once, not with the next tick.
+                        Received::StreamEnded if self.has_ended(deadline.is_some())? => return Ok(()),
+                        Received::StreamEnded | Received::Log => {}
                     }
-                    self.received(event)?;
+                    self.submit_flushes()?;
                 }
                 _ = ticks.tick() => {
-                    self.raise_floor()?;
-                    self.shipping.tick()?;
-                    self.look_after_groups()?;
-                    if self.memberships.tick(&self.growth, &mut self.shipping)? {
-                        self.source.set_copies(self.shipping.copies.reads.clone());
-                    }
-                    self.tell();
-                    self.look_after_cache();
+                    self.tick()?;
                     if self.has_ended(deadline.is_some())? {
                         return Ok(());
                     }
                     if deadline.is_some_and(|deadline| deadline < Instant::now()) {
-                        tracing::warn!("instance.stop: PostgreSQL did not end in time and is killed");
+                        tracing::warn!("instance.stop: {} did not end in time and is killed", D::NAME);
                         return Ok(());
                     }
                 }
                 _ = stop.wait_for(|stop| *stop), if deadline.is_none() => {
                     tracing::info!("instance.stop");
-                    self.status.borrow_mut().state = "stopped".to_owned();
-                    self.replication.stop();
-                    self.postmaster.stop_fast().map_err(|error| broken("stop PostgreSQL", &error))?;
-                    deadline = Some(Instant::now() + Duration::from_millis(self.config.limits.stop_ms_max));
+                    self.process.status.borrow_mut().state = InstanceState::Stopped;
+                    self.server.stop()?;
+                    deadline = Some(Instant::now() + Duration::from_millis(self.process.instance.limits.stop_ms_max));
                 }
             }
-            let now_durable = *durable.borrow_and_update();
-            self.replication.report(now_durable).await;
+            self.server.report(self.source.durable()).await;
         }
     }
 
-    /// Whether PostgreSQL has ended, as it was told to. If it ended by itself, so does the reign.
+    /// What came at once is a few flushes at most: the reign looks at the window before it takes more.
+    fn submit_flushes(&mut self) -> Result<(), Ended> {
+        let written_at_us = now_us().unsigned_abs();
+        while let Some(mut flush) = self.server.next_flush(written_at_us)? {
+            self.floor.ride_along(&mut flush);
+            self.shipping.submit(flush)?;
+        }
+        Ok(())
+    }
+
+    /// Whether the server has ended, as it was told to. If it ended by itself, so does the reign.
     fn has_ended(&mut self, is_stopping: bool) -> Result<bool, Ended> {
-        match self.postmaster.ended().map_err(|error| broken("PostgreSQL", &error))? {
-            Some(how) if !is_stopping => Err(Ended::Broken(format!("PostgreSQL ended ({how})"))),
+        match self.server.ended()? {
+            Some(how) if !is_stopping => Err(Ended::Broken(format!("{} ended ({how})", D::NAME))),
             ended => Ok(ended.is_some()),
         }
     }
 
-    fn raise_floor(&mut self) -> Result<(), Ended> {
-        let (durable, needed) = (self.source.durable(), self.source.lowest_read_point());
-        let floor = self.floor.tick(durable, needed)?;
+    fn tick(&mut self) -> Result<(), Ended> {
+        let durable = self.source.durable();
+        let needed = self
+            .source
+            .lowest_read_point()
+            .min(self.server.log_needed_from(durable));
+        let floor = self.floor.tick(self.holding.holder.record(), durable, needed);
         self.shipping.shipper.raise_floor(floor);
-        Ok(())
-    }
-
-    /// Groups are made before they are needed, and woken when they are read.
-    fn look_after_groups(&mut self) -> Result<(), Ended> {
-        self.growth.tick(&mut self.catalog.borrow_mut(), &mut self.shipping)?;
+        self.shipping.tick()?;
+        self.holding
+            .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping)?;
         self.shipping.wake_wanted()?;
-        if self.copies_known != self.shipping.copies.additions {
-            self.copies_known = self.shipping.copies.additions;
+        if self.copy_changes != self.shipping.copies.changes {
+            self.copy_changes = self.shipping.copies.changes;
             self.source.set_copies(self.shipping.copies.reads.clone());
         }
+        self.tell();
         Ok(())
     }
 
-    fn received(&mut self, event: Event) -> Result<(), Ended> {
-        let mut next = Some(event);
-        while let Some(event) = next {
-            match event {
-                Event::StreamStarted => self.available(),
-                Event::Wal { start, bytes } => {
-                    self.bytes_received += bytes.len() as u64;
-                    LOG_RECEIVED_BYTES.add(bytes.len() as u64);
-                    self.flushes
-                        .push(start, bytes)
-                        .map_err(|error| Ended::Unusable(error.to_string()))?;
-                }
-                Event::Notice(notice) => tracing::info!(%notice, "replication.notice"),
-                _ => {}
-            }
-            // Whatever came at once goes out at once.
-            next = self.replication.ready();
+    /// Tells in the status where everything stands.
+    fn tell(&mut self) {
+        let status = &mut *self.process.status.borrow_mut();
+        self.server.tick(status);
+        self.holding.tell(status);
+        let (shipper, catalog) = (&self.shipping.shipper, self.catalog.borrow());
+        let page_bytes = D::ENGINE.page_bytes() as u64;
+        (status.durable, status.floor) = (shipper.durable(), shipper.floor());
+        status.durable_lsn = Some(status.durable.to_string());
+        status.floor_lsn = Some(status.floor.to_string());
+        status.in_flight_bytes = self.server.log_end().raw().saturating_sub(status.durable.raw());
+        status.size_bytes = catalog.blocks() * page_bytes;
+        status.groups = catalog.stripes.groups_count() as u64;
+        status.free_bytes = catalog.stripes.free_blocks() * page_bytes;
+        status.retention_seconds = self.floor.window_seconds();
+        status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
+        status.pages_read = self.source.pages_read.get();
+        status.copies = shipper.standing();
+        let silent = status.copies.iter().filter(|copy| !copy.live);
+        status.quorum.missing = silent.map(|copy| copy.member.node.clone()).collect();
+        (status.quorum.write, status.quorum.read) = (shipper.writable().into(), shipper.readable().into());
+    }
+
+    fn become_available(&mut self) {
+        if self.process.stage.replace(Stage::Available) != Stage::Available {
+            let status = &mut *self.process.status.borrow_mut();
+            (status.state, status.activity, status.failure) = (InstanceState::Available, String::new(), None);
+            tracing::info!("instance.available");
         }
-        let written_at_us = now_us().unsigned_abs();
-        while let Some(mut flush) = self
-            .flushes
-            .next(written_at_us)
-            .map_err(|error| Ended::Unusable(error.to_string()))?
-        {
-            self.floor.ride_along(&mut flush);
+    }
+
+    /// Keeps what the server left, if it ended in order or never came to begin.
+    async fn end_in_order(&mut self) -> Result<(), Ended> {
+        if !self.server.complete_log()? {
+            return Ok(());
+        }
+        let deadline = Instant::now() + COMPLETION_LIMIT;
+        while let Some(flush) = self.server.next_flush(now_us().unsigned_abs())? {
+            self.wait_for(deadline, Shipper::can_submit).await?;
             self.shipping.submit(flush)?;
-            // One read is at most a few flushes; the window is looked at before the next read.
+        }
+        let end = self.server.log_end();
+        self.wait_for(deadline, |shipper| shipper.durable() == end).await?;
+        self.server
+            .bequeath(Position::new(self.shipping.shipper.epoch(), end))?;
+        tracing::info!(%end, "instance.end: in order");
+        match self.shipping.until(LAST_COPIES_LIMIT, Shipper::has_told_the_end).await {
+            // The connections send it meanwhile.
+            Ok(true) => tokio::time::sleep(2 * TICK).await,
+            told => tracing::info!(
+                ?told,
+                "instance.end: storage nodes that end now keep log for each other"
+            ),
         }
         Ok(())
     }
 
-    /// PostgreSQL streams its log: commits return.
-    fn available(&mut self) {
-        if self.stage.replace(Stage::Available) == Stage::Available {
-            return;
+    async fn wait_for(&mut self, deadline: Instant, is_reached: impl Fn(&Shipper) -> bool) -> Result<(), Ended> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        match self.shipping.until(left, is_reached).await? {
+            true => Ok(()),
+            false => Err(Ended::Broken(
+                "no write quorum took the end of the log in time".to_owned(),
+            )),
         }
-        {
-            let mut status = self.status.borrow_mut();
-            status.activity = String::new();
-            status.state = "available".to_owned();
-            status.failure = None;
-        }
-        tracing::info!("instance.available");
-        self.log.has_started();
-        let (settings, directory) = (self.settings.clone(), self.config.directory.clone());
-        // Syncs take their time, and commits shall not wait for them.
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = settings.keep(&directory) {
-                tracing::warn!(%error, "settings.keep: those that worked before stay the ones to go back to");
-            }
-        });
     }
 }

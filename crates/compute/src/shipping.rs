@@ -6,19 +6,17 @@ use std::time::Duration;
 
 use node_link::LinkEvent;
 use quorum::Membership;
-use skeleton::Skeleton;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, Interval};
 use units::{Epoch, GroupId, Lsn, Position, SegmentId};
-use volume::{FlushParts, GroupMembers, Share, Shipper, ShipperEffect};
-use wal::{DecodedRecord, Marks};
-use wire_format::{Item, Member};
+use volume::{FlushParts, GroupMembers, Shipper, ShipperEffect};
+use wire_format::Member;
 
 use crate::copies::{Copies, LogEvent};
+use crate::ended::{Ended, broken};
 use crate::groups::Groups;
 use crate::metrics::{COMMIT_SECONDS, COPY_REFUSALS, FLUSH_BYTES, FLUSHES_IN_FLIGHT};
-use crate::reign::{Ended, broken};
-use crate::replication::now_us;
+use crate::system::now_us;
 
 /// How often the shipper is told that time passes.
 pub(crate) const TICK: Duration = Duration::from_millis(10);
@@ -151,49 +149,25 @@ impl Shipping {
         Ok(())
     }
 
-    /// Ships the shutdown checkpoint like any record, and waits until it is durable: before PostgreSQL writes behind it. `marks`
-    /// are as of its beginning; the answer's are as of its end.
-    pub(crate) async fn ship_checkpoint(
-        &mut self,
-        skeleton: &Skeleton,
-        mut marks: Marks,
-        limit: Duration,
-    ) -> Result<Marks, Ended> {
-        let unreadable = |error: &dyn std::fmt::Display| broken("the shutdown checkpoint", error);
-        let record = &skeleton.checkpoint;
-        let decoded = DecodedRecord::decode(&record.bytes).map_err(|error| unreadable(&error))?;
-        let advanced = marks.advance(&decoded, record.start, record.end);
-        advanced.map_err(|error| unreadable(&error))?;
-        let mut encoded = Vec::new();
-        marks.encode(&mut encoded);
-        self.submit(FlushParts {
-            end: record.end,
-            boundary: record.end,
-            first: Share::of(vec![Item::Record {
-                end: record.end,
-                bytes: record.bytes.clone().into(),
-            }]),
-            marks: encoded.into(),
-            written_at_us: now_us().unsigned_abs(),
-            ..FlushParts::default()
-        })?;
-        let began = Instant::now();
-        let mut ticks = tokio::time::interval(TICK);
-        while self.shipper.durable() < record.end {
-            tokio::select! {
-                event = self.copies.events.recv() => {
-                    let event = event.ok_or_else(|| Ended::Broken("every connection was closed".to_owned()))?;
-                    self.event(event)?;
-                }
-                _ = ticks.tick() => self.tick()?,
-            }
-            if limit < began.elapsed() {
-                return Err(Ended::Broken(
-                    "no write quorum took the first record of the reign".to_owned(),
-                ));
-            }
+    /// Waits for the next answer of a copy, or the next tick, and takes it.
+    pub(crate) async fn go_on(&mut self, ticks: &mut Interval) -> Result<(), Ended> {
+        tokio::select! {
+            Some(event) = self.copies.events.recv() => self.event(event),
+            _ = ticks.tick() => self.tick(),
         }
-        Ok(marks)
+    }
+
+    /// Goes on until the shipper is as wanted. `false`: it was not within the limit.
+    pub(crate) async fn until(
+        &mut self,
+        limit: Duration,
+        is_reached: impl Fn(&Shipper) -> bool,
+    ) -> Result<bool, Ended> {
+        let (began, mut ticks) = (Instant::now(), tokio::time::interval(TICK));
+        while !is_reached(&self.shipper) && began.elapsed() < limit {
+            self.go_on(&mut ticks).await?;
+        }
+        Ok(is_reached(&self.shipper))
     }
 
     fn perform(&mut self) -> Result<(), Ended> {

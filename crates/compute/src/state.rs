@@ -1,22 +1,14 @@
-//! PostgreSQL's state as of the volume's end: catalog, transaction status, the end of the log.
+//! Reads catalog and pages as of one position, before a server runs or without one.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use skeleton::blob::Blob;
-use skeleton::status_files::{self, StatusRange};
-use skeleton::tablespaces::is_in_users_tablespace;
-use skeleton::{ControlFile, SkeletonInputs, blob};
 use tokio::time::{Instant, timeout_at};
-use units::{Epoch, Lsn, Page, PageKey, Position, RelationKey, fork};
+use units::{Epoch, Lsn, PageKey, Position};
 use volume::stripes::Geometry;
-use wal::{Marks, Prepare};
 use wire_format::{CatalogKey, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
-use crate::log::LogReader;
-use crate::log_end;
 use crate::pages::Copy;
 
 /// Pages asked for at once.
@@ -27,27 +19,17 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How long one copy may take for an answer before the next is asked; doubles once all were asked, because all may be slow.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Why the state could not be read.
+/// No copy could answer.
 #[derive(Debug, thiserror::Error)]
-pub enum StateError {
-    /// No copy could answer.
-    #[error("{what} could not be read from any copy: {why}")]
-    Unreachable {
-        /// What.
-        what: &'static str,
-        /// What the last one said.
-        why: String,
-    },
-    /// The volume does not have what it must have.
-    #[error("the volume has no usable {0}")]
-    Missing(&'static str),
-    /// The control file is not one.
-    #[error(transparent)]
-    Control(#[from] skeleton::ControlFileError),
+#[error("{what} could not be read from any copy: {why}")]
+pub struct Unreachable {
+    what: &'static str,
+    /// What the last one said.
+    why: String,
 }
 
 /// Reads as of one position, from whichever copy is complete enough.
-pub(crate) struct StateReader {
+pub struct StateReader {
     pub(crate) copies: Vec<Rc<Copy>>,
     pub(crate) epoch: Epoch,
     pub(crate) at: Lsn,
@@ -56,12 +38,12 @@ pub(crate) struct StateReader {
 
 impl StateReader {
     /// Asks one copy after the other until one answers with something that `useful` takes.
-    pub(crate) async fn ask<T>(
+    pub async fn ask<T>(
         &self,
         what: &'static str,
         request: impl Fn(&Copy) -> Request,
         useful: impl Fn(Response) -> Result<T, String>,
-    ) -> Result<T, StateError> {
+    ) -> Result<T, Unreachable> {
         let deadline = Instant::now() + self.limit;
         let mut patience = PATIENCE;
         let mut why = "no copy is connected".to_owned();
@@ -85,11 +67,11 @@ impl StateReader {
             patience *= 2;
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        Err(StateError::Unreachable { what, why })
+        Err(Unreachable { what, why })
     }
 
     /// The whole catalog.
-    pub(crate) async fn catalog(&self, geometry: Geometry, groups_count: usize) -> Result<Catalog, StateError> {
+    pub(crate) async fn catalog(&self, geometry: Geometry, groups_count: usize) -> Result<Catalog, Unreachable> {
         let mut catalog = Catalog::new(geometry, groups_count);
         let mut after: Option<CatalogKey> = None;
         loop {
@@ -119,7 +101,7 @@ impl StateReader {
     }
 
     /// Pages of one fork.
-    pub(crate) async fn pages(&self, first: PageKey, count: u32) -> Result<Vec<Page>, StateError> {
+    pub async fn pages(&self, first: PageKey, count: u32) -> Result<Vec<SentPage>, Unreachable> {
         let mut pages = Vec::new();
         while (pages.len() as u32) < count {
             let done = pages.len() as u32;
@@ -137,90 +119,14 @@ impl StateReader {
                 Response::Pages(pages) if pages.len() == wanted as usize => Ok(pages),
                 other => Err(said(other)),
             });
-            pages.extend(part.await?.iter().map(SentPage::to_page));
+            pages.extend(part.await?);
         }
         Ok(pages)
-    }
-
-    async fn status(&self, range: &StatusRange, into: &mut BTreeMap<PageKey, Page>) -> Result<(), StateError> {
-        for (first, count) in range.runs() {
-            let first = range.array.fork(fork::MAIN).page(first);
-            let pages = self.pages(first, count).await?;
-            into.extend((first.block..).map(|block| first.fork.page(block)).zip(pages));
-        }
-        Ok(())
-    }
-
-    /// Everything that a skeleton is made from.
-    pub(crate) async fn skeleton_inputs(
-        &self,
-        catalog: &Catalog,
-        log: &mut LogReader,
-        marks: Marks,
-        time: i64,
-    ) -> Result<SkeletonInputs, StateError> {
-        let control = catalog
-            .blobs()
-            .get(blob::CONTROL_FILE)
-            .ok_or(StateError::Missing("control file"))?;
-        let control = ControlFile::parse(control)?;
-        let mut inputs = SkeletonInputs {
-            last_page: log_end::last_page(log, &marks, &control, catalog.blobs().get(blob::IMPORTED_LOG_END)).await,
-            control,
-            databases: Vec::new(),
-            relation_maps: Vec::new(),
-            prepared: Vec::new(),
-            tablespaces: catalog.tablespaces().map(|(tablespace, _)| tablespace).collect(),
-            with_files: catalog
-                .relations()
-                .filter(|relation| is_in_users_tablespace(*relation))
-                .collect(),
-            origins: BTreeMap::new(),
-            status_pages: BTreeMap::new(),
-            init_forks: Vec::new(),
-            time,
-            marks,
-        };
-        for (name, value) in catalog.blobs() {
-            match Blob::parse(name) {
-                Some(Blob::Database { tablespace, database }) => inputs.databases.push((tablespace, database)),
-                Some(Blob::RelationMap { tablespace, database }) => {
-                    inputs.relation_maps.push((tablespace, database, value.to_vec()));
-                }
-                Some(Blob::TwoPhase { transaction }) => {
-                    match Prepare::read(value) {
-                        Ok(prepared) => inputs.with_files.extend(prepared.relations()),
-                        Err(error) => tracing::warn!(transaction, %error, "skeleton.prepared_transaction"),
-                    }
-                    inputs.prepared.push((transaction, value.to_vec()));
-                }
-                Some(Blob::Origin { origin }) => {
-                    let position =
-                        blob::position(value).ok_or(StateError::Missing("position of a replication origin"))?;
-                    inputs.origins.insert(origin, position);
-                }
-                Some(Blob::ControlFile | Blob::ImportedLogEnd | Blob::Tablespace { .. }) | None => {}
-            }
-        }
-        for range in status_files::needed(&inputs.marks) {
-            self.status(&range, &mut inputs.status_pages).await?;
-        }
-        let oldest = wal::multixact_offset_page(inputs.marks.state.oldest_multixact);
-        let oldest = inputs.status_pages.get(&oldest);
-        let oldest = oldest.and_then(|page| status_files::oldest_offset(&inputs.marks, page));
-        let members = status_files::needed_members(&inputs.marks, oldest);
-        self.status(&members, &mut inputs.status_pages).await?;
-        let init: Vec<(RelationKey, u32)> = catalog.init_forks().collect();
-        for (relation, blocks) in init {
-            let pages = self.pages(relation.fork(fork::INIT).page(0), blocks).await?;
-            inputs.init_forks.push((relation, pages));
-        }
-        Ok(inputs)
     }
 }
 
 /// What a copy said instead of an answer.
-pub(crate) fn said(response: Response) -> String {
+pub fn said(response: Response) -> String {
     match response {
         Response::Refused(refusal) => refusal.to_string(),
         _ => "an answer to another question".to_owned(),
@@ -229,10 +135,10 @@ pub(crate) fn said(response: Response) -> String {
 
 #[cfg(test)]
 mod tests {
-    use units::ForkKey;
+    use units::{ForkKey, RelationKey, fork};
 
     use super::*;
-    use crate::broker::Forks;
+    use crate::catalog::Forks;
     use crate::fake_node::{Node, copy, on_one_thread};
 
     fn fork(relation: u32) -> ForkKey {
@@ -282,7 +188,7 @@ mod tests {
                 reader.pages(fork(9).page(0), 1),
             );
             let error = pages.await.expect("within its limit").expect_err("nobody answers");
-            assert!(matches!(error, StateError::Unreachable { .. }), "{error}");
+            assert!(error.why.contains("no answer in time"), "{error}");
         });
     }
 

@@ -9,38 +9,79 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
-use units::Lsn;
+use units::{GroupId, Lsn};
 use volume::CopyStanding;
+use volume::fleet::Fleet;
+use volume::record::MemberRecord;
 
 /// Pause after nobody could be let in, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// What an instance does for its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// It holds the epoch.
+    Writer,
+}
+
+/// How far an instance is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum InstanceState {
+    /// No commit returns yet.
+    #[default]
+    Starting,
+    /// Its server runs, and its log is shipped.
+    Available,
+    /// It was told to end.
+    Stopped,
+}
+
+/// Whether there are copies enough.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Quorum {
+    /// There are.
+    Ok,
+    /// There are not, or the instance does not know yet.
+    #[default]
+    #[serde(other)]
+    Lost,
+}
+
+impl From<bool> for Quorum {
+    fn from(holds: bool) -> Quorum {
+        if holds { Quorum::Ok } else { Quorum::Lost }
+    }
+}
 
 /// Where the instance stands. Numbers are counts since the start of the process unless they say otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct InstanceStatus {
     /// Name of the instance.
     pub name: String,
-    /// `writer`, or null while it has no reign.
-    pub role: Option<String>,
-    /// `starting`, `available`, `stopped` or `failed`.
-    pub state: String,
+    /// None while it has no reign.
+    pub role: Option<Role>,
+    /// How far it is.
+    pub state: InstanceState,
     /// What it is doing right now, in words.
     pub activity: String,
-    /// What keeps PostgreSQL from starting, if a person has to put it right: what is wrong, and in a last line that begins with
+    /// What keeps the server from starting, if a person has to put it right: what is wrong, and in a last line that begins with
     /// `hint:` what to do. Absent while nothing is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// Its reign.
     pub epoch: Option<u64>,
-    /// PostgreSQL's postmaster.
+    /// The server's first process.
     pub postmaster_pid: Option<u32>,
     /// This process.
     pub process_pid: u32,
-    /// Where PostgreSQL listens.
+    /// Where the server listens.
     pub address: String,
     /// The volume's durable LSN.
     pub durable_lsn: Option<String>,
-    /// Log received from PostgreSQL and not durable yet, in bytes.
+    /// Log received from the server and not durable yet, in bytes.
     pub in_flight_bytes: u64,
     /// Bytes of all relation forks in the volume.
     pub size_bytes: u64,
@@ -59,13 +100,13 @@ pub struct InstanceStatus {
     pub floor: Lsn,
     /// Bytes sent to storage nodes, framing and all copies included.
     pub log_bytes_shipped: u64,
-    /// Bytes of log received from PostgreSQL.
+    /// Bytes of log received from the server.
     pub log_bytes_received: u64,
     /// Pages read from storage nodes, also those that were read ahead.
     pub pages_read: u64,
     /// Of what backends asked for: pages that had been read ahead.
     pub pages_read_ahead: u64,
-    /// The page cache on the writer's host; null while PostgreSQL has none.
+    /// The page cache on the writer's host; null while the server has none.
     #[serde(default)]
     pub cache: Option<CacheStatus>,
     /// Which quorums hold.
@@ -91,9 +132,9 @@ pub struct CacheStatus {
     pub size_bytes: u64,
     /// Of that: pages that are there.
     pub used_bytes: u64,
-    /// Pages that PostgreSQL wanted and that were there, since it started.
+    /// Pages that the server wanted and that were there, since it started.
     pub hits: u64,
-    /// Pages that PostgreSQL wanted and that were not.
+    /// Pages that the server wanted and that were not.
     pub misses: u64,
     /// Disk that it may take for pages that have no place in memory; 0: none.
     pub disk_size_bytes: u64,
@@ -101,7 +142,7 @@ pub struct CacheStatus {
     pub disk_used_bytes: u64,
     /// Of the misses: pages that were on disk.
     pub disk_hits: u64,
-    /// Why PostgreSQL does without the cache, if it should have one.
+    /// Why the server does without the cache, if it should have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
     /// Why the disk is not used any more, if it should be.
@@ -129,13 +170,28 @@ pub struct ChangeStatus {
     pub why: Option<String>,
 }
 
+impl ChangeStatus {
+    /// How far a new copy is.
+    pub(crate) fn of(group: GroupId, joining: &MemberRecord, activity: &str, fleet: &Fleet) -> ChangeStatus {
+        let report = fleet.report_of(joining);
+        ChangeStatus {
+            group: group.raw(),
+            joining: joining.node.clone(),
+            activity: activity.to_owned(),
+            copied_bytes: report.map_or(0, |report| report.copied_bytes),
+            copied_bytes_expected: report.map_or(0, |report| report.copied_bytes_expected),
+            ..ChangeStatus::default()
+        }
+    }
+}
+
 /// Which quorums hold, and who is missing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct QuorumStatus {
-    /// `ok` or `lost`.
-    pub write: String,
-    /// `ok` or `lost`.
-    pub read: String,
+    /// For commits.
+    pub write: Quorum,
+    /// For an opening.
+    pub read: Quorum,
     /// Storage nodes that do not answer.
     pub missing: Vec<String>,
 }

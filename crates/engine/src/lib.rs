@@ -4,10 +4,10 @@
 //! know of the inside is behind [`Engine`], which `redo` implements for PostgreSQL.
 //!
 //! Invariants:
-//! - Both functions are total: any bytes give a value or an error, never a panic.
-//! - Both are pure: the same arguments give the same answer on every copy, for ever.
+//! - Its functions are total: any bytes give a value or an error, never a panic.
+//! - They are pure: the same arguments give the same answer on every copy, for ever.
 
-use units::{ForkKey, Lsn, Page, PageKey};
+use units::{EngineId, ForkKey, Lsn, PageKey};
 
 /// One thing that a log record does to the volume's pages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,11 +71,14 @@ pub enum EngineError {
 
 /// A database engine, as the storage sees it.
 pub trait Engine: Send + Sync {
+    /// Whose log it reads, and how large the pages are that it is given.
+    fn id(&self) -> EngineId;
+
     /// Appends to `touches` what the record does to pages, each page at most once, in the record's own order. `end` is
     /// the record's LSN.
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError>;
 
     /// Applies the record to one page that it touches. `page` is the version just before the record (zeros if there is
     /// none); on an error its content is undefined.
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError>;
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError>;
 }

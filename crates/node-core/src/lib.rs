@@ -8,9 +8,11 @@
 //! - A turn that the journal does not take leaves no trace in any segment, and all of its answers are refusals.
 //! - A segment that is to be removed decides nothing more.
 
+mod engines;
 pub mod reads;
 mod segments;
 mod turn;
 
+pub use engines::Engines;
 pub use segments::{NotMended, Segments, Standing};
 pub use turn::{Question, Turn};

@@ -3,7 +3,6 @@
 use page_store::{PageStore, PassPart, ReadError};
 use segment::{PartId, Read, Taken};
 use units::{Epoch, Position, SegmentId};
-use wire_format::SentPage;
 use wire_format::message::{Refusal, Request, Response, VersionCursor, Versions};
 
 /// Bytes of batches in one answer, whatever was asked for: with one long batch more it still fits into a frame.
@@ -30,10 +29,7 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
             read_point,
             first,
             count,
-        } => {
-            let pages = store.read_pages(id, &path, read_point, first, count)?;
-            Response::Pages(pages.into_iter().map(SentPage::from).collect())
-        }
+        } => Response::Pages(store.read_pages(id, &path, read_point, first, count)?),
         Read::Catalog {
             path,
             read_point,

@@ -9,13 +9,15 @@ use segment::{CopySlots, Effect, Forgets, Link, MendStep, PartId, Segment, Segme
 use units::{Position, SegmentId};
 use wire_format::message::{Refusal, Request, Response};
 
-use crate::Turn;
+use crate::engines::Engines;
+use crate::turn::Turn;
 
 /// All segments of a node, by their names.
 #[derive(Clone, Default, Debug)]
 pub struct Segments {
     all: BTreeMap<SegmentId, Segment>,
     slots: CopySlots,
+    engines: Engines,
 }
 
 /// How far a segment is, for the store: what may be folded, and what of the journal may go.
@@ -71,8 +73,11 @@ fn link(batch: RecoveredBatch) -> Link {
 
 impl Segments {
     /// What a node finds when it starts. The error names the segment whose state cannot be read.
-    pub fn recover(found: Vec<RecoveredSegment>) -> Result<Segments, (SegmentId, StateError)> {
-        let mut segments = Segments::default();
+    pub fn recover(found: Vec<RecoveredSegment>, engines: Engines) -> Result<Segments, (SegmentId, StateError)> {
+        let mut segments = Segments {
+            engines,
+            ..Segments::default()
+        };
         for found in found {
             let id = found.segment;
             let state = SegmentState::decode(found.state).map_err(|error| (id, error))?;
@@ -93,8 +98,9 @@ impl Segments {
         match (self.staying(turn, id), request) {
             (Some(segment), _) => segment.request(request, &mut effects),
             (None, Request::RemoveSegment { .. }) => effects.push(Effect::Answer(Response::SegmentRemoved)),
-            (None, Request::CreateSegment { .. }) if !turn.removed.contains(&id) => {
-                match Segment::create(request, &mut effects) {
+            (None, Request::CreateSegment { engine, .. }) if !turn.removed.contains(&id) => {
+                let known = self.engines.find(engine).map_err(|what| Refusal::Malformed { what });
+                match known.and_then(|_| Segment::create(request, &mut effects)) {
                     Ok(segment) => drop(self.all.insert(id, segment)),
                     Err(refusal) => effects.push(Effect::Answer(Response::Refused(refusal))),
                 }

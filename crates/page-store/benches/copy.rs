@@ -13,7 +13,7 @@ use engine::{Engine, EngineError, Touch};
 use io::RealDisk;
 use page_store::{Horizon, JournalEntry, PageStore, PassPart, Progress, StoreConfig};
 use timeline::{Branch, Path};
-use units::{Epoch, ForkKey, GroupId, Lsn, PAGE_BYTES, Page, PageKey, Position, RelationKey, SegmentId, VolumeId};
+use units::{EngineId, Epoch, ForkKey, GroupId, Lsn, PAGE_BYTES, PageKey, Position, RelationKey, SegmentId, VolumeId};
 use wire_format::message::{Response, VersionCursor, VersionsAsked};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item, frame};
 
@@ -63,6 +63,10 @@ impl Overlay {
 }
 
 impl Engine for Overlay {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, record: &[u8], _: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         touches.push(Touch::Page {
             key: FORK.page(Overlay::block(record)),
@@ -71,10 +75,10 @@ impl Engine for Overlay {
         Ok(())
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, _: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, _: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         let at = end.raw() as usize % (PAGE_BYTES / 2);
         let content = &record[5..];
-        page.bytes_mut()[at..at + content.len()].copy_from_slice(content);
+        page[at..at + content.len()].copy_from_slice(content);
         Ok(())
     }
 }

@@ -79,7 +79,7 @@ impl Chain {
         let image = Item::Image {
             end: self.records[0].start,
             key: self.key,
-            page: self.before.clone(),
+            page: self.before.clone().into(),
         };
         let record = |record: &Record| Item::Record {
             end: record.end,

@@ -1,6 +1,5 @@
 //! What may be dropped of one key's versions when they are written anew.
 
-use bytes::Bytes;
 use units::{ForkKey, Lsn, PageKey};
 use wire_format::versions::Extent;
 
@@ -125,7 +124,7 @@ impl<'a> Folder<'a> {
             Ok(image) => {
                 let image = Version {
                     position: newest,
-                    value: Value::Image(Bytes::copy_from_slice(image.bytes())),
+                    value: Value::Image(image.into()),
                 };
                 versions.splice(..old, [image]);
             }

@@ -1,7 +1,7 @@
 //! What the store keeps versions of, and the versions.
 
 use bytes::Bytes;
-use units::{ForkKey, PAGE_BYTES, PageKey, Position, RelationKey};
+use units::{ForkKey, PageKey, Position, RelationKey, is_page_size};
 use wire_format::codec::{Reader, Writer};
 use wire_format::{CatalogKey, CodecError};
 
@@ -209,7 +209,7 @@ impl Version {
             DELTA | DELTA_FROM_NOTHING | ENTRY | HEADER | UNREADABLE_RECORD | BATCH_RECORDS => {
                 input.skip_bytes("version").map(drop)
             }
-            IMAGE if input.skip_bytes("image")? == PAGE_BYTES => Ok(()),
+            IMAGE if is_page_size(input.skip_bytes("image")?) => Ok(()),
             TRUNCATED => input.u32("truncation").map(drop),
             ENTRY_GONE => Ok(()),
             _ => Err(CodecError::Malformed("version")),
@@ -225,7 +225,7 @@ impl Version {
             },
             IMAGE => {
                 let page = input.bytes("image")?;
-                if page.len() != PAGE_BYTES {
+                if !is_page_size(page.len()) {
                     return Err(CodecError::Malformed("image"));
                 }
                 Value::Image(page)
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn skipping_and_reading_a_version_end_at_the_same_byte() {
         for kind in 0..=u8::MAX {
-            for (announced, given) in [(0, 0), (3, 2), (3, 4), (PAGE_BYTES, PAGE_BYTES), (1 << 40, 1)] {
+            for (announced, given) in [(0, 0), (3, 2), (3, 4), (8192, 8192), (16384, 16384), (1 << 40, 1)] {
                 let mut out = Writer::default();
                 out.position(Position::ZERO);
                 out.u8(kind);

@@ -21,6 +21,7 @@ mod cache;
 mod catalog;
 mod config;
 mod damage;
+mod engines;
 mod fold;
 mod header;
 mod incoming;
@@ -54,6 +55,7 @@ mod versions;
 
 pub use activity::{Activity, CacheUse};
 pub use config::StoreConfig;
+pub use engines::EngineChoice;
 pub use incoming::PassPart;
 pub use journal::AppendError;
 pub use journal_entry::JournalEntry;

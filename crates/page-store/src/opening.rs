@@ -11,7 +11,6 @@ use std::io as std_io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, RwLock};
 
-use engine::Engine;
 use io::Disk;
 use units::SegmentId;
 use wire_format::EncodedBatch;
@@ -20,6 +19,7 @@ use crate::activity::Counters;
 use crate::cache::Cache;
 use crate::config::StoreConfig;
 use crate::damage::Loss;
+use crate::engines::EngineChoice;
 use crate::journal::{AppendError, Journal, is_full};
 use crate::journal_files::{self, JournalFiles};
 use crate::journal_scan;
@@ -43,14 +43,14 @@ type Segments = BTreeMap<SegmentId, Arc<SegmentStore>>;
 
 impl PageStore {
     /// Opens the store on `disk`, or makes an empty one. When it returns, everything that it found is durable.
-    pub fn open(disk: Arc<dyn Disk>, config: StoreConfig, engine: Arc<dyn Engine>) -> Result<Opened, OpenError> {
+    pub fn open(disk: Arc<dyn Disk>, config: StoreConfig, engines: impl EngineChoice) -> Result<Opened, OpenError> {
         let mut manifest = Manifest::load(&*disk)?;
         let scan = journal_scan::scan(&*disk)?;
         let recovered = recovery::recover(&*disk, &scan)?;
         forget_removed(&*disk, &mut manifest, &recovered)?;
         remove_orphans(&*disk, &manifest)?;
         let indexes = Arc::new(Cache::new(config.index_cache_bytes_max));
-        let (segments, damage_is_new) = open_segments(&disk, &indexes, &config, &mut manifest, &recovered)?;
+        let (segments, damage_is_new) = open_segments(&disk, &indexes, &config, &engines, &mut manifest, &recovered)?;
         let damage_saved = !damage_is_new || save(&*disk, &manifest)?;
         recovered.secure(&*disk)?;
         let reserve = Reserve::open(disk.clone(), config.journal_file_bytes, &scan.spares, &recovered.unused);
@@ -81,7 +81,7 @@ impl PageStore {
             indexes,
             pages: Cache::new(config.page_cache_bytes_max),
             disk,
-            engine,
+            engines: Box::new(engines),
             config,
             handed_over: AtomicU64::new(journal.end),
             journal: Mutex::new(journal),
@@ -107,12 +107,16 @@ fn open_segments(
     disk: &Arc<dyn Disk>,
     indexes: &Arc<IndexCache>,
     config: &StoreConfig,
+    engines: &dyn EngineChoice,
     manifest: &mut Manifest,
     recovered: &Recovered,
 ) -> Result<(Segments, bool), OpenError> {
     let mut segments = BTreeMap::new();
     let mut damage_is_new = false;
-    for segment in recovered.states.keys() {
+    for (segment, state) in &recovered.states {
+        let engine = engines
+            .engine_of(state)
+            .map_err(|why| OpenError::Engine(*segment, why))?;
         let known = manifest.segments.entry(*segment).or_default();
         let found = (known.loss, known.layers.len());
         if recovered.rot {
@@ -126,7 +130,7 @@ fn open_segments(
             tracing::error!(%segment, "store.open: something is lost, the segment has no vote and gives no pages");
         }
         damage_is_new |= (known.loss, layers.len()) != found;
-        let store = SegmentStore::new(*segment, config, layers, known.through_offset, known.loss);
+        let store = SegmentStore::new(*segment, engine, config, layers, known.through_offset, known.loss);
         segments.insert(*segment, Arc::new(store));
     }
     Ok((segments, damage_is_new))

@@ -3,10 +3,10 @@
 use std::io as std_io;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use engine::{Engine, EngineError};
+use engine::EngineError;
 use timeline::Path;
-use units::{ForkKey, Lsn, PAGE_BYTES, Page, PageKey, Position, SegmentId};
+use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
+use wire_format::SentPage;
 
 use crate::cache::Cache;
 use crate::journal::is_full;
@@ -114,14 +114,14 @@ impl Truncations {
     }
 }
 
-/// Bytes that a page takes in the cache, about.
-const MADE_PAGE_BYTES: usize = PAGE_BYTES + 128;
+/// Bytes that a page takes in the cache beside its own, about.
+const MADE_PAGE_EXTRA_BYTES: usize = 128;
 
 /// A page as it was made from every visible version up to `newest`. Any path that sees `newest` sees the same ones.
 pub(crate) struct MadePage {
     generation: u64,
     newest: Position,
-    page: Page,
+    page: SentPage,
 }
 
 /// Pages that were made.
@@ -129,7 +129,6 @@ pub(crate) type PageCache = Cache<(SegmentId, PageKey), Arc<MadePage>>;
 
 /// What a read needs besides the segment.
 pub(crate) struct Reading<'a> {
-    pub(crate) engine: &'a dyn Engine,
     pub(crate) blocks: &'a BlockCache,
     pub(crate) pages: &'a PageCache,
     /// Whether somebody is shown what it makes: pages stay in the cache, and are refused if versions that they need may be folded.
@@ -191,7 +190,7 @@ impl Reading<'_> {
     }
 
     /// The page as of the read point.
-    pub(crate) fn page(&self, segment: &SegmentStore, key: PageKey, read_point: Lsn) -> Result<Page, ReadError> {
+    pub(crate) fn page(&self, segment: &SegmentStore, key: PageKey, read_point: Lsn) -> Result<SentPage, ReadError> {
         // Before any version is looked at: one that comes late from now on spoils what is made here.
         let generation = segment.generation();
         let (page, newest) = self.make(segment, key, read_point)?;
@@ -206,7 +205,8 @@ impl Reading<'_> {
                 newest,
                 page: page.clone(),
             };
-            self.pages.insert((segment.id, key), Arc::new(made), MADE_PAGE_BYTES);
+            self.pages
+                .insert((segment.id, key), Arc::new(made), page.len() + MADE_PAGE_EXTRA_BYTES);
         }
         Ok(page)
     }
@@ -217,13 +217,13 @@ impl Reading<'_> {
         segment: &SegmentStore,
         key: PageKey,
         read_point: Lsn,
-    ) -> Result<(Page, Option<Position>), ReadError> {
+    ) -> Result<(SentPage, Option<Position>), ReadError> {
         let made = self.made_before(segment, key, read_point);
         let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
         let versions = segment.visible(&Key::Page(key), self.path, after, read_point, self.blocks)?;
         let marks = segment.marks(key.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
-        self.make_of(key, read_point, made, versions, (&marks, &truncations))
+        self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))
     }
 
     /// `count` pages from `first` on, as of the read point, found with one search. Nobody is expected to ask for them again soon:
@@ -234,17 +234,17 @@ impl Reading<'_> {
         first: PageKey,
         count: u32,
         read_point: Lsn,
-    ) -> Result<Vec<Page>, ReadError> {
+    ) -> Result<Vec<SentPage>, ReadError> {
         let end = first.block.saturating_add(count);
         let run = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks)?;
         let marks = segment.marks(first.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
         let pages = (first.block..end).zip(run).map(|(block, versions)| {
             let key = first.fork.page(block);
-            let (page, _) = self.make_of(key, read_point, None, versions, (&marks, &truncations))?;
+            let (page, _) = self.make_of(segment, key, read_point, None, versions, (&marks, &truncations))?;
             Ok(page)
         });
-        let pages: Result<Vec<Page>, ReadError> = pages.collect();
+        let pages: Result<Vec<SentPage>, ReadError> = pages.collect();
         segment.check_not_folded(read_point)?;
         pages
     }
@@ -252,15 +252,16 @@ impl Reading<'_> {
     /// The page out of its visible versions above those that are in `made`.
     fn make_of(
         &self,
+        segment: &SegmentStore,
         key: PageKey,
         read_point: Lsn,
         made: Option<Arc<MadePage>>,
         mut versions: Vec<Version>,
         (marks, truncations): (&Marks, &Truncations),
-    ) -> Result<(Page, Option<Position>), ReadError> {
+    ) -> Result<(SentPage, Option<Position>), ReadError> {
         if versions.is_empty() && made.is_none() {
             self.check_readable(marks, Position::ZERO, read_point)?;
-            return Ok((Page::zeroed(), None));
+            return Ok((materialise(segment, key, None, &[])?, None));
         }
         let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
         let gone = truncations.last(key.block);
@@ -271,37 +272,33 @@ impl Reading<'_> {
         let versions = &versions[base.unwrap_or(0)..];
         let start = made.filter(|_| gone <= after && base.is_none());
         let start = start.map(|made| made.page.clone());
-        let page = materialise(self.engine, key, start, versions)?;
+        let page = materialise(segment, key, start, versions)?;
         Ok((page, versions.last().map(|newest| newest.position)))
     }
 }
 
-/// The page after all of these versions, oldest first. Without a start it begins with zeros.
+/// The page after all of these versions, oldest first, of which only the oldest may be an image. Without one, or a start, it begins
+/// with zeros.
 fn materialise(
-    engine: &dyn Engine,
+    segment: &SegmentStore,
     key: PageKey,
-    start: Option<Page>,
+    start: Option<SentPage>,
     versions: &[Version],
-) -> Result<Page, ReadError> {
-    let mut page = start;
-    for version in versions {
-        match &version.value {
-            Value::Image(image) => page = Some(image_page(image)),
-            Value::Delta { record, .. } => {
-                let page = page.get_or_insert_with(Page::zeroed);
-                engine.apply(record, version.position.lsn, key, page)?;
-            }
-            // Never stored under a page's key.
-            Value::Truncation { .. }
-            | Value::Entry(_)
-            | Value::Header(_)
-            | Value::Unreadable(_)
-            | Value::Records(_) => {}
+) -> Result<SentPage, ReadError> {
+    let mut page = match (versions.first().map(|oldest| &oldest.value), start) {
+        (None, Some(start)) => return Ok(start),
+        (Some(Value::Image(image)), _) => image.to_vec(),
+        (_, Some(start)) => start.to_vec(),
+        (_, None) => vec![0; segment.page_bytes],
+    };
+    for Version { position, value } in versions {
+        if page.len() != segment.page_bytes {
+            let (end, what) = (position.lsn, format!("an image of {} bytes", page.len()));
+            return Err(EngineError::Malformed { end, what }.into());
+        }
+        if let Value::Delta { record, .. } = value {
+            segment.engine.apply(record, position.lsn, key, &mut page)?;
         }
     }
-    Ok(page.unwrap_or_else(Page::zeroed))
-}
-
-fn image_page(image: &Bytes) -> Page {
-    Page::from_bytes(image).expect("an image's length is checked when it is read")
+    Ok(SentPage::new(page.into()).expect("it has the size of its engine's pages"))
 }

@@ -38,6 +38,9 @@ pub enum OpenError {
     /// A layer is damaged or missing.
     #[error(transparent)]
     Layer(#[from] ReadError),
+    /// There is no engine for a segment.
+    #[error("segment {0}: {1}")]
+    Engine(SegmentId, String),
 }
 
 impl OpenError {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use engine::Engine;
 use timeline::Path;
-use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, Position, SegmentId};
+use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
 use wire_format::{Batch, Item};
 
 use crate::config::StoreConfig;
@@ -80,6 +80,8 @@ pub(crate) struct Tables {
 /// One segment's versions.
 pub(crate) struct SegmentStore {
     pub(crate) id: SegmentId,
+    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) page_bytes: usize,
     /// Whether something that it once held is lost: it makes no pages then.
     damaged: AtomicBool,
     /// What. Changed by whoever holds the manifest.
@@ -107,6 +109,7 @@ pub(crate) struct SegmentStore {
 impl SegmentStore {
     pub(crate) fn new(
         id: SegmentId,
+        engine: Arc<dyn Engine>,
         config: &StoreConfig,
         layers: Vec<Arc<Layer>>,
         through_offset: u64,
@@ -124,6 +127,8 @@ impl SegmentStore {
         };
         SegmentStore {
             id,
+            page_bytes: engine.id().page_bytes(),
+            engine,
             damaged: AtomicBool::new(loss != Loss::Nothing),
             damage: Mutex::new(Damage::at_start(loss)),
             removed: AtomicBool::new(false),
@@ -213,7 +218,7 @@ impl SegmentStore {
 
     /// Indexes what has arrived. `end` is the journal offset below which everything was handed over. Not for a tail, which has
     /// [`PageStore::settle_tail`](crate::PageStore::settle_tail).
-    pub(crate) fn settle(&self, engine: &dyn Engine, end: u64) {
+    pub(crate) fn settle(&self, end: u64) {
         let mut indexed = self.indexed();
         if self.is_tail() {
             // What came before it was known to be one.
@@ -223,21 +228,20 @@ impl SegmentStore {
         // Before the arrivals are taken: if none is left, everything that it covers has been indexed afterwards.
         let horizon = indexed.fragments.oldest_offset().and_then(|_| self.horizon());
         let (arrivals, all) = self.take_arrivals(end);
-        self.index(&mut indexed, engine, &arrivals, end, horizon.filter(|_| all));
+        self.index(&mut indexed, &arrivals, end, horizon.filter(|_| all));
     }
 
     /// Indexes batches, with which every one below the journal offset `end` was looked at, and everything that `covered` covers.
     pub(crate) fn index(
         &self,
         indexed: &mut Indexed,
-        engine: &dyn Engine,
         arrivals: &[(u64, Arc<Batch>)],
         end: u64,
         covered: Option<Horizon>,
     ) {
         let mut versions = Vec::new();
         for (offset, batch) in arrivals {
-            index::versions(engine, batch, *offset, &mut indexed.fragments, |key, version| {
+            index::versions(&*self.engine, batch, *offset, &mut indexed.fragments, |key, version| {
                 if let Value::Unreadable(what) = &version.value {
                     let what = String::from_utf8_lossy(what);
                     tracing::error!(segment = %self.id, at = %version.position, %what, "store.index: unreadable record");
@@ -449,7 +453,7 @@ impl SegmentStore {
 pub(crate) fn batch_bytes(batch: &Batch) -> usize {
     let item_bytes = |item: &Item| match item {
         Item::Record { bytes, .. } | Item::Fragment { bytes, .. } => bytes.len(),
-        Item::Image { .. } => PAGE_BYTES,
+        Item::Image { page, .. } => page.len(),
     };
     let items: usize = batch.items.iter().map(item_bytes).sum();
     let header_versions = batch.header.as_ref().map_or(0, |header| 1 + header.catalog.len());

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use engine::Engine;
 use io::Disk;
 use timeline::Path;
-use units::{Lsn, Page, PageKey, Position, SegmentId};
-use wire_format::{CatalogEntry, CatalogKey, EncodedBatch};
+use units::{Lsn, PageKey, Position, SegmentId};
+use wire_format::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
 
 use crate::activity::{Activity, Counters};
 use crate::catalog;
 use crate::config::StoreConfig;
 use crate::damage::Loss;
+use crate::engines::EngineChoice;
 use crate::header::KeptHeader;
 use crate::journal::{AppendError, Journal};
 use crate::journal_entry::JournalEntry;
@@ -65,7 +65,7 @@ pub struct StoreStatus {
 /// A storage node's files. Every function may be called from any thread; reads never wait for a sync.
 pub struct PageStore {
     pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) engines: Box<dyn EngineChoice>,
     pub(crate) config: StoreConfig,
     pub(crate) blocks: BlockCache,
     pub(crate) indexes: Arc<IndexCache>,
@@ -127,8 +127,10 @@ impl PageStore {
                     .unwrap_or_else(PoisonError::into_inner)
                     .contains_key(segment);
                 if !known {
+                    let engine = self.engines.engine_of(bytes);
                     let store = Arc::new(SegmentStore::new(
                         *segment,
+                        engine.expect("the node makes segments of its own engines only"),
                         &self.config,
                         Vec::new(),
                         journal.synced,
@@ -188,7 +190,7 @@ impl PageStore {
     pub fn settle(&self) {
         let end = self.handed_over.load(Ordering::Acquire);
         for segment in self.all_segments() {
-            segment.settle(&*self.engine, end);
+            segment.settle(end);
         }
     }
 
@@ -198,7 +200,7 @@ impl PageStore {
         if segment.is_damaged() {
             return Err(ReadError::Lost(segment.id));
         }
-        segment.settle(&*self.engine, end);
+        segment.settle(end);
         if segment.is_tail() {
             self.settle_tail(&segment)?;
         }
@@ -273,7 +275,7 @@ impl PageStore {
         read_point: Lsn,
         first: PageKey,
         count: u32,
-    ) -> Result<Vec<Page>, ReadError> {
+    ) -> Result<Vec<SentPage>, ReadError> {
         let segment = self.settled(segment)?;
         let reading = self.reading(path);
         let pages = match count {
@@ -285,7 +287,6 @@ impl PageStore {
 
     pub(crate) fn reading<'a>(&'a self, path: &'a Path) -> Reading<'a> {
         Reading {
-            engine: &*self.engine,
             blocks: &self.blocks,
             pages: &self.pages,
             is_readers: true,

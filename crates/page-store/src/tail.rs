@@ -103,11 +103,11 @@ impl PageStore {
             };
             if !is_let_go || has_pieces(batch.batch()) {
                 let arrived = (journaled.offset, batch.batch().clone());
-                tail.index(&mut indexed, &*self.engine, &[arrived], journaled.offset + 1, None);
+                tail.index(&mut indexed, &[arrived], journaled.offset + 1, None);
             }
         }
         let covered = Some(horizon).filter(|_| through == handed_over);
-        tail.index(&mut indexed, &*self.engine, &[], through, covered);
+        tail.index(&mut indexed, &[], through, covered);
         Ok(true)
     }
 

@@ -213,7 +213,7 @@ impl PageStore {
     /// The horizon, once every record that it covers is indexed: a fold must not miss one that is still to be.
     fn settled_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
         let horizon = segment.horizon();
-        segment.settle(&*self.engine, self.handed_over.load(Ordering::Acquire));
+        segment.settle(self.handed_over.load(Ordering::Acquire));
         horizon
     }
 

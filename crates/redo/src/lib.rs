@@ -38,7 +38,7 @@ mod spgutils;
 mod spgxlog;
 
 use engine::{Engine, EngineError, Touch};
-use units::{Lsn, Page, PageKey, RelationKey, fork};
+use units::{EngineId, Lsn, Page, PageKey, RelationKey, fork};
 use wal::{BlockReference, DecodedRecord, resource_manager};
 
 use bufpage::PageMut;
@@ -51,17 +51,24 @@ pub use image::{ImageError, restore};
 pub struct PostgreSql;
 
 impl Engine for PostgreSql {
+    fn id(&self) -> EngineId {
+        EngineId::POSTGRESQL_15
+    }
+
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         let malformed = |what: String| EngineError::Malformed { end, what };
         let record = DecodedRecord::decode(record).map_err(|error| malformed(error.to_string()))?;
         wal::touches(&record, touches).map_err(|error| malformed(error.to_string()))
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         let malformed = |what: String| EngineError::Malformed { end, what };
         let record = DecodedRecord::decode(record).map_err(|error| malformed(error.to_string()))?;
         let kind = record.kind().map_err(|error| malformed(error.to_string()))?;
-        let mut page = PageMut::new(page);
+        let page = page
+            .try_into()
+            .map_err(|_| malformed("it is applied to a page of another size".to_owned()))?;
+        let mut page = PageMut::over(page);
         apply(&record, end, key, &mut page).map_err(|fault| match fault {
             Fault::Unsupported => EngineError::Unsupported {
                 end,

@@ -28,7 +28,7 @@ mod tail;
 use std::time::Duration;
 
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId};
 use wire_format::EncodedBatch;
 use wire_format::message::{Member, Promised, Refusal, Request, Response};
 
@@ -76,6 +76,7 @@ impl Segment {
     pub fn create(request: &Request, effects: &mut Vec<Effect>) -> Result<Segment, Refusal> {
         let Request::CreateSegment {
             volume,
+            engine,
             group,
             segment,
             kind,
@@ -95,6 +96,7 @@ impl Segment {
         }
         let state = SegmentState {
             volume: *volume,
+            engine: engine.clone(),
             group: *group,
             segment: *segment,
             kind: *kind,
@@ -196,7 +198,9 @@ impl Segment {
     /// [`Effect::Answer`] or an [`Effect::Read`].
     pub fn request(&mut self, request: &Request, effects: &mut Vec<Effect>) {
         let answer = match request {
-            Request::CreateSegment { volume, group, .. } => self.create_again(*volume, *group).map(Effect::Answer),
+            Request::CreateSegment {
+                volume, engine, group, ..
+            } => self.create_again(*volume, engine, *group).map(Effect::Answer),
             Request::Promise { epoch, path, above, .. } => {
                 self.promise(*epoch, path, *above, effects).map(Effect::Answer)
             }
@@ -233,10 +237,10 @@ impl Segment {
         effects.push(answer.unwrap_or_else(|refusal| Effect::Answer(Response::Refused(refusal))));
     }
 
-    fn create_again(&self, volume: VolumeId, group: GroupId) -> Result<Response, Refusal> {
-        if (volume, group) != (self.state.volume, self.state.group) {
+    fn create_again(&self, volume: VolumeId, engine: &EngineId, group: GroupId) -> Result<Response, Refusal> {
+        if (volume, engine, group) != (self.state.volume, &self.state.engine, self.state.group) {
             return Err(malformed(
-                "a segment of this identity belongs to another volume or group",
+                "a segment of this identity belongs to another volume, engine or group",
             ));
         }
         Ok(Response::SegmentCreated)

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use timeline::Path;
-use units::{Epoch, GroupId, Position, SegmentId, SegmentKind, VolumeId};
+use units::{EngineId, Epoch, GroupId, Position, SegmentId, SegmentKind, VolumeId};
 use wire_format::CodecError;
 use wire_format::codec::{Reader, Writer};
 use wire_format::message::Member;
 
 /// Version of the record.
-pub const STATE_VERSION: u8 = 3;
+pub const STATE_VERSION: u8 = 4;
+/// The version before it, which names no engine. The segment writes the current one with its next change.
+const VERSION_WITHOUT_ENGINE: u8 = 3;
 
 /// Bytes that are no segment's state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,7 +22,9 @@ pub struct StateError(#[from] CodecError);
 pub struct SegmentState {
     /// Whose log it keeps.
     pub volume: VolumeId,
-    /// Which group of it.
+    /// The engine that writes that log.
+    pub engine: EngineId,
+    /// Which group of the volume.
     pub group: GroupId,
     /// Its identity: random, made at its birth, never reused.
     pub segment: SegmentId,
@@ -59,6 +63,7 @@ impl SegmentState {
         let mut out = Writer::with_capacity(512);
         out.u8(STATE_VERSION);
         out.raw(&self.volume.bytes());
+        out.engine(&self.engine);
         out.varint(u64::from(self.group.raw()));
         out.raw(&self.segment.bytes());
         out.kind(self.kind);
@@ -85,7 +90,7 @@ impl SegmentState {
     pub fn decode(bytes: Bytes) -> Result<SegmentState, StateError> {
         let mut input = Reader::new(bytes);
         let found = input.u8("state version")?;
-        if found != STATE_VERSION {
+        if found != STATE_VERSION && found != VERSION_WITHOUT_ENGINE {
             return Err(StateError(CodecError::Version {
                 found,
                 spoken: STATE_VERSION,
@@ -93,6 +98,10 @@ impl SegmentState {
         }
         let state = SegmentState {
             volume: VolumeId::from_bytes(input.array("volume")?),
+            engine: match found {
+                VERSION_WITHOUT_ENGINE => EngineId::POSTGRESQL_15,
+                _ => input.engine()?,
+            },
             group: GroupId::from_raw(input.u32("group")?),
             segment: input.segment()?,
             kind: input.kind()?,
@@ -111,5 +120,21 @@ impl SegmentState {
         };
         input.finish()?;
         Ok(state)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_that_names_no_engine_is_postgresqls() {
+        // Volume, group 2, segment, kind, promise 5, a path of one reign; no members, and every position zero.
+        let stored = [&[3][..], &[7; 16], &[2], &[9; 16], &[0, 5], &[1, 1, 0, 0], &[0; 17]].concat();
+        let state = SegmentState::decode(stored.into()).expect("version 3 is read");
+        assert_eq!(state.engine, EngineId::POSTGRESQL_15);
+        assert_eq!((state.group.raw(), state.promised.raw()), (2, 5));
+        assert_eq!(state.encode()[0], STATE_VERSION);
+        assert_eq!(SegmentState::decode(state.encode()), Ok(state));
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use timeline::{Branch, Path};
-use units::{Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, SegmentKind, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::message::{Member, Promised, Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item};
 
@@ -98,6 +98,7 @@ impl Copy {
     fn of(kind: SegmentKind) -> Copy {
         let request = Request::CreateSegment {
             volume: VOLUME,
+            engine: EngineId::POSTGRESQL_15,
             group: GroupId::FIRST,
             segment: id(1),
             kind,

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, Page, Position, SegmentId};
+use units::{Epoch, GroupId, Lsn, Position, SegmentId};
+use wire_format::SentPage;
 use wire_format::message::{Request, Response};
 
 use crate::checker::Violation;
@@ -37,7 +38,7 @@ struct Question {
 /// A page that was read ahead.
 #[derive(Debug)]
 struct Kept {
-    page: Page,
+    page: SentPage,
     /// What its copy had to be complete up to.
     complete: Lsn,
     read_point: Lsn,
@@ -217,7 +218,7 @@ impl World {
         };
         let branch = shipper.path().start().lsn;
         self.checker.catalog_shown(shipper.path(), branch, entries)?;
-        let record = &holding.record;
+        let record = holding.holder.record();
         let layout = Layout::read(entries, record.geometry(), record.groups.len(), branch);
         writer.layout = Some(layout);
         Ok(())
@@ -247,7 +248,7 @@ impl World {
             return Ok(());
         }
         let Some(needed) = client.needed(question.group, question.needed) else {
-            return self.wake_groups(at, vec![question.group]);
+            return self.step_shipper(at, |shipper, effects| shipper.wake(question.group, effects));
         };
         let number = self.question(at);
         self.writers[at].client.under_way.insert(number, question);
@@ -285,13 +286,12 @@ impl World {
             let what = format!("{} pages answer the question for one", pages.len());
             return Err(Promise::PagesAreExact.broken(what));
         };
-        let page = page.to_page();
         self.pages_read += 1;
         let between = (question.needed, question.read_point);
         if path.start().lsn < question.read_point {
             self.checker.shown(Position::new(path.epoch(), question.read_point));
         }
-        self.checker.page_shown(&path, question.block, between, &page)?;
+        self.checker.page_shown(&path, question.block, between, page)?;
         if !question.ahead {
             return Ok(());
         }
@@ -300,7 +300,7 @@ impl World {
             _ => question.needed,
         };
         let kept = Kept {
-            page,
+            page: page.clone(),
             complete: believed,
             read_point: question.read_point,
         };

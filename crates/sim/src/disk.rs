@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use io::{Disk as _, MemoryDisk};
-use node_core::Segments;
+use node_core::{Engines, Segments};
 use page_store::{AppendError, JournalEntry, PageStore, StoreConfig};
 use units::{Lsn, Position, SegmentId};
 
@@ -106,7 +106,7 @@ impl Disk {
     pub(crate) fn start(&mut self, broken: Option<Broken>, changes: Option<u64>) -> Result<Segments, NotStarted> {
         self.memory.stop_after(changes);
         self.memory.lie_about_syncs(broken == Some(Broken::StartsUnsynced));
-        let opened = PageStore::open(Arc::new(self.memory.clone()), self.config.clone(), Arc::new(Toy));
+        let opened = PageStore::open(Arc::new(self.memory.clone()), self.config.clone(), engines());
         self.memory.lie_about_syncs(false);
         let interrupted = self.memory.has_stopped();
         self.memory.stop_after(None);
@@ -134,7 +134,7 @@ impl Disk {
             self.written.extend(batches.map(|batch| (id, batch.end)));
         }
         self.keep_written();
-        Ok(Segments::recover(opened.segments).expect("a journaled state reads back as it was written"))
+        Ok(Segments::recover(opened.segments, engines()).expect("a journaled state reads back as it was written"))
     }
 
     /// Whether something on it rotted, or was overwritten.
@@ -341,7 +341,7 @@ impl Disk {
 
     /// Segments are born on an empty disk, with these states.
     pub(crate) fn bear(&mut self, births: &[(SegmentId, Bytes)]) {
-        let opened = PageStore::open(Arc::new(self.memory.clone()), self.config.clone(), Arc::new(Toy));
+        let opened = PageStore::open(Arc::new(self.memory.clone()), self.config.clone(), engines());
         let store = opened.expect("an empty disk is opened").store;
         let state = |(segment, bytes): &(SegmentId, Bytes)| JournalEntry::State {
             segment: *segment,
@@ -363,4 +363,8 @@ impl Disk {
         let kept = self.kept.get(&segment).into_iter().flatten();
         kept.into_iter().any(|position| position.lsn == lsn)
     }
+}
+
+fn engines() -> Engines {
+    Engines(vec![Arc::new(Toy)])
 }

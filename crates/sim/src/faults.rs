@@ -77,8 +77,10 @@ impl World {
                 Some(("recording", _)) => State::Recording,
                 _ => State::Installing,
             },
-            Some(Stage::Writing(_)) if holding.is_some_and(|holding| holding.is_replacing()) => State::Replacing,
-            Some(Stage::Writing(_)) if holding.is_some_and(|holding| holding.growth.is_growing()) => State::Growing,
+            Some(Stage::Writing(_)) if holding.is_some_and(|holding| 0 < holding.holder.changes().len()) => {
+                State::Replacing
+            }
+            Some(Stage::Writing(_)) if holding.is_some_and(|holding| holding.holder.is_growing()) => State::Growing,
             Some(Stage::Writing(_)) => State::Reigning,
             _ => State::NoWriter,
         }

@@ -1,221 +1,95 @@
-//! What the holder of the epoch does beside writing: it changes the record, and copies are replaced (`docs/protocol.md`).
-//!
-//! The steps of a change ([`Change`]) and the choice of what moves where ([`placement`]) are the real ones; around them is
-//! what the instance's `membership` does: it looks at the nodes from time to time, begins what is planned, goes on with what
-//! an earlier reign recorded, and has removed what no list names. The record is changed step by step: the outcome of each
-//! change is known before the next one begins.
+//! The shell around the real [`Holder`] and the real [`Rescue`]: it reports the nodes to them and carries out their effects. Planted
+//! mistakes are filters around them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorum::Membership;
-use units::{GroupId, Lsn, SegmentId, SegmentKind};
-use volume::membership::{Change, ChangeEffect, Outcome};
-use volume::placement::{self, StorageNode, Wish};
-use volume::record::{GroupRecord, MemberRecord};
-use volume::{CopyStanding, VolumeRecord, creation};
-use wire_format::message::Request;
+use segment::Segment;
+use units::{Epoch, GroupId, Lsn, SegmentId, SegmentKind};
+use volume::fleet::{ControlReport, Fleet, Identities, Pace, SegmentReport};
+use volume::holder::{Holder, HolderEffect, Notice, WriterStanding};
+use volume::membership::Outcome;
+use volume::placement::StorageNode;
+use volume::record::MemberRecord;
+use volume::rescue::Rescue;
+use volume::{Opening, Shipper, ShipperEffect, VolumeRecord};
+use wire_format::{Member, Request};
 
 use crate::Broken;
 use crate::checker::Violation;
-use crate::growth::Growth;
 use crate::node::Node;
-use crate::world::{World, node_named, storage_node};
+use crate::world::{World, node_name, node_named, storage_node};
 use crate::writer::Stage;
 
-/// How often the nodes are looked at.
-const LOOK_PAUSE: Duration = Duration::from_millis(40);
+const PACE: Pace = Pace {
+    look: Duration::from_millis(40),
+    opening_look: Duration::from_millis(20),
+    change: Duration::ZERO,
+    answers: Duration::from_millis(100),
+    creation: Duration::from_millis(120),
+    retry_min: Duration::from_millis(10),
+    retry_max: Duration::from_millis(40),
+};
+/// Between two looks where no copy can move.
+const LOOK_WITHOUT_SPARES: Duration = Duration::from_millis(200);
 
-/// A change of the record.
-#[derive(Clone, Debug)]
-pub(crate) enum Pending {
-    /// A group's entry is another one.
-    Members(GroupRecord),
-    /// There is one more group.
-    Group(GroupRecord),
-}
-
-impl Pending {
-    fn on(&self, record: &VolumeRecord) -> VolumeRecord {
-        match self {
-            Pending::Members(group) => record.with_group(group.clone()),
-            Pending::Group(group) => {
-                let mut next = record.clone();
-                next.groups.push(group.clone());
-                next
-            }
-        }
-    }
-}
-
-/// A replacement that is under way.
-#[derive(Debug)]
-struct Running {
-    change: Change,
-    /// Somebody asked for it, and may call it off.
-    is_wished: bool,
-}
-
-/// The record in the hands of a writer.
+/// What a writer holds beside its shipper.
 #[derive(Debug)]
 pub(crate) struct Holding {
-    pub(crate) record: VolumeRecord,
+    pub(crate) holder: Holder,
     /// The copies of each group that can be asked for pages: full ones.
     pub(crate) copies: BTreeMap<GroupId, Vec<SegmentId>>,
-    changes: BTreeMap<GroupId, Running>,
-    /// Looks in a row that found a group without hope of a write quorum.
-    pub(crate) hopeless_looks: u32,
-    /// The first of them is on its way to the store, if any is.
-    pending: VecDeque<Pending>,
-    pub(crate) growth: Growth,
-    looked_at: Duration,
 }
 
-/// The copies of a group that have pages.
-pub(crate) fn readable_copies(group: &GroupRecord) -> Vec<SegmentId> {
-    let members = group.all_members();
+fn full_copies(members: &[Member]) -> Vec<SegmentId> {
     let full = members.iter().filter(|member| member.kind == SegmentKind::Full);
     full.map(|member| member.segment).collect()
 }
 
-impl Holding {
-    /// Of a reign that has just begun.
-    pub(crate) fn of(record: VolumeRecord) -> Holding {
-        let copies = record
-            .groups
-            .iter()
-            .map(|group| (GroupId::from_raw(group.group), readable_copies(group)));
-        Holding {
-            copies: copies.collect(),
-            record,
-            changes: BTreeMap::new(),
-            hopeless_looks: 0,
-            pending: VecDeque::new(),
-            growth: Growth::default(),
-            looked_at: Duration::ZERO,
-        }
-    }
-
-    /// Whether copies are being replaced.
-    pub(crate) fn is_replacing(&self) -> bool {
-        !self.changes.is_empty()
+fn report(segment: &Segment) -> SegmentReport {
+    let (copied_bytes, copied_bytes_expected) = segment.copied_bytes();
+    SegmentReport {
+        volume: segment.volume(),
+        vouches: segment.vouches(),
+        layer_bytes: 0,
+        copied_bytes,
+        copied_bytes_expected,
     }
 }
 
 impl World {
-    fn holding(&mut self, at: usize) -> Option<&mut Holding> {
-        let writer = &mut self.writers[at];
-        let writes = matches!(writer.stage, Stage::Writing(_));
-        writer.holding.as_deref_mut().filter(|_| writes)
+    fn pace(&self) -> Pace {
+        let look = if self.weather.spares {
+            PACE.look
+        } else {
+            LOOK_WITHOUT_SPARES
+        };
+        Pace { look, ..PACE }
     }
 
-    /// Time passes for whoever holds the epoch.
-    pub(crate) fn hold(&mut self, at: usize) -> Result<(), Violation> {
-        if self.resting() {
-            self.use_every_group(at)?;
+    /// For a reign that has just begun.
+    pub(crate) fn new_holding(&mut self, epoch: Epoch, record: VolumeRecord) -> Box<Holding> {
+        let mut copies = BTreeMap::new();
+        for group in &record.groups {
+            let members: Vec<Member> = group.all_members().iter().map(MemberRecord::member).collect();
+            copies.insert(GroupId::from_raw(group.group), full_copies(&members));
         }
-        let (now, replaces) = (self.now(), self.weather.spares);
-        let Some(holding) = self.holding(at).filter(|_| replaces) else {
-            return self.grow(at);
-        };
-        let looks = holding.looked_at + LOOK_PAUSE <= now;
-        for group in holding.changes.keys().copied().collect::<Vec<_>>() {
-            self.step(at, group, |change, standing, effects| {
-                change.tick(now, standing, effects)
-            })?;
-        }
-        if looks {
-            self.look(at)?;
-        }
-        self.grow(at)
+        let identities = Identities::from_seed(self.new_identity().bytes());
+        let holder = Holder::new(epoch, record, self.pace(), identities);
+        Box::new(Holding { holder, copies })
     }
 
-    /// The nodes are looked at, and what there is to do begins.
-    fn look(&mut self, at: usize) -> Result<(), Violation> {
-        let now = self.now();
-        let Some(holding) = self.holding(at) else {
-            return Ok(());
-        };
-        holding.looked_at = now;
-        let record = holding.record.clone();
-        let lost = self.lost_copies(&record);
-        // A new copy that is lost before it is whole never will be.
-        if let Some(holding) = self.holding(at) {
-            let changes = holding.changes.values_mut().map(|running| &mut running.change);
-            let joins = changes.filter(|change| lost.copies.contains(&change.joining().segment));
-            joins.for_each(Change::abort);
+    /// For an opening that has just begun.
+    pub(crate) fn new_rescue(&mut self, opening: &mut Opening, record: VolumeRecord) -> Box<Rescue> {
+        self.ask_fleet();
+        let identities = Identities::from_seed(self.new_identity().bytes());
+        let mut rescue = Rescue::new(self.now, record, self.pace(), identities);
+        for group in rescue.groups(self.now, &mut self.fleet) {
+            // No copy is connected yet, so that there is nothing to do at once.
+            opening.look_at(group, &mut Vec::new());
         }
-        self.sweep(at, &record);
-        let hopeless = self.hopeless_groups(at, &record, &lost);
-        let nodes = self.storage_nodes();
-        let is_wished = |copy: &MemberRecord| match &nodes[node_named(&copy.node)].wish {
-            Wish::Keep => false,
-            Wish::Replace(copies) => copies.contains(&copy.segment),
-            Wish::Drain => true,
-        };
-        let Some(holding) = self.holding(at) else {
-            return Ok(());
-        };
-        for running in holding.changes.values_mut().filter(|running| running.is_wished) {
-            if !is_wished(running.change.leaving()) {
-                running.change.abort();
-            }
-        }
-        let mut woken = Vec::new();
-        for entry in record.groups.iter().filter(|entry| entry.joining.is_some()) {
-            let group = GroupId::from_raw(entry.group);
-            let drained = Change::resume(entry, true).is_some_and(|change| {
-                let node = node_named(&change.leaving().node);
-                nodes[node].wish == Wish::Drain
-            });
-            if !holding.changes.contains_key(&group)
-                && let Some(change) = Change::resume(entry, !drained)
-            {
-                let is_wished = false;
-                holding.changes.insert(group, Running { change, is_wished });
-                woken.push(group);
-            }
-        }
-        for replacement in placement::plan(&record, &nodes, &lost).replacements {
-            let group = replacement.group;
-            let entry = record.group(group).filter(|entry| entry.joining.is_none());
-            let busy = self
-                .holding(at)
-                .is_none_or(|holding| holding.changes.contains_key(&group));
-            let Some(entry) = entry.filter(|_| !busy && !hopeless.contains(&group)) else {
-                continue;
-            };
-            let leaving = entry.members.iter().find(|copy| copy.segment == replacement.leaving);
-            let Some(kind) = leaving.map(|copy| copy.kind) else {
-                continue;
-            };
-            let joining = self.member(node_named(&replacement.to.name), group, kind);
-            let change = Change::new(entry, replacement.leaving, joining, replacement.is_reversible);
-            if let (Some(change), Some(holding)) = (change, self.holding(at)) {
-                let is_wished = is_wished(change.leaving());
-                holding.changes.insert(group, Running { change, is_wished });
-                woken.push(group);
-            }
-        }
-        self.wake_groups(at, woken)
-    }
-
-    /// Copies of a group that sleeps are not told what is durable: a history ends with a look at every group.
-    fn use_every_group(&mut self, at: usize) -> Result<(), Violation> {
-        let Stage::Writing(shipper) = &self.writers[at].stage else {
-            return Ok(());
-        };
-        let asleep = shipper.other_groups().filter(|(_, is_awake)| !is_awake);
-        let asleep: Vec<GroupId> = asleep.map(|(group, _)| group).collect();
-        self.wake_groups(at, asleep)
-    }
-
-    pub(crate) fn wake_groups(&mut self, at: usize, groups: Vec<GroupId>) -> Result<(), Violation> {
-        let mut effects = Vec::new();
-        if let Stage::Writing(shipper) = &mut self.writers[at].stage {
-            groups.into_iter().for_each(|group| shipper.wake(group, &mut effects));
-        }
-        self.perform_shipping(at, effects)
+        Box::new(rescue)
     }
 
     /// How the nodes are, as the control process knows them.
@@ -223,9 +97,9 @@ impl World {
         let one = |(at, node): (usize, &Node)| {
             let down_for = node.down_since.map(|since| self.now.saturating_sub(since));
             StorageNode {
-                // Whoever finds that a disk rots gives it no further copy.
+                // An operator who finds that a disk rots gives it no further copy.
                 is_alive: node.up && node.frozen.is_none() && !node.disk.rots(),
-                is_overdue: down_for.is_some_and(|down_for| self.weather.replace_after <= down_for),
+                is_overdue: self.weather.spares && Some(self.weather.replace_after) <= down_for,
                 wish: self.wishes[at].clone(),
                 ..storage_node(at)
             }
@@ -233,165 +107,222 @@ impl World {
         self.nodes.iter().enumerate().map(one).collect()
     }
 
-    /// Has removed what nodes hold and no list names.
-    fn sweep(&mut self, at: usize, record: &VolumeRecord) {
-        let epoch = self.writers[at].epoch;
-        let Some(holding) = self.writers[at].holding.as_deref() else {
+    /// As in an instance process, reports are as old as one look at most.
+    fn ask_fleet(&mut self) {
+        let received_at = self.fleet.control.as_ref().map(|report| report.received_at);
+        if received_at.is_some_and(|received_at| self.now < received_at + self.pace().look) {
             return;
-        };
-        let is_made = |segment| {
-            let mut changes = holding.changes.values();
-            changes.any(|running| running.change.joining().segment == segment) || holding.growth.makes(segment)
-        };
-        let there = self.nodes.iter().filter(|node| node.up && node.frozen.is_none());
-        let held = there.flat_map(|node| node.segments.keys().map(|segment| ((), *segment)));
-        let gone = placement::strays(record, held, is_made);
-        for ((), segment) in gone {
-            self.call(at, segment, Request::RemoveSegment { segment, epoch });
         }
+        self.fleet.control = Some(ControlReport {
+            received_at: self.now,
+            nodes: self.storage_nodes(),
+            replace_after: self.weather.spares.then_some(self.weather.replace_after),
+            ..ControlReport::default()
+        });
+        let answering = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| node.up && node.frozen.is_none());
+        let reports = |node: &Node| {
+            node.segments
+                .iter()
+                .map(|(id, segment)| (*id, report(segment)))
+                .collect()
+        };
+        self.fleet.segments = answering.map(|(at, node)| (node_name(at), reports(node))).collect();
     }
 
-    /// Moves one change on.
-    fn step(
-        &mut self,
-        at: usize,
-        group: GroupId,
-        act: impl FnOnce(&mut Change, &[CopyStanding], &mut Vec<ChangeEffect>),
-    ) -> Result<(), Violation> {
-        let broken = self.broken;
+    /// Time passes for an opener.
+    pub(crate) fn rescue(&mut self, at: usize) -> Result<(), Violation> {
+        self.ask_fleet();
+        let writer = &mut self.writers[at];
+        let (Stage::Opening(opening), Some(rescue)) = (&mut writer.stage, &mut writer.rescue) else {
+            return Ok(());
+        };
+        let mut effects = Vec::new();
+        let ticked = rescue.tick(self.now, &mut self.fleet, opening, &mut effects);
+        ticked.expect("the list was made from the record");
+        for made in opening.being_made() {
+            if self.place_segment(made.joining.segment, node_named(&made.joining.node), made.group) {
+                // Others may be enough for the opening before it is made: it may be listed, and never be.
+                self.unborn.insert(made.joining.segment);
+            }
+        }
+        self.perform_opening(at, effects)
+    }
+
+    /// Time passes for a writer.
+    pub(crate) fn hold(&mut self, at: usize) -> Result<(), Violation> {
+        if self.resting() {
+            // Copies of a group that sleeps do not learn what is durable: a history ends with every group awake.
+            self.step_shipper(at, |shipper, effects| {
+                let asleep: Vec<_> = shipper.other_groups().filter(|(_, is_awake)| !is_awake).collect();
+                asleep.into_iter().for_each(|(group, _)| shipper.wake(group, effects));
+            })?;
+        }
+        self.ask_fleet();
+        let groups_max = if self.resting() {
+            0
+        } else {
+            self.weather.groups_max as usize
+        };
         let writer = &mut self.writers[at];
         let (Stage::Writing(shipper), Some(holding)) = (&writer.stage, &mut writer.holding) else {
             return Ok(());
         };
-        let Some(running) = holding.changes.get_mut(&group) else {
-            return Ok(());
-        };
-        let mut standing = shipper.standing_of(group);
-        if broken == Some(Broken::SettledTooEarly) {
-            let joining = running.change.joining().segment;
-            for copy in standing.iter_mut().filter(|copy| copy.member.segment == joining) {
+        let changes = holding
+            .holder
+            .changes()
+            .filter(|_| self.broken == Some(Broken::SettledTooEarly));
+        let said_to_be_whole: Vec<SegmentId> = changes.map(|running| running.change.joining().segment).collect();
+        let copies_of = |group| {
+            let mut copies = shipper.standing_of(group);
+            for copy in copies
+                .iter_mut()
+                .filter(|copy| said_to_be_whole.contains(&copy.member.segment))
+            {
                 (copy.live, copy.vouches, copy.complete) = (true, true, Lsn::MAX);
             }
-        }
+            copies
+        };
+        let stripes = writer.layout.as_ref().map(|layout| &layout.stripes);
+        let standing = WriterStanding {
+            copies_of: &copies_of,
+            wants_group: stripes.is_some_and(|stripes| stripes.groups_count() < groups_max && stripes.wants_group()),
+        };
         let mut effects = Vec::new();
-        act(&mut running.change, &standing, &mut effects);
+        holding.holder.tick(self.now, &mut self.fleet, &standing, &mut effects);
         self.ticks += u64::from(!effects.is_empty());
-        for effect in effects {
-            if self.dies_here(at) {
-                return Ok(());
-            }
-            self.perform_change(at, group, effect)?;
-        }
-        Ok(())
-    }
-
-    fn perform_change(&mut self, at: usize, group: GroupId, effect: ChangeEffect) -> Result<(), Violation> {
-        let broken = self.broken;
-        let epoch = self.writers[at].epoch;
-        let Some(holding) = self.holding(at) else {
-            return Ok(());
-        };
-        match effect {
-            ChangeEffect::Create(member) => {
-                let entry = holding.record.group(group);
-                let request = entry.map(|entry| creation::create_copy(&holding.record, entry, &member));
-                if let Some(Ok(request)) = request {
-                    self.call(at, member.segment, request);
-                }
-            }
-            ChangeEffect::Count {
-                mut membership,
-                members,
-            } => {
-                let segments: Vec<SegmentId> = members.iter().map(|member| member.segment).collect();
-                if broken == Some(Broken::NewListAlone)
-                    && membership.is_joint()
-                    && let Some(running) = holding.changes.get(&group)
-                {
-                    let leaving = running.change.leaving().segment;
-                    let staying = segments.iter().filter(|segment| **segment != leaving);
-                    membership = Membership::new(staying.copied().collect());
-                }
-                let full = members.iter().filter(|member| member.kind == SegmentKind::Full);
-                holding
-                    .copies
-                    .insert(group, full.map(|member| member.segment).collect());
-                let mut effects = Vec::new();
-                if let Stage::Writing(shipper) = &mut self.writers[at].stage {
-                    shipper.change_members(group, membership, members, &mut effects);
-                }
-                self.perform_shipping(at, effects)?;
-            }
-            ChangeEffect::Record(entry) => self.change_record(at, Pending::Members(entry)),
-            ChangeEffect::Remove(loser) => {
-                let segment = loser.segment;
-                self.call(at, segment, Request::RemoveSegment { segment, epoch });
-            }
-            ChangeEffect::Ended(Outcome::Superseded) => self.writers[at].stage = Stage::Over,
-            ChangeEffect::Ended(outcome) => {
-                holding.changes.remove(&group);
-                match outcome {
-                    Outcome::Replaced => self.replaced += 1,
-                    _ => self.taken_back += 1,
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The record is to be changed, once every change before is done.
-    pub(crate) fn change_record(&mut self, at: usize, change: Pending) {
-        let Some(holding) = self.holding(at) else {
-            return;
-        };
-        holding.pending.push_back(change);
-        if holding.pending.len() == 1 {
-            self.swap_next(at);
-        }
-    }
-
-    fn swap_next(&mut self, at: usize) {
-        if let Some(holding) = self.holding(at)
-            && let Some(first) = holding.pending.front()
-        {
-            let record = first.on(&holding.record);
-            self.ask_to_swap(at, record);
-        }
+        effects
+            .into_iter()
+            .try_for_each(|effect| self.perform_holding(at, effect))
     }
 
     /// What became of a change of the record.
-    pub(crate) fn swapped(&mut self, at: usize, swapped: bool) -> Result<(), Violation> {
-        let Some(holding) = self.holding(at) else {
-            return Ok(());
-        };
-        let Some(change) = holding.pending.pop_front() else {
-            return Ok(());
-        };
-        if swapped {
-            holding.record = change.on(&holding.record);
-        }
-        match change {
-            Pending::Members(entry) => {
-                let group = GroupId::from_raw(entry.group);
-                self.step(at, group, |change, _, effects| change.recorded(swapped, effects))?;
-            }
-            Pending::Group(group) if swapped => self.add_group(at, &group)?,
-            Pending::Group(_) => self.writers[at].stage = Stage::Over,
-        }
-        self.swap_next(at);
-        Ok(())
+    pub(crate) fn swapped(&mut self, at: usize, is_swapped: bool) -> Result<(), Violation> {
+        self.step_holder(at, |holder, fleet, effects| holder.swapped(is_swapped, fleet, effects))
     }
 
     /// A segment was made.
     pub(crate) fn created(&mut self, at: usize, segment: SegmentId) -> Result<(), Violation> {
-        let Some(holding) = self.holding(at) else {
-            return Ok(());
-        };
-        let mut changes = holding.changes.iter();
-        let change = changes.find(|(_, running)| running.change.joining().segment == segment);
-        match change.map(|(group, _)| *group) {
-            Some(group) => self.step(at, group, |change, _, effects| change.created(effects)),
-            None => self.group_segment_made(at, segment),
+        self.step_holder(at, |holder, fleet, effects| holder.created(segment, fleet, effects))
+    }
+
+    fn step_holder(
+        &mut self,
+        at: usize,
+        step: impl FnOnce(&mut Holder, &Fleet, &mut Vec<HolderEffect>),
+    ) -> Result<(), Violation> {
+        let mut effects = Vec::new();
+        if let Some(holding) = &mut self.writers[at].holding {
+            step(&mut holding.holder, &self.fleet, &mut effects);
         }
+        effects
+            .into_iter()
+            .try_for_each(|effect| self.perform_holding(at, effect))
+    }
+
+    pub(crate) fn step_shipper(
+        &mut self,
+        at: usize,
+        step: impl FnOnce(&mut Shipper, &mut Vec<ShipperEffect>),
+    ) -> Result<(), Violation> {
+        let mut effects = Vec::new();
+        if let Stage::Writing(shipper) = &mut self.writers[at].stage {
+            step(shipper, &mut effects);
+        }
+        self.perform_shipping(at, effects)
+    }
+
+    fn perform_holding(&mut self, at: usize, effect: HolderEffect) -> Result<(), Violation> {
+        if self.dies_here(at) {
+            return Ok(());
+        }
+        let writer = &mut self.writers[at];
+        let holding = writer.holding.as_mut().expect("the effect is its holder's");
+        match effect {
+            HolderEffect::Call { node, request } => self.call_for_holder(at, &node, request)?,
+            HolderEffect::Swap(record) => {
+                let has_new_group = holding.holder.record().groups.len() < record.groups.len();
+                if has_new_group && self.broken == Some(Broken::StripesBeforeRecord) {
+                    return self.swapped(at, true);
+                }
+                self.ask_to_swap(at, record);
+            }
+            HolderEffect::Count {
+                group,
+                mut membership,
+                members,
+            } => {
+                if self.broken == Some(Broken::NewListAlone) && membership.is_joint() {
+                    let is_leaving = |segment| {
+                        holding
+                            .holder
+                            .changes()
+                            .any(|running| running.change.leaving().segment == segment)
+                    };
+                    let segments = members.iter().map(|member| member.segment);
+                    membership = Membership::new(segments.filter(|segment| !is_leaving(*segment)).collect());
+                }
+                holding.copies.insert(group, full_copies(&members));
+                self.step_shipper(at, |shipper, effects| {
+                    shipper.change_members(group, membership, members, effects)
+                })?;
+            }
+            HolderEffect::Wake(group) => self.step_shipper(at, |shipper, effects| shipper.wake(group, effects))?,
+            HolderEffect::AddGroup(members) => {
+                let group = members.group;
+                holding.copies.insert(group, full_copies(&members.members));
+                writer
+                    .layout
+                    .as_mut()
+                    .expect("its stripes wanted the group")
+                    .stripes
+                    .add_group();
+                self.grown += 1;
+                self.step_shipper(at, |shipper, effects| {
+                    shipper.add_group(members);
+                    shipper.wake(group, effects);
+                })?;
+            }
+            HolderEffect::Wish { node, wish } => self.wishes[node_named(&node)] = wish,
+            HolderEffect::Notice(Notice::Ended(_, Outcome::Replaced)) => self.replaced += 1,
+            HolderEffect::Notice(Notice::Ended(..)) => self.taken_back += 1,
+            HolderEffect::Notice(_) => {}
+            HolderEffect::Abdicate(_) => writer.stage = Stage::Over,
+        }
+        Ok(())
+    }
+
+    fn call_for_holder(&mut self, at: usize, node: &str, request: Request) -> Result<(), Violation> {
+        let segment = request.segment().expect("the holder makes and removes segments");
+        if let Request::CreateSegment { group, copy_from, .. } = &request {
+            self.place_segment(segment, node_named(node), *group);
+            if copy_from.is_empty() && self.broken == Some(Broken::StripesBeforeSegments) {
+                return self.created(at, segment);
+            }
+        }
+        // A change may be called off before it has asked for its segment.
+        if self.homes.contains_key(&segment) {
+            self.call(at, segment, request);
+        }
+        Ok(())
+    }
+
+    /// Whether a writer is about to make this segment.
+    pub(crate) fn is_being_made(&self, segment: SegmentId) -> bool {
+        let mut holdings = self.living().filter_map(|at| self.writers[at].holding.as_deref());
+        holdings.any(|holding| holding.holder.makes(segment))
+    }
+
+    /// How many groups of a record have other copies than an opening found.
+    pub(crate) fn rebuilt_by(&self, at: usize, record: &VolumeRecord) -> u64 {
+        let before = self.writers[at]
+            .rescue
+            .iter()
+            .flat_map(|rescue| &rescue.record().groups);
+        let rebuilt = before.zip(&record.groups).filter(|(before, now)| before != now);
+        rebuilt.count() as u64
     }
 }

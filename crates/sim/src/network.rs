@@ -37,12 +37,6 @@ pub(crate) struct Link {
     arrived: u64,
 }
 
-impl Link {
-    pub(crate) fn is_up(self) -> bool {
-        self.up
-    }
-}
-
 /// Who sends and who hears.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum End {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use timeline::Path;
-use units::{Lsn, Page, Position};
+use units::{Lsn, Position};
 use wire_format::CatalogEntry;
 
 use crate::Promise;
@@ -61,7 +61,7 @@ impl Checker {
         path: &Path,
         block: u32,
         between: (Lsn, Lsn),
-        page: &Page,
+        page: &[u8],
     ) -> Result<(), Violation> {
         let (needed, read_point) = between;
         let shown = toy::listed(page);

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use engine::{Engine, EngineError, Touch};
-use units::{Epoch, ForkKey, Lsn, PAGE_BYTES, Page, PageKey, Position, RelationKey};
+use units::{EngineId, Epoch, ForkKey, Lsn, PageKey, Position, RelationKey};
 use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::random::Random;
@@ -148,8 +148,7 @@ impl Record {
 }
 
 /// The records that made a page, oldest first.
-pub(crate) fn listed(page: &Page) -> Vec<Position> {
-    let bytes = page.bytes();
+pub(crate) fn listed(bytes: &[u8]) -> Vec<Position> {
     let count = usize::from(u16::from_le_bytes([bytes[0], bytes[1]]));
     let names = bytes[2..].chunks_exact(NAME_BYTES);
     names.take(count).map(name_in).collect()
@@ -172,17 +171,21 @@ fn name_in(bytes: &[u8]) -> Position {
 pub(crate) struct Toy;
 
 impl Engine for Toy {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         touches.extend(Record::decode(record, end)?.touches());
         Ok(())
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         let record = Record::decode(record, end)?;
         let mut listed = listed(page);
         record.change(key.block, &mut listed);
         let names: Vec<u8> = listed.iter().flat_map(|name| name_bytes(*name)).collect();
-        if PAGE_BYTES < 2 + names.len() {
+        if page.len() < 2 + names.len() {
             return Err(EngineError::Mismatch {
                 end,
                 kind: "toy".to_owned(),
@@ -190,9 +193,8 @@ impl Engine for Toy {
                 what: "the page is full".to_owned(),
             });
         }
-        let bytes = page.bytes_mut();
-        bytes[..2].copy_from_slice(&(listed.len() as u16).to_le_bytes());
-        bytes[2..2 + names.len()].copy_from_slice(&names);
+        page[..2].copy_from_slice(&(listed.len() as u16).to_le_bytes());
+        page[2..2 + names.len()].copy_from_slice(&names);
         Ok(())
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorum::COPIES_COUNT;
 use units::{Epoch, GroupId, SegmentId, SegmentKind, Zone};
+use volume::fleet::Fleet;
 use volume::placement::{StorageNode, Wish};
 use volume::record::{GroupRecord, MemberRecord};
 use volume::{Opening, VolumeRecord};
@@ -18,7 +19,6 @@ use crate::metadata::Metadata;
 use crate::network::{End, Link};
 use crate::node::Node;
 use crate::random::Random;
-use crate::rescue::Rescue;
 use crate::tally::{Fault, Tally};
 use crate::weather::Weather;
 use crate::writer::{News, Stage, Writer};
@@ -67,8 +67,8 @@ pub(crate) struct World {
     pub(crate) wiped: BTreeSet<SegmentId>,
     /// Segments that an opening wants, and that no node has said to have made yet.
     pub(crate) unborn: BTreeSet<SegmentId>,
-    /// Since when it is known that nodes do not have copies, or do not vouch for them.
-    pub(crate) lost_since: BTreeMap<SegmentId, Duration>,
+    /// What the writers know of the nodes.
+    pub(crate) fleet: Fleet,
     /// Copies that took the place of others.
     pub(crate) replaced: u64,
     /// Replacements that were taken back.
@@ -135,7 +135,7 @@ impl World {
     /// A new copy of a group on a node.
     pub(crate) fn member(&mut self, node: usize, group: GroupId, kind: SegmentKind) -> MemberRecord {
         let segment = self.new_identity();
-        self.settle(segment, node, group);
+        self.place_segment(segment, node, group);
         MemberRecord {
             segment,
             node: node_name(node),
@@ -145,14 +145,18 @@ impl World {
         }
     }
 
-    pub(crate) fn settle(&mut self, segment: SegmentId, node: usize, group: GroupId) {
-        self.homes.insert(segment, Home { node, group });
-        self.on_node[node].push(segment);
+    /// A segment stands on a node from here on. Answers whether that is news.
+    pub(crate) fn place_segment(&mut self, segment: SegmentId, node: usize, group: GroupId) -> bool {
+        let is_new = self.homes.insert(segment, Home { node, group }).is_none();
+        if is_new {
+            self.on_node[node].push(segment);
+        }
+        is_new
     }
 
-    pub(crate) fn settle_homes(&mut self, group: &GroupRecord) {
+    pub(crate) fn place_group(&mut self, group: &GroupRecord) {
         for member in &group.members {
-            self.settle(member.segment, node_named(&member.node), GroupId::from_raw(group.group));
+            self.place_segment(member.segment, node_named(&member.node), GroupId::from_raw(group.group));
         }
     }
 
@@ -226,13 +230,12 @@ impl World {
             Some(Broken::NewListFenced) => broken::new_lists_only(record),
             _ => record,
         };
-        let rescue = Rescue::of(record.clone());
-        let mut opening = Opening::new(epoch, record).expect("the record holds a path");
-        self.look_at_short(&mut opening, &rescue.record);
+        let mut opening = Opening::new(epoch, record.clone()).expect("the record holds a path");
+        let rescue = self.new_rescue(&mut opening, record);
         let at = self.writers.len();
         let mut writer = Writer::new(epoch, revision, Stage::Opening(Box::new(opening)));
         writer.metadata_life = self.metadata.life;
-        writer.rescue = Some(Box::new(rescue));
+        writer.rescue = Some(rescue);
         self.add_writer(writer);
         self.schedule(self.now + OPENING_LIMIT, Event::GiveUp { writer: at });
         self.trouble_opener(at);
@@ -376,8 +379,10 @@ impl World {
             Event::GiveUp { writer } => {
                 let opener = &mut self.writers[writer];
                 // New copies take as long as there is to copy: what counts is that they get on.
-                let got_on_at = opener.rescue.as_ref().and_then(|rescue| rescue.got_on_at);
-                let until = got_on_at.map(|at| at + OPENING_LIMIT).filter(|until| self.now < *until);
+                let progressed_at = opener.rescue.as_ref().map(|rescue| rescue.progressed_at());
+                let until = progressed_at
+                    .map(|at| at + OPENING_LIMIT)
+                    .filter(|until| self.now < *until);
                 let later = until.or(opener.paused.then_some(self.now + OPENING_LIMIT));
                 match (&opener.stage, later) {
                     (Stage::Opening(_), Some(later)) => self.schedule(later, Event::GiveUp { writer }),

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use units::{Epoch, Lsn, Position, SegmentId};
+use volume::rescue::Rescue;
 use volume::{Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperLimits, VolumeRecord};
 use wire_format::Item;
 use wire_format::message::Response;
@@ -13,7 +14,6 @@ use crate::client::Client;
 use crate::event::Event;
 use crate::holding::Holding;
 use crate::layout::{Layout, Route};
-use crate::rescue::Rescue;
 use crate::tally::Fault;
 use crate::world::World;
 use crate::{Broken, Promise, broken, shipping};
@@ -380,7 +380,7 @@ impl World {
         };
         let (last, branch) = (opened.last, opened.branch);
         self.rebuilt += self.rebuilt_by(at, &opened.record);
-        let holding = Box::new(Holding::of(opened.record.clone()));
+        let holding = self.new_holding(opened.path.epoch(), opened.record.clone());
         let shipper = Shipper::of(opened, limits);
         let writer = &mut self.writers[at];
         writer.holding = Some(holding);

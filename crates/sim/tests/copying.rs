@@ -11,10 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::{Engine, EngineError, Touch};
 use io::MemoryDisk;
-use page_store::{Horizon, JournalEntry, PageStore, PassPart, ReadError, StoreConfig};
+use page_store::{Horizon, JournalEntry, PageStore, PassPart, StoreConfig};
 use segment::{Effect, Link, PartId, Read, Segment, SegmentState, Taken};
 use timeline::{Branch, Path};
-use units::{Epoch, ForkKey, GroupId, Lsn, Page, PageKey, Position, RelationKey, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, ForkKey, GroupId, Lsn, Page, PageKey, Position, RelationKey, SegmentId, VolumeId, Zone};
 use wire_format::message::{Member, Refusal, Request, Response, VersionsAsked};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item};
 
@@ -38,6 +38,10 @@ const FORK: ForkKey = ForkKey {
 struct Toy;
 
 impl Engine for Toy {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, record: &[u8], _: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         touches.push(Touch::Page {
             key: FORK.page(u32::from(record[0])),
@@ -46,8 +50,8 @@ impl Engine for Toy {
         Ok(())
     }
 
-    fn apply(&self, record: &[u8], _: Lsn, _: PageKey, page: &mut Page) -> Result<(), EngineError> {
-        let bytes = page.bytes_mut();
+    fn apply(&self, record: &[u8], _: Lsn, _: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
+        let bytes = page;
         bytes[0] = bytes[0].wrapping_mul(31).wrapping_add(record[1]);
         let at = 1 + usize::from(record[1]);
         bytes[at] = bytes[at].wrapping_add(bytes[0]);
@@ -174,6 +178,7 @@ impl World {
     fn create(&mut self, node: usize, copy_from: Vec<Member>) {
         let request = Request::CreateSegment {
             volume: VOLUME,
+            engine: Toy.id(),
             group: GroupId::FIRST,
             segment: id(node),
             kind: units::SegmentKind::Full,
@@ -535,7 +540,7 @@ impl World {
         );
         for read_point in [read_point, read_point.min(floor.lsn.max(Lsn::from_raw(1)))] {
             let store = self.nodes[at].store.as_ref().expect("it runs");
-            let pages: Result<Vec<Page>, ReadError> = store.read_pages(id(at), &path, read_point, FORK.page(0), BLOCKS);
+            let pages = store.read_pages(id(at), &path, read_point, FORK.page(0), BLOCKS);
             for (block, page) in pages.expect("pages").iter().enumerate() {
                 let expected = self.model(&path, read_point, block as u32);
                 assert!(

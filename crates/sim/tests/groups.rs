@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use segment::{Effect, Read, Segment};
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
 use volume::record::{GroupRecord, MemberRecord};
 use volume::{
     FlushParts, GroupMembers, Opening, OpeningEffect, Share, Shipper, ShipperEffect, ShipperLimits, VolumeRecord,
@@ -72,7 +72,7 @@ fn record() -> VolumeRecord {
         };
         (0..COPIES).map(member).collect::<Vec<_>>()
     };
-    let mut record = creation::record(VolumeId::from_bytes([7; 16]), members(0));
+    let mut record = creation::record(VolumeId::from_bytes([7; 16]), EngineId::POSTGRESQL_15, members(0));
     record.groups.extend((1..GROUPS).map(|group| GroupRecord {
         group,
         membership_version: 1,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use engine::{Engine, EngineError, Touch};
-use units::{Lsn, Page, PageKey};
+use units::{EngineId, Lsn, PageKey};
 
 /// The engine inside.
 pub(crate) struct Contained(pub(crate) Arc<dyn Engine>);
@@ -20,11 +20,15 @@ fn contain<R>(end: Lsn, body: impl FnOnce() -> Result<R, EngineError>) -> Result
 }
 
 impl Engine for Contained {
+    fn id(&self) -> EngineId {
+        self.0.id()
+    }
+
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         contain(end, || self.0.touches(record, end, touches))
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         contain(end, || self.0.apply(record, end, key, page))
     }
 }
@@ -38,11 +42,15 @@ mod tests {
     struct Broken;
 
     impl Engine for Broken {
+        fn id(&self) -> EngineId {
+            EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+        }
+
         fn touches(&self, record: &[u8], _: Lsn, _: &mut Vec<Touch>) -> Result<(), EngineError> {
             panic!("{} bytes are too many", record.len());
         }
 
-        fn apply(&self, record: &[u8], _: Lsn, _: PageKey, _: &mut Page) -> Result<(), EngineError> {
+        fn apply(&self, record: &[u8], _: Lsn, _: PageKey, _: &mut [u8]) -> Result<(), EngineError> {
             assert!(record.is_empty(), "not empty");
             Ok(())
         }
@@ -59,7 +67,7 @@ mod tests {
             database: 5,
             relation: 9,
         };
-        let (key, mut page) = (relation.fork(0).page(0), Page::zeroed());
+        let (key, mut page) = (relation.fork(0).page(0), [0; 8 << 10]);
         assert_eq!(engine.apply(b"", end, key, &mut page), Ok(()));
         let error = engine.apply(b"abc", end, key, &mut page).expect_err("it panics");
         assert!(error.to_string().contains("not empty"), "{error}");

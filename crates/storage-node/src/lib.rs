@@ -47,6 +47,7 @@ use std::thread;
 
 use engine::Engine;
 use io::RealDisk;
+use node_core::Engines;
 use node_link::Caller;
 use page_store::PageStore;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -100,7 +101,7 @@ pub enum StorageError {
 /// Runs the node, and serves its metrics on their address, until `stop` says so. Everything acknowledged is on disk at any moment: a farewell only spares the next start some reading.
 pub async fn run(
     config: StorageConfig,
-    engine: Arc<dyn Engine>,
+    engines: Vec<Arc<dyn Engine>>,
     metrics_address: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), StorageError> {
@@ -111,12 +112,13 @@ pub async fn run(
     };
     let _lock = identity::take(&config.directory, &config)?;
     let disk = Arc::new(RealDisk::new(&config.directory));
-    let engine = Arc::new(Contained(engine));
+    let contained = |engine| Arc::new(Contained(engine)) as Arc<dyn Engine>;
+    let engines = Engines(engines.into_iter().map(contained).collect());
     // The control process hears of a node that is only starting: this thread serves others meanwhile.
-    let limits = config.store();
-    let opening = tokio::task::spawn_blocking(move || PageStore::open(disk, limits, engine));
+    let (limits, choice) = (config.store(), engines.clone());
+    let opening = tokio::task::spawn_blocking(move || PageStore::open(disk, limits, choice));
     let opened = opening.await.map_err(|error| StorageError::Thread(error.into()))??;
-    let node = Arc::new(Node::new(&config, opened)?);
+    let node = Arc::new(Node::new(&config, opened, engines)?);
     tracing::info!(node = %config.name, address = %config.listen, segments = node.segment_count(), "node.start");
 
     let (work, work_queue) = mpsc::channel(turns::QUEUE_MAX);

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use node_core::Segments;
+use node_core::{Engines, Segments};
 use page_store::{LostBatch, Opened, PageStore};
 use segment::{Effect, Needs, Segment};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -40,12 +40,12 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(config: &StorageConfig, opened: Opened) -> Result<Node, StorageError> {
+    pub(crate) fn new(config: &StorageConfig, opened: Opened, engines: Engines) -> Result<Node, StorageError> {
         for recovered in opened.segments.iter().filter(|recovered| !recovered.vouches) {
             let id = recovered.segment;
             tracing::error!(segment = %id, "segment.damaged: it keeps serving as a source, but has no vote");
         }
-        let segments = Segments::recover(opened.segments);
+        let segments = Segments::recover(opened.segments, engines);
         let segments = segments.map_err(|(segment, error)| StorageError::State { segment, error })?;
         let waiting_log_bytes = config.waiting_log_bytes();
         let node = Node {

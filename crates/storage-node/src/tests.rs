@@ -12,7 +12,7 @@ use timeline::{Branch, Path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use units::{Epoch, ForkKey, GroupId, Lsn, Page, PageKey, Position, RelationKey, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, ForkKey, GroupId, Lsn, PageKey, Position, RelationKey, SegmentId, VolumeId, Zone};
 use wire_format::message::{Member, Refusal, SegmentHealth, SegmentStatus};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item, Request, Response};
 
@@ -31,6 +31,10 @@ const FORK: ForkKey = ForkKey {
 struct Toy;
 
 impl Engine for Toy {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 16 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, _record: &[u8], _end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         touches.push(Touch::Page {
             key: FORK.page(0),
@@ -39,8 +43,8 @@ impl Engine for Toy {
         Ok(())
     }
 
-    fn apply(&self, record: &[u8], _end: Lsn, _key: PageKey, page: &mut Page) -> Result<(), EngineError> {
-        page.bytes_mut()[0] = record[0];
+    fn apply(&self, record: &[u8], _end: Lsn, _key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
+        page[0] = record[0];
         Ok(())
     }
 }
@@ -115,7 +119,12 @@ impl Running {
                 .enable_all()
                 .build()
                 .unwrap();
-            runtime.block_on(crate::run(config, its_engine, None, stopping))
+            runtime.block_on(crate::run(
+                config,
+                vec![its_engine, Arc::new(redo::PostgreSql)],
+                None,
+                stopping,
+            ))
         });
         Running {
             stop,
@@ -188,6 +197,7 @@ fn first_path() -> Path {
 fn create(copy: u8, members: &[Member]) -> Request {
     Request::CreateSegment {
         volume: VolumeId::from_bytes([1; 16]),
+        engine: Toy.id(),
         group: GroupId::FIRST,
         segment: segment(copy),
         kind: units::SegmentKind::Full,
@@ -469,4 +479,5 @@ async fn a_caller_that_does_not_read_its_answers_is_cut_off() {
 
 mod connections;
 mod copying;
+mod engines;
 mod mending;

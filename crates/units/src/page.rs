@@ -1,8 +1,9 @@
 //! Pages and their names.
 
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
-/// The size of a page: PostgreSQL's `BLCKSZ`.
+/// The size of PostgreSQL's pages, its `BLCKSZ`. The storage takes the size from a volume's [engine](crate::EngineId).
 pub const PAGE_BYTES: usize = 8192;
 
 /// Numbers of the forks of a relation, as PostgreSQL's `ForkNumber`.
@@ -131,7 +132,7 @@ impl fmt::Debug for PageKey {
     }
 }
 
-/// The bytes of one page. Opaque to everything but `redo`.
+/// The bytes of one of PostgreSQL's pages. Opaque to everything but `redo`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Page(Box<[u8; PAGE_BYTES]>);
 
@@ -166,6 +167,22 @@ impl Page {
     #[inline]
     pub fn is_zeroed(&self) -> bool {
         self.0.iter().all(|byte| *byte == 0)
+    }
+}
+
+impl Deref for Page {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &*self.0
+    }
+}
+
+impl DerefMut for Page {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut *self.0
     }
 }
 

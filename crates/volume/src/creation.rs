@@ -1,6 +1,6 @@
 //! Making a new volume: six segments, and the record that names them.
 
-use units::{Epoch, GroupId, Lsn, SegmentId, SegmentKind, VolumeId};
+use units::{EngineId, Epoch, GroupId, Lsn, SegmentId, SegmentKind, VolumeId};
 use wire_format::{Member, Request};
 
 use crate::record::{GroupRecord, MemberRecord, OpenedTimeline, RECORD_VERSION, VolumeRecord};
@@ -11,10 +11,12 @@ use crate::stripes::Geometry;
 pub const IMPORT_EPOCH: Epoch = Epoch::from_raw(1);
 
 /// The record of a volume that has nothing yet but its segments. Its first timeline is the import's.
-pub fn record(volume: VolumeId, members: Vec<MemberRecord>) -> VolumeRecord {
+pub fn record(volume: VolumeId, engine: EngineId, members: Vec<MemberRecord>) -> VolumeRecord {
+    let geometry = Geometry::for_pages_of(engine.page_bytes());
     VolumeRecord {
         format_version: RECORD_VERSION,
         volume,
+        engine,
         timelines: vec![OpenedTimeline {
             epoch: IMPORT_EPOCH,
             parent: Epoch::ZERO,
@@ -27,12 +29,9 @@ pub fn record(volume: VolumeId, members: Vec<MemberRecord>) -> VolumeRecord {
             members,
             joining: None,
         }],
-        floor: Lsn::ZERO,
-        log_floor: Lsn::ZERO,
-        pins: Vec::new(),
         retention_seconds: 0,
-        group_blocks: Geometry::DEFAULT.group_blocks,
-        stripe_blocks: Geometry::DEFAULT.stripe_blocks,
+        group_blocks: geometry.group_blocks,
+        stripe_blocks: geometry.stripe_blocks,
         segments: SegmentKinds::Full,
     }
 }
@@ -68,6 +67,7 @@ pub fn create_segment(record: &VolumeRecord, segment: SegmentId) -> Result<Reque
     let kind = members.iter().find(|member| member.segment == segment);
     Ok(Request::CreateSegment {
         volume: record.volume,
+        engine: record.engine.clone(),
         group: GroupId::FIRST,
         segment,
         kind: kind.map_or_else(SegmentKind::default, |member| member.kind),
@@ -90,6 +90,7 @@ pub fn create_copy(
     let gives = |member: &&MemberRecord| new.kind == SegmentKind::Tail || member.kind == SegmentKind::Full;
     Ok(Request::CreateSegment {
         volume: record.volume,
+        engine: record.engine.clone(),
         group: GroupId::from_raw(group.group),
         segment: new.segment,
         kind: new.kind,

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use timeline::Path;
-use units::{GroupId, PAGE_BYTES, SegmentId, SegmentKind, Zone};
+use units::{GroupId, SegmentId, SegmentKind, Zone};
 use wire_format::Request;
 
 use crate::placement::{StorageNode, copies_of_nodes};
@@ -14,18 +14,6 @@ use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
 
 /// Copies of a group in each zone.
 const COPIES_PER_ZONE: usize = 2;
-
-/// Every node that the record knows, as if all were well: for who cannot ask anybody how they are.
-pub fn known_nodes(record: &VolumeRecord) -> Vec<StorageNode> {
-    let members = record.groups.iter().flat_map(GroupRecord::all_members);
-    let nodes: BTreeMap<String, StorageNode> = members
-        .map(|member| {
-            let node = StorageNode::new(member.node.clone(), member.zone, member.address);
-            (member.node, node)
-        })
-        .collect();
-    nodes.into_values().collect()
-}
 
 /// How much a node has, or will have: the one with the least gets the next copy. What it holds counts, and so does what its
 /// copies may grow to, so that groups that are made one after the other do not all go to whoever is empty now. A disk without
@@ -69,14 +57,10 @@ fn group_of(
 ) -> Option<GroupRecord> {
     let copies = copies_of_nodes(record);
     let mut full_copies: BTreeMap<&str, usize> = BTreeMap::new();
-    let members = record
-        .groups
-        .iter()
-        .flat_map(|group| group.members.iter().chain(group.joining.iter().flatten()));
-    for member in members.filter(|member| member.kind == SegmentKind::Full) {
+    for member in record.listed().filter(|member| member.kind == SegmentKind::Full) {
         *full_copies.entry(&member.node).or_default() += 1;
     }
-    let group_bytes = record.group_blocks.saturating_mul(PAGE_BYTES as u64);
+    let group_bytes = record.group_blocks.saturating_mul(record.engine.page_bytes() as u64);
     let mut chosen = Vec::new();
     for zone in Zone::ALL {
         let here = nodes.iter().filter(|node| node.zone == zone && node.takes_copies());
@@ -114,6 +98,7 @@ pub fn create_segment(record: &VolumeRecord, path: &Path, group: &GroupRecord, s
     let member = group.members.iter().find(|member| member.segment == segment);
     Request::CreateSegment {
         volume: record.volume,
+        engine: record.engine.clone(),
         group: GroupId::from_raw(group.group),
         segment,
         kind: member.map_or_else(SegmentKind::default, |member| member.kind),
@@ -126,7 +111,7 @@ pub fn create_segment(record: &VolumeRecord, path: &Path, group: &GroupRecord, s
 
 #[cfg(test)]
 mod tests {
-    use units::VolumeId;
+    use units::{EngineId, PAGE_BYTES, VolumeId};
 
     use super::*;
     use crate::placement::Wish;
@@ -152,6 +137,7 @@ mod tests {
         };
         let record = creation::record(
             VolumeId::from_bytes([1; 16]),
+            EngineId::POSTGRESQL_15,
             six().into_iter().zip(1..).map(member).collect(),
         );
         creation::with_segments(record, segments)
@@ -171,7 +157,6 @@ mod tests {
     #[test]
     fn two_copies_stand_in_each_zone_on_the_nodes_with_the_fewest() {
         let mut nodes = six();
-        assert_eq!(known_nodes(&record(SegmentKinds::Full)), nodes);
         nodes.push(node(7, Zone::B));
         assert_eq!(
             chosen(&record(SegmentKinds::Full), &nodes),

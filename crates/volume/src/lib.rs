@@ -1,8 +1,8 @@
 //! The writer's view of the volume: what it sends, what is durable, and how the volume is opened.
 //!
 //! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/protocol.md`); [`Opening`] makes a new
-//! reign out of whatever the last one left (`docs/protocol.md`); [`record`] is the one entry that a volume has in the metadata
-//! store.
+//! reign out of whatever the last one left (`docs/protocol.md`); [`holder`] replaces copies and adds groups; [`record`] is the
+//! one entry that a volume has in the metadata store.
 //!
 //! Invariants:
 //! - A flush, once sent, is never cut or linked differently; its bytes are encoded once.
@@ -10,14 +10,17 @@
 //! - Nothing of an opening counts before its compare-and-swap of the record has succeeded.
 
 pub mod creation;
+pub mod fleet;
 mod flush;
 pub mod growth;
 pub mod heat;
+pub mod holder;
 pub mod membership;
 mod opening;
 pub mod outright;
 pub mod placement;
 pub mod record;
+pub mod rescue;
 pub mod retention;
 mod segment_kinds;
 mod shipper;

@@ -11,7 +11,7 @@
 //!    one does not get on.
 //! 6. That list alone counts, and whoever is in no list any more is removed.
 //!
-//! [`Change`] is these steps as a state machine without I/O; its shell is `compute`'s `membership`. A writer that dies leaves
+//! [`Change`] is these steps as a state machine without I/O; the [holder](crate::holder) drives it. A writer that dies leaves
 //! either nothing but a segment that nobody knows, or a record with two lists, which the next reign goes on with
 //! ([`Change::resume`]).
 //!

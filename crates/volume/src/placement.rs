@@ -119,10 +119,8 @@ pub struct Plan {
 /// How many copies each node has, of every list.
 pub(crate) fn copies_of_nodes(record: &VolumeRecord) -> BTreeMap<&str, usize> {
     let mut copies = BTreeMap::new();
-    for group in &record.groups {
-        for member in group.members.iter().chain(group.joining.iter().flatten()) {
-            *copies.entry(member.node.as_str()).or_default() += 1;
-        }
+    for member in record.listed() {
+        *copies.entry(member.node.as_str()).or_default() += 1;
     }
     copies
 }
@@ -138,8 +136,7 @@ pub fn strays<Node>(
     held: impl IntoIterator<Item = (Node, SegmentId)>,
     is_made: impl Fn(SegmentId) -> bool,
 ) -> Vec<(Node, SegmentId)> {
-    let members = record.groups.iter().flat_map(GroupRecord::all_members);
-    let listed: BTreeSet<SegmentId> = members.map(|member| member.segment).collect();
+    let listed: BTreeSet<SegmentId> = record.listed().map(|member| member.segment).collect();
     let held = held.into_iter();
     held.filter(|(_, segment)| !listed.contains(segment) && !is_made(*segment))
         .collect()
@@ -178,15 +175,20 @@ pub fn plan(record: &VolumeRecord, nodes: &[StorageNode], lost: &Lost) -> Plan {
     plan
 }
 
-/// Whether a copy is to be replaced: somebody wants it, or it was lost or its node silent for long enough.
+/// Whether a copy is to be replaced: an operator wants it, or it was lost or its node silent for long enough.
 pub(crate) fn is_to_leave(member: &MemberRecord, nodes: &[StorageNode], lost: &Lost) -> bool {
+    let is_overdue = nodes.iter().any(|node| node.name == member.node && node.is_overdue);
+    is_overdue || lost.overdue.contains(&member.segment) || is_wished_away(member, nodes)
+}
+
+/// Whether an operator wants a copy to leave its node.
+pub(crate) fn is_wished_away(member: &MemberRecord, nodes: &[StorageNode]) -> bool {
     let node = nodes.iter().find(|node| node.name == member.node);
-    let is_wished = node.is_some_and(|node| match &node.wish {
+    node.is_some_and(|node| match &node.wish {
         Wish::Keep => false,
         Wish::Replace(copies) => copies.contains(&member.segment),
         Wish::Drain => true,
-    });
-    is_wished || node.is_some_and(|node| node.is_overdue) || lost.overdue.contains(&member.segment)
+    })
 }
 
 /// Whether the copies that stay are a write quorum. If not, nothing could be written, and the volume not be opened, before the

@@ -5,15 +5,16 @@
 
 use quorum::{COPIES_COUNT, FULL_COPIES_MIN, Membership};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use timeline::{Branch, InvalidPath, Path};
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::Member;
 
 use crate::segment_kinds::SegmentKinds;
 use crate::stripes::Geometry;
 
 /// Version of the record.
-pub const RECORD_VERSION: u32 = 1;
+pub const RECORD_VERSION: u32 = 2;
 
 /// Text that is no volume's record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +23,7 @@ pub enum RecordError {
     #[error("the volume's record cannot be understood: {0}")]
     Malformed(String),
     /// It is of another build.
-    #[error("the volume's record has format version {found}, this build reads version {RECORD_VERSION}")]
+    #[error("the volume's record has format version {found}, this build reads versions up to {RECORD_VERSION}")]
     Version {
         /// The record's.
         found: u32,
@@ -69,6 +70,34 @@ mod number {
 
     pub(super) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<Epoch, D::Error> {
         u64::deserialize(input).map(Epoch::from_raw)
+    }
+}
+
+mod engine {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use units::EngineId;
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Fields {
+        name: String,
+        major_version: u32,
+        page_bytes: u32,
+    }
+
+    pub(super) fn serialize<S: Serializer>(engine: &EngineId, serializer: S) -> Result<S::Ok, S::Error> {
+        let fields = Fields {
+            name: engine.name().to_owned(),
+            major_version: engine.major_version(),
+            page_bytes: engine.page_bytes() as u32,
+        };
+        fields.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(input: D) -> Result<EngineId, D::Error> {
+        let fields = Fields::deserialize(input)?;
+        let engine = EngineId::new(&fields.name, fields.major_version, fields.page_bytes);
+        engine.ok_or_else(|| serde::de::Error::custom("no engine has such a name or such pages"))
     }
 }
 
@@ -180,6 +209,14 @@ impl GroupRecord {
         self.members.iter().chain(new).cloned().collect()
     }
 
+    /// The copy that is being replaced.
+    pub fn leaving(&self) -> Option<&MemberRecord> {
+        let next = self.joining.as_ref()?;
+        self.members
+            .iter()
+            .find(|member| next.iter().all(|other| other.segment != member.segment))
+    }
+
     /// The next version, in which both lists count: `joining` is to take the place of `leaving`.
     pub fn joint(&self, leaving: SegmentId, joining: MemberRecord) -> GroupRecord {
         let place = |member: &MemberRecord| match member.segment == leaving {
@@ -213,19 +250,13 @@ pub struct VolumeRecord {
     /// Its identity.
     #[serde(with = "text")]
     pub volume: VolumeId,
+    /// Whose log it keeps.
+    #[serde(with = "engine")]
+    pub engine: EngineId,
     /// Every timeline that was opened, oldest first.
     pub timelines: Vec<OpenedTimeline>,
     /// Its protection groups, group 0 first.
     pub groups: Vec<GroupRecord>,
-    /// A floor that is granted here would bind every later writer. None is yet: a new volume has zero, and nobody
-    /// changes it. Copies follow the floor that the writer announces.
-    #[serde(with = "text")]
-    pub floor: Lsn,
-    /// The same for records. Not granted yet either.
-    #[serde(with = "text")]
-    pub log_floor: Lsn,
-    /// LSNs that something still needs: snapshots, clones. None yet.
-    pub pins: Vec<String>,
     /// For how long old versions of pages, and the log, are kept: see [`crate::retention`].
     #[serde(default)]
     pub retention_seconds: u64,
@@ -240,6 +271,16 @@ pub struct VolumeRecord {
     pub segments: SegmentKinds,
 }
 
+/// Version 1 names no engine, and has three fields that nothing ever read. The next opening's swap stores the result, whole or not
+/// at all.
+fn migrate_from_version_1(fields: &mut Map<String, Value>) -> serde_json::Result<()> {
+    fields.retain(|name, _| !["floor", "log_floor", "pins"].contains(&name.as_str()));
+    let engine = engine::serialize(&EngineId::POSTGRESQL_15, serde_json::value::Serializer)?;
+    fields.insert("engine".to_owned(), engine);
+    fields.insert("format_version".to_owned(), RECORD_VERSION.into());
+    Ok(())
+}
+
 fn group_blocks() -> u64 {
     Geometry::DEFAULT.group_blocks
 }
@@ -251,16 +292,15 @@ fn stripe_blocks() -> u32 {
 impl VolumeRecord {
     /// The record in `text`.
     pub fn parse(text: &str) -> Result<VolumeRecord, RecordError> {
-        #[derive(Deserialize)]
-        struct Version {
-            format_version: u32,
-        }
         let malformed = |error: serde_json::Error| RecordError::Malformed(error.to_string());
-        let found = serde_json::from_str::<Version>(text).map_err(malformed)?.format_version;
-        if found != RECORD_VERSION {
-            return Err(RecordError::Version { found });
+        let mut fields: Map<String, Value> = serde_json::from_str(text).map_err(malformed)?;
+        let version = fields.get("format_version").unwrap_or(&Value::Null);
+        match u32::deserialize(version).map_err(malformed)? {
+            1 => migrate_from_version_1(&mut fields).map_err(malformed)?,
+            RECORD_VERSION => {}
+            found => return Err(RecordError::Version { found }),
         }
-        let record: VolumeRecord = serde_json::from_str(text).map_err(malformed)?;
+        let record: VolumeRecord = serde_json::from_value(fields.into()).map_err(malformed)?;
         if record.groups.is_empty() {
             return Err(RecordError::Malformed("it names no protection group".to_owned()));
         }
@@ -312,6 +352,12 @@ impl VolumeRecord {
         self.groups.iter().find(|record| record.group == group.raw())
     }
 
+    /// Every copy that a list names. One that is in both lists of its group comes twice.
+    pub fn listed(&self) -> impl Iterator<Item = &MemberRecord> {
+        let groups = self.groups.iter();
+        groups.flat_map(|group| group.members.iter().chain(group.joining.iter().flatten()))
+    }
+
     /// The record with another entry for a group that it has.
     pub fn with_group(&self, group: GroupRecord) -> VolumeRecord {
         let mut next = self.clone();
@@ -344,5 +390,31 @@ impl VolumeRecord {
             seal: None,
         });
         next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_version_1_is_postgresqls_and_is_written_as_version_2() {
+        let stored = r#"{ "format_version": 1, "volume": "0123456789abcdef0123456789abcdef",
+            "timelines": [{ "epoch": 1, "parent": 0, "branch": "0/0" }],
+            "groups": [{ "group": 0, "membership_version": 1, "members": [] }],
+            "floor": "0/0", "log_floor": "0/0", "pins": [], "retention_seconds": 60 }"#;
+        let record = VolumeRecord::parse(stored).expect("version 1 is read");
+        assert_eq!(
+            (&record.engine, record.retention_seconds),
+            (&EngineId::POSTGRESQL_15, 60)
+        );
+        let text = record.to_text();
+        assert!(
+            text.contains("\"format_version\": 2") && !text.contains("floor"),
+            "{text}"
+        );
+        assert_eq!(VolumeRecord::parse(&text), Ok(record));
+        let odd_pages = VolumeRecord::parse(&text.replace("8192", "8000"));
+        assert!(matches!(odd_pages, Err(RecordError::Malformed(_))));
     }
 }

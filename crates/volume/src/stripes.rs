@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use units::{ForkKey, GroupId, PAGE_BYTES, PageKey};
+use units::{ForkKey, GroupId, PageKey};
 
 /// How many times its size a group's stripes take at most, were all of them full. Most relations are small and stay so: if
 /// each counted as a whole stripe, groups would be nearly empty.
@@ -29,11 +29,16 @@ pub struct Geometry {
 }
 
 impl Geometry {
-    /// 10 GiB and 8 MiB.
-    pub const DEFAULT: Geometry = Geometry {
-        group_blocks: (10 << 30) / PAGE_BYTES as u64,
-        stripe_blocks: (8 << 20) / PAGE_BYTES as u32,
-    };
+    /// Of a volume with pages of 8 KiB.
+    pub const DEFAULT: Geometry = Geometry::for_pages_of(8 << 10);
+
+    /// Groups of 10 GiB and stripes of 8 MiB.
+    pub const fn for_pages_of(page_bytes: usize) -> Geometry {
+        Geometry {
+            group_blocks: (10 << 30) / page_bytes as u64,
+            stripe_blocks: (8 << 20) / page_bytes as u32,
+        }
+    }
 
     fn stripe_of(&self, block: u32) -> u32 {
         block / self.stripe_blocks

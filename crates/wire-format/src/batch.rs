@@ -3,8 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use units::{Epoch, GroupId, Lsn, Page, PageKey, Position, VolumeId};
+use units::{Epoch, GroupId, Lsn, PageKey, Position, VolumeId};
 
+use crate::sent_page::SentPage;
 use crate::{CatalogKey, CodecError};
 
 /// The part of one flush that goes to one group. Once sent, a flush is never cut differently. It is named by the position of
@@ -160,6 +161,6 @@ pub enum Item {
         /// Which page.
         key: PageKey,
         /// Its content.
-        page: Page,
+        page: SentPage,
     },
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use units::{GroupId, Lsn, VolumeId};
 
 use crate::codec::{CodecError, Reader, Writer};
+use crate::sent_page::SentPage;
 use crate::{Batch, CatalogEntry, CatalogKey, Elsewhere, FlushHeader, Item};
 
 /// Version of the batch format, in flight and in journals.
@@ -119,7 +120,7 @@ fn item_bytes(item: &Item) -> usize {
     match item {
         Item::Record { bytes, .. } => bytes.len() + 8,
         Item::Fragment { bytes, .. } => bytes.len() + 24,
-        Item::Image { .. } => units::PAGE_BYTES + 32,
+        Item::Image { page, .. } => page.len() + 32,
     }
 }
 
@@ -234,7 +235,7 @@ pub(crate) fn encode_item(out: &mut Writer, item: &Item, base: Lsn) -> Lsn {
             *end
         }
         Item::Image { end, key, page } => {
-            out.varint((units::PAGE_BYTES as u64) << KIND_BITS | IMAGE);
+            out.varint((page.len() as u64) << KIND_BITS | IMAGE);
             out.lsn_near(*end, base);
             out.page_key(*key);
             out.raw(page.bytes());
@@ -264,10 +265,10 @@ pub(crate) fn decode_item(input: &mut Reader, base: Lsn) -> Result<(Item, Lsn), 
             })
             .ok_or(CodecError::Malformed("fragment"))?
         }
-        IMAGE if length == units::PAGE_BYTES => Item::Image {
+        IMAGE => Item::Image {
             end,
             key: input.page_key("image")?,
-            page: input.page()?,
+            page: SentPage::new(input.take(length, "image")?).ok_or(CodecError::Malformed("item"))?,
         },
         _ => return Err(CodecError::Malformed("item")),
     };

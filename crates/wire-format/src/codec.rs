@@ -2,7 +2,7 @@
 //! parts. `of` names the element in an error.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use units::{Epoch, Lsn, PAGE_BYTES, Page, PageKey, RelationKey};
+use units::{Epoch, Lsn, PageKey, RelationKey};
 
 /// Bytes that are no message, or one that exceeds a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -182,11 +182,6 @@ impl Reader {
         };
         let fork = relation.fork(self.u8(of)?);
         Ok(fork.page(self.u32(of)?))
-    }
-
-    pub fn page(&mut self) -> Result<Page, CodecError> {
-        let bytes = self.take(PAGE_BYTES, "page")?;
-        Page::from_bytes(&bytes).ok_or(CodecError::Short("page"))
     }
 }
 

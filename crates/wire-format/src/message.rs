@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
 use crate::log::{LogAsked, LogPart};
 pub use crate::versions::{VersionCursor, Versions, VersionsAsked};
@@ -91,6 +91,7 @@ pub enum Request {
     /// from these members, acknowledges [`Position::ZERO`] and does not vouch until it is whole.
     CreateSegment {
         volume: VolumeId,
+        engine: EngineId,
         group: GroupId,
         segment: SegmentId,
         kind: SegmentKind,

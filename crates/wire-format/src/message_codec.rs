@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use timeline::{Branch, Path};
-use units::{GroupId, Position, SegmentId, SegmentKind, VolumeId, Zone};
+use units::{EngineId, GroupId, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
 use crate::codec::{CodecError, Reader, Writer};
 use crate::frame::PROTOCOL_VERSION;
@@ -35,6 +35,12 @@ const SCRUB: u8 = 16;
 impl Writer {
     pub fn text(&mut self, text: &str) {
         self.bytes(text.as_bytes());
+    }
+
+    pub fn engine(&mut self, engine: &EngineId) {
+        self.text(engine.name());
+        self.varint(engine.major_version().into());
+        self.count(engine.page_bytes());
     }
 
     pub fn position(&mut self, position: Position) {
@@ -76,6 +82,11 @@ impl Reader {
         let bytes = self.bytes(of)?;
         let text = std::str::from_utf8(&bytes).map_err(|_| CodecError::Malformed(of))?;
         Ok(text.to_owned())
+    }
+
+    pub fn engine(&mut self) -> Result<EngineId, CodecError> {
+        let (name, major_version) = (self.text("engine")?, self.u32("engine's version")?);
+        EngineId::new(&name, major_version, self.u32("page size")?).ok_or(CodecError::Malformed("engine"))
     }
 
     pub fn position(&mut self, of: &'static str) -> Result<Position, CodecError> {
@@ -211,6 +222,7 @@ impl Request {
         match self {
             Request::CreateSegment {
                 volume,
+                engine,
                 group,
                 segment: _,
                 kind,
@@ -220,6 +232,7 @@ impl Request {
                 copy_from,
             } => {
                 out.raw(&volume.bytes());
+                out.engine(engine);
                 out.varint(u64::from(group.raw()));
                 out.kind(*kind);
                 out.epoch(*epoch);
@@ -355,6 +368,7 @@ impl Request {
             CREATE_SEGMENT => Request::CreateSegment {
                 segment,
                 volume: VolumeId::from_bytes(input.array("volume")?),
+                engine: input.engine()?,
                 group: GroupId::from_raw(input.u32("group")?),
                 kind: input.kind()?,
                 epoch: input.epoch("epoch")?,

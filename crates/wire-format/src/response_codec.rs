@@ -84,6 +84,7 @@ impl Response {
             }
             Response::Pages(pages) => {
                 out.u8(PAGES);
+                out.count(pages.len());
                 let checksum = pages
                     .iter()
                     .fold(0, |so_far, page| crc32c::crc32c_append(so_far, page.bytes()));
@@ -148,12 +149,13 @@ impl Response {
                     .collect::<Result<_, CodecError>>()?,
             ),
             PAGES => {
+                let count = input.u32("number of pages")? as usize;
                 let found = u32::from_le_bytes(input.array("checksum of pages")?);
                 let computed = crc32c::crc32c(&attachment);
                 if found != computed {
                     return Err(CodecError::Checksum { found, computed });
                 }
-                Response::Pages(SentPage::split(attachment)?)
+                Response::Pages(SentPage::split(attachment, count)?)
             }
             CATALOG => Response::Catalog(
                 (0..input.count(4, "catalog entries")?)

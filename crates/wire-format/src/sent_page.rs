@@ -1,9 +1,9 @@
-//! Pages on their way from a storage node to PostgreSQL, in the memory that they were made or received in.
+//! Pages of any engine on their way to or from a storage node, in the memory that they were made or received in.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use units::{PAGE_BYTES, Page};
+use units::{Page, is_page_size};
 
 use crate::codec::CodecError;
 
@@ -12,14 +12,19 @@ use crate::codec::CodecError;
 pub struct SentPage(Bytes);
 
 impl SentPage {
-    /// The bytes.
-    pub fn bytes(&self) -> &[u8; PAGE_BYTES] {
-        self.0.first_chunk().expect("it is made of a page's bytes only")
+    /// `None` unless these are as many bytes as a page of some engine has.
+    pub fn new(bytes: Bytes) -> Option<SentPage> {
+        is_page_size(bytes.len()).then_some(SentPage(bytes))
     }
 
-    /// A copy that can be changed.
-    pub fn to_page(&self) -> Page {
-        Page::from_bytes(&self.0).expect("it is made of a page's bytes only")
+    /// The bytes.
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Whether nothing was ever written to it.
+    pub fn is_zeroed(&self) -> bool {
+        self.0.iter().all(|byte| *byte == 0)
     }
 
     /// All of them, one after the other.
@@ -27,18 +32,32 @@ impl SentPage {
         if let [page] = pages {
             return page.0.clone();
         }
-        let mut joined = BytesMut::with_capacity(pages.len() * PAGE_BYTES);
+        let mut joined = BytesMut::with_capacity(pages.iter().map(|page| page.0.len()).sum());
         pages.iter().for_each(|page| joined.extend_from_slice(&page.0));
         joined.freeze()
     }
 
-    /// The pages that stand one after the other in `joined`.
-    pub(crate) fn split(mut joined: Bytes) -> Result<Vec<SentPage>, CodecError> {
-        if !joined.len().is_multiple_of(PAGE_BYTES) {
+    /// The `count` pages that stand one after the other in `joined`.
+    pub(crate) fn split(mut joined: Bytes, count: usize) -> Result<Vec<SentPage>, CodecError> {
+        let page_bytes = joined.len().checked_div(count).unwrap_or(0);
+        if page_bytes * count != joined.len() || (0 < count && !is_page_size(page_bytes)) {
             return Err(CodecError::Malformed("length of pages"));
         }
-        let pages = 0..joined.len() / PAGE_BYTES;
-        Ok(pages.map(|_| SentPage(joined.split_to(PAGE_BYTES))).collect())
+        Ok((0..count).map(|_| SentPage(joined.split_to(page_bytes))).collect())
+    }
+}
+
+impl std::ops::Deref for SentPage {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl PartialEq<Page> for SentPage {
+    fn eq(&self, page: &Page) -> bool {
+        **self == **page
     }
 }
 

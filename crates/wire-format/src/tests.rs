@@ -40,7 +40,11 @@ fn item() -> impl Strategy<Value = Item> {
         }),
         (lsn(), page_key(), any::<u8>()).prop_map(|(end, key, fill)| {
             let page = Page::from_bytes(&[fill; PAGE_BYTES]).expect("one page of bytes");
-            Item::Image { end, key, page }
+            Item::Image {
+                end,
+                key,
+                page: page.into(),
+            }
         }),
     ]
 }

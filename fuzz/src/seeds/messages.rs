@@ -1,7 +1,7 @@
 //! Messages between processes.
 
 use bytes::Bytes;
-use units::{Epoch, GroupId, Lsn, Page};
+use units::{EngineId, Epoch, GroupId, Lsn, Page};
 use wire_format::broker::{AnswerHeader, BrokerQuestion, BrokerRequest, ForkSize, Status};
 use wire_format::message::{
     HeldFlush, Hello, HelloAnswer, HelloProof, NodeStatus, Promised, Refusal, Request, Response, ScrubStatus,
@@ -19,6 +19,7 @@ fn requests() -> Vec<Request> {
     vec![
         Request::CreateSegment {
             volume: VOLUME,
+            engine: EngineId::POSTGRESQL_15,
             group: GroupId::FIRST,
             segment,
             kind: units::SegmentKind::Tail,

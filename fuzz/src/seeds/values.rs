@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use segment::SegmentState;
 use timeline::{Branch, Path};
-use units::{Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, VolumeId, Zone, fork};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, VolumeId, Zone, fork};
 use volume::record::{self, VolumeRecord};
 use wire_format::message::Member;
 use wire_format::{Batch, CatalogEntry, CatalogKey, EncodedBatch, FlushHeader, Item};
@@ -92,6 +92,7 @@ pub(super) fn batch() -> EncodedBatch {
 pub(super) fn segment_state() -> Vec<u8> {
     let state = SegmentState {
         volume: VOLUME,
+        engine: EngineId::POSTGRESQL_15,
         group: GroupId::FIRST,
         segment: SEGMENT,
         kind: units::SegmentKind::Tail,
@@ -135,9 +136,7 @@ pub(super) fn volume_record() -> Vec<u8> {
             members: members().into_iter().map(member).collect(),
             joining: None,
         }],
-        floor: Lsn::from_raw(100),
-        log_floor: Lsn::from_raw(50),
-        pins: vec!["0/5".to_owned()],
+        engine: EngineId::POSTGRESQL_15,
         retention_seconds: 600,
         group_blocks: 1280,
         stripe_blocks: 128,

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use compute::config::{CACHE_DISK, CACHE_MEMORY};
+use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
-use compute::settings::{LIBRARY_SETTINGS, refusal};
-use compute::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
+use compute_postgresql::settings::{LIBRARY_SETTINGS, refusal};
+use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
 
 use crate::layout::{Layout, write_atomically};
 
@@ -130,7 +130,7 @@ fn check_settings(directory: &Path, files: &SettingsFiles) -> Result<()> {
 mod tests {
     use std::path::PathBuf;
 
-    use compute::settings_files::Source;
+    use compute_postgresql::settings_files::Source;
 
     use super::*;
 

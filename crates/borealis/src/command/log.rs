@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use clap::Subcommand;
 use compute::log::LogError;
-use compute::log_export::{ExportError, Exported, export};
+use compute_postgresql::log_export::{ExportError, Exported, export};
 use control_plane::Client;
 use node_link::Caller;
 use tokio::task::LocalSet;

@@ -9,10 +9,10 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use compute::settings_check::{self, SettingsError};
-use compute::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
-use compute::settings_that_worked::SettingsThatWorked;
-use compute::user_settings;
+use compute_postgresql::settings_check::{self, SettingsError};
+use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
+use compute_postgresql::settings_that_worked::SettingsThatWorked;
+use compute_postgresql::user_settings;
 
 use crate::command::status::instance_status_blocking;
 use crate::layout::{Cluster, Layout};

@@ -10,7 +10,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use compute::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig, StorageAddress};
+use compute::config::StorageAddress;
+use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
 use control_plane::ControlConfig;
 use proxy::ProxyConfig;
 use serde::Serialize;

@@ -42,7 +42,7 @@ pub(super) fn images(world: &mut World, flushes: u64) -> BTreeMap<u32, Page> {
             Item::Image {
                 end: Lsn::from_raw(end - 9 + at),
                 key: FORK.page(block),
-                page: noise(end + at),
+                page: noise(end + at).into(),
             }
         };
         batch.items = (0..10).map(&mut image).collect();

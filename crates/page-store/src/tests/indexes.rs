@@ -19,7 +19,7 @@ fn wide() -> (World, BTreeMap<u32, Page>) {
     (world, pages)
 }
 
-fn read(world: &World, block: u32) -> Result<Page, ReadError> {
+fn read(world: &World, block: u32) -> Result<wire_format::SentPage, ReadError> {
     let pages = world
         .store
         .read_pages(SEGMENT, &world.path, world.last.lsn, FORK.page(block), 1)?;
@@ -39,7 +39,7 @@ fn every_page_is_found_and_no_more_of_an_index_is_kept_than_there_is_memory_for(
     for at in 0..WIDE_BLOCKS {
         let block = at * 97 % WIDE_BLOCKS;
         if let Some(page) = pages.get(&block) {
-            assert!(read(&world, block).as_ref() == Ok(page), "block {block}");
+            assert!(read(&world, block).is_ok_and(|read| read == *page), "block {block}");
         }
         assert!(world.store.indexes.bytes() <= limit);
     }
@@ -93,7 +93,10 @@ fn a_part_of_an_index_that_rots_is_found_and_mended() {
         };
         twins.mend();
         for (block, page) in &pages {
-            assert!(read(&twins.rotten, *block).as_ref() == Ok(page), "block {block}");
+            assert!(
+                read(&twins.rotten, *block).is_ok_and(|read| read == *page),
+                "block {block}"
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use engine::{Engine, EngineError, Touch};
 use io::Disk;
-use units::{Epoch, Lsn, Page, PageKey, Position};
+use units::{EngineId, Epoch, Lsn, PageKey, Position};
 use wire_format::{Batch, CatalogEntry, CatalogKey, Elsewhere, EncodedBatch, Item};
 
 use super::damage::written_file;
@@ -231,7 +231,7 @@ fn a_table_holds_nothing_from_behind_its_end() {
     let between = append(piece(&world, [0, 20], end, 4, 0, &[1, 50]));
     append(piece(&world, [20, 30], end, 4, 2, &[2, 60]));
     let segment = &world.store.all_segments()[0];
-    segment.settle(&Toy, between);
+    segment.settle(between);
     let table = segment.freeze(0).expect("a flush header");
     let is_page = |key: &Key| matches!(key, Key::Page(_));
     assert!(table.through_offset < between && !table.versions.keys().any(is_page));
@@ -469,7 +469,7 @@ fn nothing_is_read_as_of_where_versions_may_be_folded() {
             .map(|mut pages| pages.remove(0))
     };
     let page = world.model.page(&world.path, before, 1);
-    assert!(read(&world) == Ok(page));
+    assert!(read(&world) == Ok(page.into()));
     world.announce(0, true);
     world.store.write_tables().expect("a good disk");
     let folded = ReadError::Folded {
@@ -513,11 +513,15 @@ fn reading_a_hot_page_costs_what_is_new() {
 struct Counting(Arc<std::sync::atomic::AtomicU64>);
 
 impl Engine for Counting {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         Toy.touches(record, end, touches)
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         self.0.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         Toy.apply(record, end, key, page)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use engine::{Engine, EngineError, Touch};
 use io::MemoryDisk;
-use units::{ForkKey, GroupId, Lsn, Page, PageKey, Position, RelationKey, SegmentId, VolumeId};
+use units::{EngineId, ForkKey, GroupId, Lsn, PageKey, Position, RelationKey, SegmentId, VolumeId};
 use wire_format::{Batch, CatalogEntry, CatalogKey, EncodedBatch, FlushHeader, Item};
 
 use crate::{Opened, PageStore, StoreConfig};
@@ -34,6 +34,10 @@ pub(super) const UNREADABLE: u8 = 254;
 pub(super) const PANICKING: u8 = 253;
 
 impl Engine for Toy {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         assert!(record.first() != Some(&PANICKING), "a bug of the engine");
         if record.first() == Some(&UNREADABLE) {
@@ -56,7 +60,7 @@ impl Engine for Toy {
         Ok(())
     }
 
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut Page) -> Result<(), EngineError> {
+    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
         for pair in record.chunks_exact(2) {
             if u32::from(pair[0]) == key.block {
                 if pair[1] == 13 {
@@ -66,7 +70,7 @@ impl Engine for Toy {
                     });
                 }
                 // Depends on what was there, so that a lost or repeated record shows.
-                let bytes = page.bytes_mut();
+                let bytes = &mut *page;
                 let at = usize::from(bytes[0]) % 100 + 1;
                 bytes[0] = bytes[0].wrapping_mul(31).wrapping_add(pair[1]);
                 bytes[at] = bytes[at].wrapping_add(pair[1] ^ bytes[0]);

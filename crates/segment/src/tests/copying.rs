@@ -1,5 +1,6 @@
 //! How a copy takes from the layers of its peers what no journal has any more.
 
+use units::EngineId;
 use wire_format::message::{VersionCursor, Versions, VersionsAsked};
 
 use super::*;
@@ -13,6 +14,7 @@ pub(super) fn newborn() -> Copy {
 pub(super) fn born(kind: units::SegmentKind, copy_from: Vec<Member>) -> Copy {
     let request = Request::CreateSegment {
         volume: VOLUME,
+        engine: EngineId::POSTGRESQL_15,
         group: GroupId::FIRST,
         segment: id(1),
         kind,

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use engine::Engine;
 use segment::Segment;
 use units::{GroupId, Lsn, Position, SegmentKind, VolumeId};
+use volume::fleet::Fleet;
 use volume::growth;
 use volume::placement::Wish;
 use volume::record::MemberRecord;
@@ -15,13 +17,13 @@ use crate::Broken;
 use crate::checker::Checker;
 use crate::disk::Disk;
 use crate::event::Event;
-use crate::holding::Holding;
 use crate::layout::Layout;
 use crate::metadata::Metadata;
 use crate::mistakes::Focus;
 use crate::node::Node;
 use crate::random::Random;
 use crate::tally::Tally;
+use crate::toy::Toy;
 use crate::weather::Weather;
 use crate::writer::{FLUSH_BYTES, Stage, Writer};
 
@@ -31,7 +33,7 @@ impl World {
         let mut random = Random::new(seed);
         let weather = Weather::any(&mut random, focus);
         let nodes = if weather.spares { NODES + SPARES } else { NODES };
-        let record = creation::record(VolumeId::from_bytes([7; 16]), Vec::new());
+        let record = creation::record(VolumeId::from_bytes([7; 16]), Toy.id(), Vec::new());
         let mut world = World {
             weather,
             random,
@@ -57,7 +59,7 @@ impl World {
             checker: Checker::default(),
             wiped: BTreeSet::new(),
             unborn: BTreeSet::new(),
-            lost_since: BTreeMap::new(),
+            fleet: Fleet::default(),
             replaced: 0,
             taken_back: 0,
             rebuilt: 0,
@@ -104,7 +106,7 @@ impl World {
         for group in 1..self.weather.groups {
             let next = growth::next_group(&record, &nodes, None, || self.identities()).expect("two nodes a zone");
             assert_eq!(next.group, group);
-            self.settle_homes(&next);
+            self.place_group(&next);
             record.groups.push(next);
         }
         let path = record.path().expect("a new volume has one timeline");
@@ -137,7 +139,7 @@ impl World {
         }
         let mut first = Writer::new(creation::IMPORT_EPOCH, 1, Stage::Writing(Box::new(shipper)));
         first.layout = Some(Layout::read(&[], record.geometry(), record.groups.len(), Lsn::ZERO));
-        first.holding = Some(Box::new(Holding::of(record)));
+        first.holding = Some(self.new_holding(creation::IMPORT_EPOCH, record));
         self.add_writer(first);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use segment::{Effect, Link, Read, Segment, SegmentState, Taken};
-use units::{Epoch, Lsn, Position, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, Lsn, Position, SegmentId, VolumeId, Zone};
 use volume::membership::{Change, ChangeEffect};
 use volume::record::{GroupRecord, MemberRecord};
 use volume::{
@@ -65,7 +65,11 @@ impl Store {
         Store {
             epoch: creation::IMPORT_EPOCH,
             revision: 1,
-            record: creation::record(VolumeId::from_bytes([7; 16]), ALL.chars().map(member).collect()),
+            record: creation::record(
+                VolumeId::from_bytes([7; 16]),
+                EngineId::POSTGRESQL_15,
+                ALL.chars().map(member).collect(),
+            ),
         }
     }
 

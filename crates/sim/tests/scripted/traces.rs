@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::cast::{ALL, Six, Store, Writer, at, begin, id, lsn};
 use timeline::Path;
-use units::{Epoch, Lsn, Position};
+use units::{EngineId, Epoch, Lsn, Position};
 use volume::{Opened, OpeningError};
 use wire_format::message::{Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch, FlushHeader};
@@ -398,11 +398,15 @@ fn hole_23_a_zombie_does_not_raise_the_floor() {
 struct NoEngine;
 
 impl engine::Engine for NoEngine {
+    fn id(&self) -> EngineId {
+        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
+    }
+
     fn touches(&self, _: &[u8], _: Lsn, _: &mut Vec<engine::Touch>) -> Result<(), engine::EngineError> {
         Ok(())
     }
 
-    fn apply(&self, _: &[u8], _: Lsn, _: units::PageKey, _: &mut units::Page) -> Result<(), engine::EngineError> {
+    fn apply(&self, _: &[u8], _: Lsn, _: units::PageKey, _: &mut [u8]) -> Result<(), engine::EngineError> {
         Ok(())
     }
 }

@@ -60,7 +60,7 @@ const STEP: u64 = 32 << 10;
 const FLUSHES: u64 = 320;
 const END: u64 = STEP * FLUSHES;
 
-async fn node_status(caller: &mut Caller) -> NodeStatus {
+pub(super) async fn node_status(caller: &mut Caller) -> NodeStatus {
     match caller.ask(Request::Status).await {
         Response::Status(status) => status,
         other => panic!("no status: {other:?}"),

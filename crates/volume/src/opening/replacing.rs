@@ -119,6 +119,7 @@ impl Opening {
                 node: member.node.clone(),
                 request: Request::CreateSegment {
                     volume: self.record.volume,
+                    engine: self.record.engine.clone(),
                     group: id,
                     segment: member.segment,
                     kind: member.kind,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use units::{GroupId, SegmentId, VolumeId, Zone};
+use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
 use crate::heat::{Heat, HeatLimits, HeatMove, HeatReason};
@@ -65,7 +65,7 @@ impl Fleet {
                 .collect(),
             joining: None,
         };
-        let mut record = creation::record(VolumeId::from_bytes([1; 16]), Vec::new());
+        let mut record = creation::record(VolumeId::from_bytes([1; 16]), EngineId::POSTGRESQL_15, Vec::new());
         record.groups = (0..groups_count).map(group).collect();
         let members = record.groups.iter().flat_map(|group| &group.members);
         Fleet {

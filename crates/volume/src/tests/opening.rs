@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use timeline::{Branch, Path};
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
 use wire_format::message::{HeldFlush, Promised, Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
@@ -34,7 +34,11 @@ pub(super) fn record() -> VolumeRecord {
         zone: Zone::ALL[usize::from(copy - 1) / 2],
         kind: units::SegmentKind::Full,
     };
-    creation::record(VolumeId::from_bytes([9; 16]), (1..=6).map(member).collect())
+    creation::record(
+        VolumeId::from_bytes([9; 16]),
+        EngineId::POSTGRESQL_15,
+        (1..=6).map(member).collect(),
+    )
 }
 
 /// What a copy answers that holds the import's flushes up to `complete`, each ten bytes long.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use units::{Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
 use wire_format::message::{HeldFlush, Promised, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
@@ -35,7 +35,7 @@ fn members(group: u32) -> Vec<MemberRecord> {
 
 /// Three groups.
 fn record() -> VolumeRecord {
-    let mut record = creation::record(VolumeId::from_bytes([9; 16]), members(0));
+    let mut record = creation::record(VolumeId::from_bytes([9; 16]), EngineId::POSTGRESQL_15, members(0));
     record.groups.extend((1..=2).map(|group| GroupRecord {
         group,
         membership_version: 1,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use units::{GroupId, SegmentId, VolumeId, Zone};
+use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
 use crate::placement::{Lost, Plan, StorageNode, Wish, plan, strays};
@@ -40,7 +40,11 @@ fn volume() -> VolumeRecord {
         zone: zone(number),
         kind: units::SegmentKind::Full,
     };
-    creation::record(VolumeId::from_bytes([1; 16]), (1..=6).map(member).collect())
+    creation::record(
+        VolumeId::from_bytes([1; 16]),
+        EngineId::POSTGRESQL_15,
+        (1..=6).map(member).collect(),
+    )
 }
 
 fn moves(plan: &Plan) -> Vec<(SegmentId, &str)> {

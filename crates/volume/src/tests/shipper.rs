@@ -236,6 +236,7 @@ fn the_window_closes_above_the_durable_lsn_and_opens_again() {
 #[test]
 fn small_flushes_wait_for_those_in_flight_and_large_ones_do_not_count() {
     let mut writer = Writer::new(ShipperLimits {
+        full_lag_max: Duration::ZERO,
         window_bytes_max: 1 << 20,
         small_flushes_max: 2,
         retained_bytes_max: 1 << 20,

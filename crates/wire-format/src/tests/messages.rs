@@ -73,6 +73,7 @@ fn request() -> impl Strategy<Value = Request> {
         )
             .prop_map(|(segment, (volume, group), kind, epoch, path, members, copy_from)| {
                 Request::CreateSegment {
+                    engine: units::EngineId::POSTGRESQL_15,
                     segment,
                     volume: VolumeId::from_bytes(volume),
                     group: GroupId::from_raw(group),

@@ -8,13 +8,13 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
+use compute::status::CacheStatus;
 use engine::Touch;
 use page_cache::{History, WAYS};
 use rustix::fs::{MemfdFlags, memfd_create};
 use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
 
 use crate::memory::Room;
-use crate::status::CacheStatus;
 
 /// A process that was killed just now may still have the memory.
 const ATTEMPTS_MAX: u32 = 20;

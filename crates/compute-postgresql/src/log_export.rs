@@ -23,10 +23,11 @@ use wire_format::message::Standing;
 use wire_format::{CatalogKey, Request, Response};
 
 use crate::last_page::LogFacts;
-use crate::log::{LogError, LogReader, Records, Share, parts_of_others};
-use crate::state::{StateError, said};
+use crate::state::StateError;
 use chain::Chain;
 pub use chain::ChainError;
+use compute::log::{LogError, LogReader, Records, Share, parts_of_others};
+use compute::state::said;
 pub use files::FilesError;
 use files::WalFiles;
 
@@ -180,7 +181,8 @@ async fn facts(log: &mut LogReader, epoch: Epoch, end: Lsn) -> Result<LogFacts, 
                 other => Err(said(other)),
             },
         )
-        .await?;
+        .await
+        .map_err(StateError::from)?;
     let is_control = |key: &CatalogKey| *key == CatalogKey::Blob(blob::CONTROL_FILE.to_owned());
     let entry = control.into_iter().find(|entry| is_control(&entry.key));
     let control: Bytes = entry
@@ -200,7 +202,8 @@ async fn facts(log: &mut LogReader, epoch: Epoch, end: Lsn) -> Result<LogFacts, 
                 other => Err(said(other)),
             },
         )
-        .await?;
+        .await
+        .map_err(StateError::from)?;
     let marks = Marks::decode(&marks).map_err(|error| ExportError::Engine {
         what: "marks",
         why: error.to_string(),

@@ -10,7 +10,7 @@ use skeleton::{ControlFile, Skeleton};
 use units::{Position, VolumeId};
 use wire_format::broker::TABLESPACE_LOCATIONS;
 
-use crate::InstanceConfig;
+use crate::config::InstanceConfig;
 use crate::files::{DirectoryError, at, make};
 use crate::memory::MemorySettings;
 use crate::{inheritance, user_settings};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use compute::log::{LogError, LogReader, parts_of_others};
 use skeleton::ControlFile;
 use units::{GroupId, Lsn};
 use wal::{Marks, WAL_PAGE_BYTES};
@@ -10,7 +11,6 @@ use wire_format::Item;
 use wire_format::log::LoggedFlush;
 
 use crate::last_page::{ImportedPage, LastPage, LogFacts};
-use crate::log::{LogError, LogReader, parts_of_others};
 
 /// Bytes asked for at once.
 const BYTES_AT_ONCE: u32 = 64 << 10;

@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use compute::catalog::Catalog;
+use compute::route::{Route, route};
 use engine::Touch;
 use units::{GroupId, Lsn};
 use volume::{FlushParts, Share};
@@ -21,7 +23,7 @@ use wal::{DecodedRecord, Marks, Record, StateChange, StreamDecoder, StreamError}
 use wire_format::{CatalogEntry, Elsewhere, Item};
 
 use crate::cache::Cache;
-use crate::catalog::Catalog;
+use crate::catalog::apply_all;
 
 /// WAL that is not what it should be: PostgreSQL and this build do not understand each other. Nothing of it is shipped, so no
 /// commit behind it is ever acknowledged.
@@ -58,14 +60,6 @@ struct Long {
     route: Route,
     /// What it does to the catalog, which leaves with its last piece.
     entries: Vec<CatalogEntry>,
-}
-
-/// Where a record goes.
-enum Route {
-    /// To group 0, which has everything that it changes.
-    First,
-    /// To these groups, whole; with the touches that are not for the group.
-    Groups(Vec<(GroupId, Vec<u32>)>),
 }
 
 impl FlushBuilder {
@@ -177,12 +171,12 @@ impl FlushBuilder {
             cache.borrow_mut().note(&self.touches, record.end);
         }
         if is_one_group {
-            catalog.apply_all(&changes, record.end, &mut self.entries);
+            apply_all(&mut catalog, &changes, record.end, &mut self.entries);
             return Ok(Route::First);
         }
         let mut groups = BTreeSet::new();
         catalog.groups_that_lose(&self.touches, &mut groups);
-        catalog.apply_all(&changes, record.end, &mut self.entries);
+        apply_all(&mut catalog, &changes, record.end, &mut self.entries);
         Ok(route(&self.touches, groups, &catalog))
     }
 
@@ -254,28 +248,6 @@ impl FlushBuilder {
         }
         Ok(self.take(end, written_at_us))
     }
-}
-
-/// The groups of the pages that a record changes, beside those of what it takes away.
-fn route(touches: &[Touch], mut groups: BTreeSet<GroupId>, catalog: &Catalog) -> Route {
-    let group_of = |touch: &Touch| match touch {
-        Touch::Page { key, .. } => Some(catalog.stripes.group_of(*key)),
-        Touch::Truncate { .. } | Touch::DropDatabase { .. } => None,
-    };
-    let of_pages: Vec<Option<GroupId>> = touches.iter().map(group_of).collect();
-    groups.extend(of_pages.iter().flatten());
-    // A record without pages goes to group 0.
-    if groups.iter().all(|group| *group == GroupId::FIRST) {
-        return Route::First;
-    }
-    let elsewhere = |group: GroupId| {
-        let others = of_pages
-            .iter()
-            .zip(0..)
-            .filter(|(of, _)| of.is_some_and(|of| of != group));
-        (group, others.map(|(_, at)| at).collect())
-    };
-    Route::Groups(groups.into_iter().map(elsewhere).collect())
 }
 
 fn decode(record: &Record) -> Result<DecodedRecord<'_>, FlushError> {
@@ -370,7 +342,7 @@ mod tests {
             if_exists: false,
         };
         let mut entries = Vec::new();
-        catalog.apply_all(&[extended], Lsn::from_raw(100), &mut entries);
+        apply_all(&mut catalog, &[extended], Lsn::from_raw(100), &mut entries);
         let keys: Vec<CatalogKey> = entries.iter().map(|entry| entry.key.clone()).collect();
         assert_eq!(
             keys,
@@ -427,7 +399,7 @@ mod tests {
         assert_eq!(taken(dropped, &catalog), [(0, vec![]), (1, vec![])]);
         let truncated = StateChange::ForkTruncated { fork, blocks: 3 };
         let mut entries = Vec::new();
-        catalog.apply_all(&[truncated], Lsn::from_raw(200), &mut entries);
+        apply_all(&mut catalog, &[truncated], Lsn::from_raw(200), &mut entries);
         assert_eq!(
             entries.len(),
             2,
@@ -446,7 +418,7 @@ mod tests {
             blocks: 1,
             if_exists: false,
         };
-        catalog.apply_all(&[extended], Lsn::from_raw(300), &mut Vec::new());
+        apply_all(&mut catalog, &[extended], Lsn::from_raw(300), &mut Vec::new());
         assert_eq!(catalog.stripes.group_of(init.page(0)), GroupId::FIRST);
         assert_eq!(catalog.stripes.group_of(fork.page(13)).raw(), 1);
     }

@@ -1,5 +1,6 @@
 //! Records in a row, checked against each other, and onto pages.
 
+use compute::log::Records;
 use units::Lsn;
 use wal::{
     LONG_HEADER_BYTES, PageWriter, RecordHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, record_checksum, record_end,
@@ -7,7 +8,6 @@ use wal::{
 };
 
 use crate::last_page::LogFacts;
-use crate::log::Records;
 
 /// Records that are not the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

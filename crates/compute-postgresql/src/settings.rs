@@ -8,7 +8,7 @@ use std::process::Command;
 pub use owned_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
 use units::Lsn;
 
-use crate::InstanceConfig;
+use crate::config::InstanceConfig;
 
 /// What only this start knows.
 pub struct StartFacts<'a> {

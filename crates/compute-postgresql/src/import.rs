@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use units::{Page, PageKey};
 
-use crate::InstanceConfig;
+use crate::config::InstanceConfig;
 use crate::postgresql::{kill_until_gone, working_for};
 
 /// SQL functions of the library, made in every database of a new cluster.

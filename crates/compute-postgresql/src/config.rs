@@ -1,0 +1,153 @@
+//! What an instance process is told when it starts.
+
+use std::path::{Path, PathBuf};
+
+use compute::config::{Instance, Limits, StorageAddress};
+use node_link::{Addresses, Caller, Credentials, Secret};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use volume::SegmentKinds;
+
+/// Where in the cluster's directory the endpoint gives its clients to the writer's backends.
+pub const ENDPOINT_SOCKET: &str = "run/endpoint.sock";
+
+/// In the environment of an instance process: where the agent keeps the page cache's memory.
+pub const CACHE_MEMORY: &str = "BOREALIS_CACHE_MEMORY";
+/// The same, of its file on disk.
+pub const CACHE_DISK: &str = "BOREALIS_CACHE_DISK";
+
+/// What one instance process is told: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
+/// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
+/// have it, to no effect. Unknown keys are refused.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InstanceConfig {
+    /// Name of the instance, such as `instance-1`.
+    pub name: String,
+    /// The cluster's directory, `--dir`. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub directory: PathBuf,
+    /// Address PostgreSQL listens on. Loopback.
+    pub listen_address: String,
+    /// Port PostgreSQL listens on; clients reach it through the proxy. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub port: u16,
+    /// Identity of the cluster, 32 hexadecimal digits, checked in every handshake. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub cluster: String,
+    /// File with the cluster's secret, 64 hexadecimal digits. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub cluster_secret_file: PathBuf,
+    /// File with the password of the superuser, used once, when the volume is made. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub password_file: PathBuf,
+    /// Socket of the control process. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub control_socket: PathBuf,
+    /// Where PostgreSQL's programs live, if somebody named their folder; empty: where the system keeps them.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    pub postgresql_bin: PathBuf,
+    /// Further arguments for `initdb`, used once, when the volume is made.
+    #[serde(default)]
+    pub initdb_arguments: Vec<String>,
+    /// Size of a protection group of a new volume; 10 GiB if it is not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_bytes: Option<u64>,
+    /// Size of a stripe of a new volume; 8 MiB if it is not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stripe_bytes: Option<u64>,
+    /// Which kinds of segments the groups of a new volume have.
+    #[serde(default)]
+    pub segments: SegmentKinds,
+    /// How much of the cluster's disk the page cache may take, for pages that it has no memory for: `up --cache-disk`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub cache_disk_bytes: u64,
+    /// The storage nodes a new volume is placed on: two in each of three zones. Not a setting.
+    #[serde(default, skip_serializing)]
+    pub storage: Vec<StorageAddress>,
+    /// Where storage nodes listen. Not a setting.
+    #[serde(skip)]
+    pub addresses: Addresses,
+    /// The page cache's memory, if the agent keeps it: then it outlives this process, too. Not a setting.
+    #[serde(skip)]
+    pub cache_memory: Option<PathBuf>,
+    /// A file without a name on a disk, for pages that the cache has no memory for; from the agent, too. Not a setting.
+    #[serde(skip)]
+    pub cache_disk: Option<PathBuf>,
+    /// Not used: libraries to preload stand among PostgreSQL's settings. Files of earlier builds have it.
+    #[serde(default, skip_serializing)]
+    pub preload_libraries: IgnoredAny,
+    /// Limits; each has a default.
+    #[serde(default)]
+    pub limits: Limits,
+}
+
+fn is_empty(path: &Path) -> bool {
+    path.as_os_str().is_empty()
+}
+
+fn is_zero(bytes: &u64) -> bool {
+    *bytes == 0
+}
+
+impl InstanceConfig {
+    /// What of it is not about PostgreSQL.
+    pub(crate) fn instance(&self) -> Result<Instance, String> {
+        let credentials = Credentials {
+            cluster: self
+                .cluster
+                .parse()
+                .map_err(|error| format!("configuration, cluster: {error}"))?,
+            secret: Secret::read(&self.cluster_secret_file)?,
+            name: self.name.clone(),
+        };
+        let addresses = self.addresses.clone();
+        Ok(Instance {
+            name: self.name.clone(),
+            address: format!("{}:{}", self.listen_address, self.port),
+            caller: Caller { credentials, addresses },
+            control_socket: self.control_socket.clone(),
+            status_socket: self.status_socket(),
+            storage: self.storage.clone(),
+            segments: self.segments,
+            group_bytes: self.group_bytes,
+            stripe_bytes: self.stripe_bytes,
+            limits: self.limits.clone(),
+        })
+    }
+
+    /// Where everything of this instance lives: skeleton, spill file, sockets.
+    pub fn instance_directory(&self) -> PathBuf {
+        self.directory.join("instances").join(&self.name)
+    }
+
+    /// PostgreSQL's data directory: disposable.
+    pub fn data_directory(&self) -> PathBuf {
+        self.instance_directory().join("data")
+    }
+
+    /// The folder of PostgreSQL's and the broker's unix sockets.
+    pub fn socket_directory(&self) -> PathBuf {
+        self.instance_directory().join("sockets")
+    }
+
+    /// The page broker's socket.
+    pub fn broker_socket(&self) -> PathBuf {
+        self.socket_directory().join("broker")
+    }
+
+    /// Where PostgreSQL's overlay keeps what it has no memory for.
+    pub fn spill_file(&self) -> PathBuf {
+        self.instance_directory().join("overlay.spill")
+    }
+
+    /// Where the cluster endpoint gives its clients to their backends.
+    pub fn endpoint_socket(&self) -> PathBuf {
+        self.directory.join(ENDPOINT_SOCKET)
+    }
+
+    /// Where the instance tells its status: one line of JSON a connection.
+    pub fn status_socket(&self) -> PathBuf {
+        self.directory.join("run").join(format!("{}.status", self.name))
+    }
+}

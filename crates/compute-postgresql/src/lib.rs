@@ -1,0 +1,70 @@
+//! PostgreSQL's half of the instance process: all that [`compute`] asks of an engine.
+//!
+//! | module | job |
+//! |---|---|
+//! | `database`, `server` | PostgreSQL on this host, and one run of it |
+//! | [`config`], [`settings`] | what the instance is told, and what PostgreSQL is told |
+//! | [`settings_files`], [`user_settings`] | what users tell PostgreSQL |
+//! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
+//! | [`import`], `first_contents` | what a new volume begins with |
+//! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
+//! | [`log_export`] | the log as WAL files |
+//! | `data_directory`, `inheritance` | the skeleton on disk, and what one data directory leaves to the next |
+//! | `discarded` | what is left of a data directory, removed behind the scenes |
+//! | `files` | steps on files, whose errors say what they were about |
+//! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
+//! | `postgresql`, `postgresql_log`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
+//! | `replication` | the connection to the walsender |
+//! | `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
+
+mod cache;
+mod catalog;
+pub mod config;
+mod data_directory;
+mod database;
+mod discarded;
+mod files;
+mod first_contents;
+mod flush;
+pub mod import;
+mod inheritance;
+mod last_page;
+mod log_end;
+pub mod log_export;
+mod memory;
+mod postgresql;
+mod postgresql_log;
+mod redaction;
+mod replication;
+mod server;
+pub mod settings;
+pub mod settings_check;
+pub mod settings_files;
+pub mod settings_that_worked;
+mod shared_memory;
+pub mod state;
+pub mod user_settings;
+
+use std::net::SocketAddr;
+
+use compute::InstanceError;
+use tokio::sync::watch;
+
+use config::InstanceConfig;
+use database::PostgreSql;
+
+/// Runs an instance of PostgreSQL until `stop` says so. Must be called on the process's main thread: the parent-death signal of
+/// PostgreSQL follows it.
+pub async fn run(
+    config: InstanceConfig,
+    metrics_address: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), InstanceError> {
+    let fatal = |what: &str, error: &dyn std::fmt::Display| InstanceError::Fatal(format!("{what}: {error}"));
+    postgresql::become_reaper().map_err(|error| fatal("become the reaper of orphaned processes", &error))?;
+    for folder in [config.instance_directory(), config.socket_directory()] {
+        std::fs::create_dir_all(&folder).map_err(|error| fatal(&folder.display().to_string(), &error))?;
+    }
+    let instance = config.instance().map_err(InstanceError::Fatal)?;
+    compute::run(instance, PostgreSql::new(config), metrics_address, stop).await
+}

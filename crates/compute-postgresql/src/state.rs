@@ -1,0 +1,117 @@
+//! PostgreSQL's state as of the volume's end: control file, transaction status, the end of the log.
+
+use std::collections::BTreeMap;
+
+use compute::catalog::Catalog;
+use compute::log::LogReader;
+use compute::state::{StateReader, Unreachable};
+use skeleton::blob::Blob;
+use skeleton::status_files::{self, StatusRange};
+use skeleton::tablespaces::is_in_users_tablespace;
+use skeleton::{ControlFile, SkeletonInputs, blob};
+use units::{Page, PageKey, RelationKey, fork};
+use wal::{Marks, Prepare};
+
+use crate::catalog::{init_forks, tablespaces};
+use crate::log_end;
+
+/// Why the state could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    /// No copy could answer.
+    #[error(transparent)]
+    Unreachable(#[from] Unreachable),
+    /// The volume does not have what it must have.
+    #[error("the volume has no usable {0}")]
+    Missing(&'static str),
+    /// The control file is not one.
+    #[error(transparent)]
+    Control(#[from] skeleton::ControlFileError),
+}
+
+/// Everything that a skeleton is made from.
+pub(crate) async fn skeleton_inputs(
+    reader: &StateReader,
+    catalog: &Catalog,
+    log: &mut LogReader,
+    marks: Marks,
+    time: i64,
+) -> Result<SkeletonInputs, StateError> {
+    let control = catalog
+        .blobs()
+        .get(blob::CONTROL_FILE)
+        .ok_or(StateError::Missing("control file"))?;
+    let control = ControlFile::parse(control)?;
+    let mut inputs = SkeletonInputs {
+        last_page: log_end::last_page(log, &marks, &control, catalog.blobs().get(blob::IMPORTED_LOG_END)).await,
+        control,
+        databases: Vec::new(),
+        relation_maps: Vec::new(),
+        prepared: Vec::new(),
+        tablespaces: tablespaces(catalog).map(|(tablespace, _)| tablespace).collect(),
+        with_files: catalog
+            .forks()
+            .keys()
+            .map(|fork| fork.relation)
+            .filter(|relation| is_in_users_tablespace(*relation))
+            .collect(),
+        origins: BTreeMap::new(),
+        status_pages: BTreeMap::new(),
+        init_forks: Vec::new(),
+        time,
+        marks,
+    };
+    for (name, value) in catalog.blobs() {
+        match Blob::parse(name) {
+            Some(Blob::Database { tablespace, database }) => inputs.databases.push((tablespace, database)),
+            Some(Blob::RelationMap { tablespace, database }) => {
+                inputs.relation_maps.push((tablespace, database, value.to_vec()));
+            }
+            Some(Blob::TwoPhase { transaction }) => {
+                match Prepare::read(value) {
+                    Ok(prepared) => inputs.with_files.extend(prepared.relations()),
+                    Err(error) => tracing::warn!(transaction, %error, "skeleton.prepared_transaction"),
+                }
+                inputs.prepared.push((transaction, value.to_vec()));
+            }
+            Some(Blob::Origin { origin }) => {
+                let position = blob::position(value).ok_or(StateError::Missing("position of a replication origin"))?;
+                inputs.origins.insert(origin, position);
+            }
+            Some(Blob::ControlFile | Blob::ImportedLogEnd | Blob::Tablespace { .. }) | None => {}
+        }
+    }
+    for range in status_files::needed(&inputs.marks) {
+        status(reader, &range, &mut inputs.status_pages).await?;
+    }
+    let oldest = wal::multixact_offset_page(inputs.marks.state.oldest_multixact);
+    let oldest = inputs.status_pages.get(&oldest);
+    let oldest = oldest.and_then(|page| status_files::oldest_offset(&inputs.marks, page));
+    let members = status_files::needed_members(&inputs.marks, oldest);
+    status(reader, &members, &mut inputs.status_pages).await?;
+    let init: Vec<(RelationKey, u32)> = init_forks(catalog).collect();
+    for (relation, blocks) in init {
+        let pages = pages(reader, relation.fork(fork::INIT).page(0), blocks).await?;
+        inputs.init_forks.push((relation, pages));
+    }
+    Ok(inputs)
+}
+
+async fn status(
+    reader: &StateReader,
+    range: &StatusRange,
+    into: &mut BTreeMap<PageKey, Page>,
+) -> Result<(), StateError> {
+    for (first, count) in range.runs() {
+        let first = range.array.fork(fork::MAIN).page(first);
+        let pages = pages(reader, first, count).await?;
+        into.extend((first.block..).map(|block| first.fork.page(block)).zip(pages));
+    }
+    Ok(())
+}
+
+async fn pages(reader: &StateReader, first: PageKey, count: u32) -> Result<Vec<Page>, StateError> {
+    let pages = reader.pages(first, count).await?;
+    let pages: Option<Vec<Page>> = pages.iter().map(|page| Page::from_bytes(page.bytes())).collect();
+    pages.ok_or(StateError::Missing("pages of PostgreSQL's size"))
+}

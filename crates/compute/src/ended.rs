@@ -1,0 +1,21 @@
+//! How a reign ends.
+
+/// How a reign ended.
+#[derive(Debug)]
+pub enum Ended {
+    /// As it was told to.
+    Stopped,
+    /// Something broke: the next reign begins.
+    Broken(String),
+    /// The server does not start as things are, and says why: the next reign begins, but an operator has to put it right.
+    Refused(String),
+    /// Another instance has the volume: no other reign begins.
+    Replaced(String),
+    /// Something is wrong that another reign would find again: the process ends, and the agent says so.
+    Unusable(String),
+}
+
+/// A reign that broke, and over what.
+pub fn broken(what: &str, error: &dyn std::fmt::Display) -> Ended {
+    Ended::Broken(format!("{what}: {error}"))
+}

@@ -1,0 +1,142 @@
+//! The [`Holder`], carried out: its questions to nodes, its swaps, and what it changes in the shipper.
+
+use std::rc::Rc;
+
+use tokio::sync::mpsc;
+use units::SegmentId;
+use volume::heat::HeatReason;
+use volume::holder::{Holder, HolderEffect, Notice, RunningChange, WriterStanding};
+use volume::stripes::Stripes;
+
+use crate::ended::Ended;
+use crate::fleet::FleetWatch;
+use crate::metadata::Metadata;
+use crate::metrics::HEAT_MOVES;
+use crate::shipping::Shipping;
+use crate::status::{ChangeStatus, InstanceStatus};
+
+/// What came of an effect.
+enum Outcome {
+    Created(SegmentId),
+    Swapped(bool),
+}
+
+/// A holder with its connections.
+pub(crate) struct Holding {
+    pub(crate) holder: Holder,
+    watch: Rc<FleetWatch>,
+    metadata: Rc<Metadata>,
+    sender: mpsc::UnboundedSender<Outcome>,
+    outcomes: mpsc::UnboundedReceiver<Outcome>,
+}
+
+impl Holding {
+    pub(crate) fn new(holder: Holder, watch: Rc<FleetWatch>, metadata: Metadata) -> Holding {
+        // Bounded by the holder: each outcome is that of one effect.
+        let (sender, outcomes) = mpsc::unbounded_channel();
+        Holding {
+            holder,
+            watch,
+            metadata: Rc::new(metadata),
+            sender,
+            outcomes,
+        }
+    }
+
+    /// Time passes, and the holder hears what came of its effects.
+    pub(crate) fn tick(&mut self, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<(), Ended> {
+        let mut effects = Vec::new();
+        while let Ok(outcome) = self.outcomes.try_recv() {
+            let fleet = self.watch.fleet.borrow();
+            match outcome {
+                Outcome::Created(segment) => self.holder.created(segment, &fleet, &mut effects),
+                Outcome::Swapped(is_swapped) => self.holder.swapped(is_swapped, &fleet, &mut effects),
+            }
+        }
+        // Before the holder looks at stripes and shipper again.
+        effects
+            .drain(..)
+            .try_for_each(|effect| self.perform(effect, stripes, shipping))?;
+        let standing = WriterStanding {
+            copies_of: &|group| shipping.shipper.standing_of(group),
+            wants_group: stripes.wants_group(),
+        };
+        self.holder.tick(
+            self.watch.now(),
+            &mut self.watch.fleet.borrow_mut(),
+            &standing,
+            &mut effects,
+        );
+        effects
+            .into_iter()
+            .try_for_each(|effect| self.perform(effect, stripes, shipping))
+    }
+
+    /// Tells what moves.
+    pub(crate) fn tell(&self, status: &mut InstanceStatus) {
+        let fleet = self.watch.fleet.borrow();
+        let one = |RunningChange { change, why, .. }: &RunningChange| ChangeStatus {
+            leaving: change.leaving().node.clone(),
+            why: why.clone(),
+            ..ChangeStatus::of(change.group(), change.joining(), change.progress().activity, &fleet)
+        };
+        status.changes = self.holder.changes().map(one).collect();
+        status.without_spare = self.holder.without_spare().iter().cloned().collect();
+    }
+
+    fn perform(&self, effect: HolderEffect, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<(), Ended> {
+        let sender = self.sender.clone();
+        // The reign may be over by then, and needs no outcome any more.
+        let report = move |outcome| _ = sender.send(outcome);
+        match effect {
+            HolderEffect::Call { node, request } => {
+                let segment = request.segment().expect("the holder makes and removes segments");
+                self.watch
+                    .call(node, request, move || report(Outcome::Created(segment)));
+            }
+            HolderEffect::Swap(next) => {
+                let metadata = self.metadata.clone();
+                tokio::task::spawn_local(async move { report(Outcome::Swapped(metadata.swap(&next).await)) });
+            }
+            HolderEffect::Count {
+                group,
+                membership,
+                members,
+            } => shipping.change_members(group, membership, members)?,
+            HolderEffect::Wake(group) => shipping.wake(group)?,
+            HolderEffect::AddGroup(members) => {
+                tracing::info!(group = %members.group, "volume.grow");
+                shipping.add_group(members)?;
+                stripes.add_group();
+            }
+            HolderEffect::Wish { node, wish } => self.watch.wish(node, &wish),
+            HolderEffect::Notice(notice) => log(notice),
+            HolderEffect::Abdicate(why) => return Err(Ended::Broken(why.to_string())),
+        }
+        Ok(())
+    }
+}
+
+fn log(notice: Notice) {
+    match notice {
+        Notice::Began(change) => {
+            tracing::info!(group = %change.group, leaving = %change.leaving, joining = %change.joining, "membership.begin")
+        }
+        Notice::Resumed(change) => {
+            tracing::info!(group = %change.group, leaving = %change.leaving, joining = %change.joining, "membership.resume")
+        }
+        Notice::Ended(change, outcome) => {
+            tracing::info!(group = %change.group, leaving = %change.leaving, joining = %change.joining, ?outcome, "membership.end")
+        }
+        Notice::Heat(chosen) => {
+            tracing::info!(group = %chosen.group, to = %chosen.to.name, why = %chosen.why, "membership.heat");
+            HEAT_MOVES.add(usize::from(chosen.reason == HeatReason::Slow), 1);
+        }
+        Notice::WithoutSpare(group, node, zone) => {
+            tracing::warn!(%group, %node, %zone, "membership.wait: no other storage node of its zone can take its copy");
+        }
+        Notice::NotGrown { why, again_in } => {
+            tracing::warn!(%why, ?again_in, "volume.grow: the groups that there are grow beyond their size");
+        }
+    }
+}

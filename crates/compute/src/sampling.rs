@@ -1,0 +1,59 @@
+//! The metrics that are read from the status when they are asked for.
+
+use telemetry::metrics::Scrape;
+
+use crate::config::Limits;
+use crate::metrics;
+use crate::status::{InstanceState, InstanceStatus, Quorum, SharedStatus};
+
+/// How the instance is just now.
+pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
+    let InstanceStatus {
+        state,
+        epoch,
+        quorum,
+        copies,
+        durable,
+        in_flight_bytes,
+        size_bytes,
+        log_bytes_shipped,
+        retention_seconds,
+        floor,
+        cache,
+        ..
+    } = &*status.borrow();
+    scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
+    scrape.set_known(&metrics::EPOCH, &[], *epoch);
+    for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
+        scrape.set(&metrics::QUORUM, &[kind], u64::from(*quorum == Quorum::Ok));
+    }
+    for copy in copies {
+        let segment = copy.member.segment.to_string();
+        let labels = [copy.member.node.as_str(), segment.as_str()];
+        scrape.set(&metrics::COPY_LIVE, &labels, u64::from(copy.live));
+        let lag = durable.raw().saturating_sub(copy.complete.raw());
+        scrape.set(&metrics::COPY_LAG_BYTES, &labels, lag);
+    }
+    scrape.set(&metrics::DURABLE_LAG_BYTES, &[], *in_flight_bytes);
+    scrape.set(&metrics::WINDOW_BYTES, &[], limits.window_bytes_max);
+    scrape.set(&metrics::SIZE_BYTES, &[], *size_bytes);
+    scrape.set(
+        &metrics::RETENTION_SECONDS,
+        &[],
+        retention_seconds.saturating_mul(1_000_000_000),
+    );
+    scrape.set(
+        &metrics::FLOOR_LAG_BYTES,
+        &[],
+        durable.raw().saturating_sub(floor.raw()),
+    );
+    scrape.set(&metrics::LOG_SENT_BYTES, &[], *log_bytes_shipped);
+    let cache = cache.clone().unwrap_or_default();
+    scrape.set(&metrics::CACHE_BYTES, &[], cache.size_bytes);
+    scrape.set(&metrics::CACHE_USED_BYTES, &[], cache.used_bytes);
+    scrape.set(&metrics::CACHE_HITS, &[], cache.hits);
+    scrape.set(&metrics::CACHE_MISSES, &[], cache.misses);
+    scrape.set(&metrics::CACHE_DISK_BYTES, &[], cache.disk_size_bytes);
+    scrape.set(&metrics::CACHE_DISK_USED_BYTES, &[], cache.disk_used_bytes);
+    scrape.set(&metrics::CACHE_DISK_HITS, &[], cache.disk_hits);
+}

@@ -1,0 +1,239 @@
+//! What the holder of the epoch does beside writing: it replaces copies, adds groups, and alone changes the volume's record
+//! (`docs/protocol.md`).
+//!
+//! [`Holder`] is a state machine without I/O. The instance process and the simulator carry out its effects.
+//!
+//! Invariants:
+//! - One swap of the record is under way at most. Each builds on the one before, whose outcome is known.
+//! - Nothing counts that the record does not say yet, but for a joint list: that only asks more of a commit.
+//! - The holder has a segment removed only if no list names it, and the reign is not making it.
+
+mod effect;
+mod growing;
+mod replacing;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use units::{Epoch, GroupId, SegmentId};
+use wire_format::Request;
+
+use crate::fleet::{Fleet, Identities, Pace};
+use crate::heat::Heat;
+use crate::placement;
+use crate::record::{GroupRecord, VolumeRecord};
+use crate::shipper::CopyStanding;
+pub use effect::{Abdication, HolderEffect, Notice};
+use growing::Growth;
+pub use replacing::{CHANGES_MAX, RunningChange};
+
+/// What the holder has to know of the writer.
+pub struct WriterStanding<'a> {
+    /// How the copies of a group are: [`Shipper::standing_of`](crate::Shipper::standing_of).
+    pub copies_of: &'a dyn Fn(GroupId) -> Vec<CopyStanding>,
+    /// The groups that there are fill up.
+    pub wants_group: bool,
+}
+
+/// One change of the record.
+#[derive(Debug)]
+enum Amendment {
+    Members(GroupRecord),
+    NewGroup(GroupRecord),
+    Retention { seconds: u64 },
+}
+
+impl Amendment {
+    fn applied_to(&self, record: &VolumeRecord) -> VolumeRecord {
+        match self {
+            Amendment::Members(group) => record.with_group(group.clone()),
+            Amendment::NewGroup(group) => VolumeRecord {
+                groups: record.groups.iter().chain([group]).cloned().collect(),
+                ..record.clone()
+            },
+            Amendment::Retention { seconds } => VolumeRecord {
+                retention_seconds: *seconds,
+                ..record.clone()
+            },
+        }
+    }
+}
+
+/// The holder of one epoch, from the end of its opening on.
+#[derive(Debug)]
+pub struct Holder {
+    epoch: Epoch,
+    pace: Pace,
+    identities: Identities,
+    /// As the metadata store has it.
+    record: VolumeRecord,
+    /// The oldest is on its way to the metadata store.
+    amendments: VecDeque<Amendment>,
+    changes: BTreeMap<GroupId, RunningChange>,
+    without_spare: BTreeSet<String>,
+    heat: Heat,
+    /// Looks in a row that found a group which only an opening can help.
+    hopeless_looks: u32,
+    growth: Growth,
+    next_look: Duration,
+    next_change: Duration,
+}
+
+impl Holder {
+    /// Of the reign that has just opened the volume, and left this record.
+    pub fn new(epoch: Epoch, record: VolumeRecord, pace: Pace, identities: Identities) -> Holder {
+        Holder {
+            epoch,
+            pace,
+            identities,
+            record,
+            amendments: VecDeque::new(),
+            changes: BTreeMap::new(),
+            without_spare: BTreeSet::new(),
+            heat: Heat::default(),
+            hopeless_looks: 0,
+            growth: Growth::default(),
+            next_look: Duration::ZERO,
+            next_change: Duration::ZERO,
+        }
+    }
+
+    /// Time passes.
+    pub fn tick(
+        &mut self,
+        now: Duration,
+        fleet: &mut Fleet,
+        standing: &WriterStanding<'_>,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        // Before the look: a change that begins there takes its first step when its group has been woken.
+        if self.next_change <= now {
+            self.next_change = now + self.pace.change;
+            self.tick_changes(now, fleet, standing, effects);
+        }
+        if self.next_look <= now {
+            self.next_look = now + self.pace.look;
+            self.remove_strays(fleet, effects);
+            self.look_for_changes(now, fleet, standing, effects);
+        }
+        self.grow(now, fleet, standing.wants_group, effects);
+        let wanted = fleet.control.as_ref().and_then(|report| report.retention_seconds);
+        if let Some(seconds) = wanted.filter(|wanted| *wanted != self.record.retention_seconds)
+            && self.amendments.is_empty()
+        {
+            self.amend(Amendment::Retention { seconds }, effects);
+        }
+        self.check();
+    }
+
+    /// A node has made a segment. Of one that it does not make, the holder need not hear: it asks again, or gives up.
+    pub fn created(&mut self, segment: SegmentId, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
+        match self.group_joined_by(segment) {
+            Some(group) => self.step_change(group, fleet, effects, |change, steps| change.created(steps)),
+            None => self.created_for_new_group(segment, effects),
+        }
+        self.check();
+    }
+
+    /// The outcome of the last [`HolderEffect::Swap`]. `false`: another instance has taken an epoch.
+    pub fn swapped(&mut self, is_swapped: bool, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
+        if !is_swapped {
+            // Joint lists go on counting until the reign has ended: the holder cannot know what the next one has found.
+            effects.push(HolderEffect::Abdicate(Abdication::Superseded));
+            return;
+        }
+        let amendment = self.amendments.pop_front().expect("a swap was asked for");
+        self.record = amendment.applied_to(&self.record);
+        self.swap_next(effects);
+        match amendment {
+            Amendment::Members(entry) => {
+                let group = GroupId::from_raw(entry.group);
+                self.step_change(group, fleet, effects, |change, steps| change.recorded(true, steps));
+            }
+            Amendment::NewGroup(entry) => self.new_group_recorded(&entry, effects),
+            Amendment::Retention { .. } => {}
+        }
+        self.check();
+    }
+
+    /// The record as the metadata store has it. A swap that is under way is not in it.
+    pub fn record(&self) -> &VolumeRecord {
+        &self.record
+    }
+
+    /// The copies that are being replaced.
+    pub fn changes(&self) -> impl ExactSizeIterator<Item = &RunningChange> {
+        self.changes.values()
+    }
+
+    /// Nodes whose copies ought to be replaced, while no other node of their zone can take them.
+    pub fn without_spare(&self) -> &BTreeSet<String> {
+        &self.without_spare
+    }
+
+    /// Whether the reign is making this segment, or is going to try again.
+    pub fn makes(&self, segment: SegmentId) -> bool {
+        self.group_joined_by(segment).is_some() || self.growth.makes(segment)
+    }
+
+    /// Panics if an invariant does not hold.
+    fn check(&self) {
+        let mut new_groups = 0;
+        for amendment in &self.amendments {
+            match amendment {
+                Amendment::Members(entry) => {
+                    let group = GroupId::from_raw(entry.group);
+                    assert!(self.changes.contains_key(&group), "a change waits for its swap");
+                    let recorded = self.record.group(group).map(|recorded| recorded.membership_version + 1);
+                    assert_eq!(
+                        recorded,
+                        Some(entry.membership_version),
+                        "no version of a list is skipped"
+                    );
+                }
+                Amendment::NewGroup(entry) => {
+                    new_groups += 1;
+                    assert_eq!(
+                        entry.group as usize,
+                        self.record.groups.len(),
+                        "groups are numbered in order"
+                    );
+                }
+                Amendment::Retention { .. } => {}
+            }
+        }
+        assert_eq!(
+            new_groups,
+            usize::from(self.growth.is_recording()),
+            "one group is recorded at a time"
+        );
+    }
+
+    fn amend(&mut self, amendment: Amendment, effects: &mut Vec<HolderEffect>) {
+        self.amendments.push_back(amendment);
+        if self.amendments.len() == 1 {
+            self.swap_next(effects);
+        }
+    }
+
+    fn swap_next(&self, effects: &mut Vec<HolderEffect>) {
+        let next = self.amendments.front().map(|next| next.applied_to(&self.record));
+        effects.extend(next.map(HolderEffect::Swap));
+    }
+
+    /// Strays are copies that were replaced while their node was away, and those that were made for what was never recorded.
+    fn remove_strays(&self, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
+        let held = fleet
+            .segments_of(self.record.volume)
+            .map(|(node, segment, _)| (node, segment));
+        for (node, segment) in placement::strays(&self.record, held, |segment| self.makes(segment)) {
+            effects.push(self.removal(node.clone(), segment));
+        }
+    }
+
+    fn removal(&self, node: String, segment: SegmentId) -> HolderEffect {
+        let epoch = self.epoch;
+        let request = Request::RemoveSegment { segment, epoch };
+        HolderEffect::Call { node, request }
+    }
+}

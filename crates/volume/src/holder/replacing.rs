@@ -1,0 +1,264 @@
+//! Which changes of members the holder begins, goes on with and calls off. The steps of one change are [`Change`]'s.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use units::{GroupId, SegmentId};
+
+use super::effect::{Abdication, HolderEffect, Notice};
+use super::{Amendment, Holder, WriterStanding};
+use crate::creation;
+use crate::fleet::Fleet;
+use crate::membership::{Change, ChangeEffect, Outcome};
+use crate::outright::{outright, seems_useful, short_groups};
+use crate::placement::{self, Lost, Replacement, StorageNode, Wish, is_wished_away};
+use crate::record::MemberRecord;
+use crate::shipper::CopyStanding;
+
+/// Copies that are being made at once.
+pub const CHANGES_MAX: usize = 4;
+/// So many looks in a row must find a group hopeless before the reign ends over it.
+const HOPELESS_LOOKS_MIN: u32 = 3;
+
+/// A change of members that is under way.
+#[derive(Debug)]
+pub struct RunningChange {
+    /// Its steps.
+    pub change: Change,
+    /// Why it began, if that was for a full or slow disk.
+    pub why: Option<String>,
+    /// An operator ordered it, and may call it off.
+    is_wished: bool,
+}
+
+impl Holder {
+    pub(super) fn group_joined_by(&self, segment: SegmentId) -> Option<GroupId> {
+        let mut changes = self.changes.values().map(|running| &running.change);
+        changes
+            .find(|change| change.joining().segment == segment)
+            .map(Change::group)
+    }
+
+    pub(super) fn tick_changes(
+        &mut self,
+        now: Duration,
+        fleet: &Fleet,
+        standing: &WriterStanding<'_>,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        for group in self.changes.keys().copied().collect::<Vec<_>>() {
+            let copies = (standing.copies_of)(group);
+            self.step_change(group, fleet, effects, |change, steps| change.tick(now, &copies, steps));
+        }
+    }
+
+    /// Begins and calls off changes, as the storage nodes are now.
+    pub(super) fn look_for_changes(
+        &mut self,
+        now: Duration,
+        fleet: &mut Fleet,
+        standing: &WriterStanding<'_>,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        let lost = fleet.find_lost(now, &self.record);
+        let Some(report) = &fleet.control else { return };
+        self.resume_changes(&report.nodes, effects);
+        self.call_off_changes(&report.nodes, &lost);
+        // What was reported long ago is no reason to move anything.
+        let Some(nodes) = fleet.nodes(now) else { return };
+        self.withdraw_fulfilled_wishes(nodes, effects);
+        let hopeless = self.find_hopeless_groups(nodes, &lost, standing, effects);
+        let plan = placement::plan(&self.record, nodes, &lost);
+        let known = std::mem::take(&mut self.without_spare);
+        for (group, node, zone) in plan.without_spare {
+            self.without_spare.insert(node.clone());
+            if !known.contains(&node) {
+                effects.push(HolderEffect::Notice(Notice::WithoutSpare(group, node, zone)));
+            }
+        }
+        let is_calm = plan.replacements.is_empty() && self.changes.is_empty();
+        for replacement in plan.replacements {
+            // Where a write quorum is lost, a change would never come to an end.
+            let is_possible = !self.changes.contains_key(&replacement.group) && !hopeless.contains(&replacement.group);
+            if self.changes.len() < CHANGES_MAX && is_possible {
+                self.begin_change(replacement, None, nodes, effects);
+            }
+        }
+        let Some(limits) = report.heat.as_ref().filter(|_| is_calm) else {
+            return;
+        };
+        let segments = fleet.segments_of(self.record.volume);
+        let bytes = segments
+            .map(|(_, segment, report)| (segment, report.layer_bytes))
+            .collect();
+        if let Some(chosen) = self.heat.decide(now, limits, &self.record, nodes, &bytes, &lost.copies) {
+            effects.push(HolderEffect::Notice(Notice::Heat(chosen.clone())));
+            let replacement = Replacement {
+                group: chosen.group,
+                leaving: chosen.leaving,
+                to: chosen.to,
+                is_reversible: false,
+            };
+            self.begin_change(replacement, Some(chosen.why), nodes, effects);
+        }
+    }
+
+    /// Goes on with what an earlier reign recorded.
+    fn resume_changes(&mut self, nodes: &[StorageNode], effects: &mut Vec<HolderEffect>) {
+        let is_drained = |copy: &MemberRecord| {
+            nodes
+                .iter()
+                .any(|node| node.name == copy.node && node.wish == Wish::Drain)
+        };
+        for entry in &self.record.groups {
+            let group = GroupId::from_raw(entry.group);
+            if !self.changes.contains_key(&group)
+                && let Some(change) = Change::resume(entry, !entry.leaving().is_some_and(is_drained))
+            {
+                effects.push(HolderEffect::Notice(Notice::Resumed(change.progress())));
+                effects.push(HolderEffect::Wake(group));
+                let (why, is_wished) = (None, false);
+                self.changes.insert(group, RunningChange { change, why, is_wished });
+            }
+        }
+    }
+
+    fn call_off_changes(&mut self, nodes: &[StorageNode], lost: &Lost) {
+        for RunningChange { change, is_wished, .. } in self.changes.values_mut() {
+            let is_withdrawn = *is_wished && !is_wished_away(change.leaving(), nodes);
+            // A new copy that lost something before it was whole never will be: the next look makes another one.
+            if is_withdrawn || lost.overdue.contains(&change.joining().segment) {
+                change.abort();
+            }
+        }
+    }
+
+    /// An order to replace copies is fulfilled when no list names any of them.
+    fn withdraw_fulfilled_wishes(&self, nodes: &[StorageNode], effects: &mut Vec<HolderEffect>) {
+        for node in nodes {
+            if let Wish::Replace(copies) = &node.wish
+                && !self.record.listed().any(|member| copies.contains(&member.segment))
+            {
+                let (node, wish) = (node.name.clone(), Wish::Keep);
+                effects.push(HolderEffect::Wish { node, wish });
+            }
+        }
+    }
+
+    /// Groups that no ordinary change can help. The holder abdicates if an opening can give one of them a write quorum again.
+    fn find_hopeless_groups(
+        &mut self,
+        nodes: &[StorageNode],
+        lost: &Lost,
+        standing: &WriterStanding<'_>,
+        effects: &mut Vec<HolderEffect>,
+    ) -> BTreeSet<GroupId> {
+        if self.record.listed().all(|member| seems_useful(member, nodes, lost)) {
+            self.hopeless_looks = 0;
+            return BTreeSet::new();
+        }
+        // A copy that acknowledges is of use, whatever the control process says of its node.
+        let groups = self.record.groups.iter().map(|entry| GroupId::from_raw(entry.group));
+        let counting = groups.flat_map(standing.copies_of).filter(CopyStanding::counts);
+        let counting: BTreeSet<SegmentId> = counting.map(|copy| copy.member.segment).collect();
+        let short = short_groups(&self.record, |member| {
+            counting.contains(&member.segment) || seems_useful(member, nodes, lost)
+        });
+        let plan = outright(&self.record, nodes, lost, &short, || self.identities.draw());
+        self.hopeless_looks = if plan.rebuilt.is_empty() {
+            0
+        } else {
+            self.hopeless_looks + 1
+        };
+        if HOPELESS_LOOKS_MIN <= self.hopeless_looks {
+            effects.push(HolderEffect::Abdicate(Abdication::QuorumLost(plan.rebuilt[0].group)));
+        }
+        short.into_keys().collect()
+    }
+
+    fn begin_change(
+        &mut self,
+        replacement: Replacement,
+        why: Option<String>,
+        nodes: &[StorageNode],
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        const PLANNED: &str = "the replacement was planned from this record";
+        let Replacement {
+            group,
+            leaving,
+            to,
+            is_reversible,
+        } = replacement;
+        let entry = self.record.group(group).expect(PLANNED);
+        let left = entry
+            .members
+            .iter()
+            .find(|member| member.segment == leaving)
+            .expect(PLANNED);
+        let joining = MemberRecord {
+            segment: self.identities.draw(),
+            node: to.name,
+            address: to.address,
+            zone: to.zone,
+            kind: left.kind,
+        };
+        let change = Change::new(entry, leaving, joining, is_reversible).expect(PLANNED);
+        effects.push(HolderEffect::Notice(Notice::Began(change.progress())));
+        effects.push(HolderEffect::Wake(group));
+        let is_wished = is_wished_away(left, nodes);
+        self.changes.insert(group, RunningChange { change, why, is_wished });
+    }
+
+    /// Moves one change on.
+    pub(super) fn step_change(
+        &mut self,
+        group: GroupId,
+        fleet: &Fleet,
+        effects: &mut Vec<HolderEffect>,
+        act: impl FnOnce(&mut Change, &mut Vec<ChangeEffect>),
+    ) {
+        let mut steps = Vec::new();
+        act(
+            &mut self.changes.get_mut(&group).expect("the group has a change").change,
+            &mut steps,
+        );
+        for step in steps {
+            match step {
+                ChangeEffect::Create(member) => {
+                    let entry = self.record.group(group).expect("groups stay in the record");
+                    let request = creation::create_copy(&self.record, entry, &member);
+                    let request = request.expect("the volume was opened along its path");
+                    effects.push(HolderEffect::Call {
+                        node: member.node,
+                        request,
+                    });
+                }
+                ChangeEffect::Count { membership, members } => effects.push(HolderEffect::Count {
+                    group,
+                    membership,
+                    members,
+                }),
+                ChangeEffect::Record(entry) => self.amend(Amendment::Members(entry), effects),
+                ChangeEffect::Remove(loser) => effects.push(self.removal(loser.node, loser.segment)),
+                ChangeEffect::Ended(outcome) => self.end_change(group, outcome, fleet, effects),
+            }
+        }
+    }
+
+    fn end_change(&mut self, group: GroupId, outcome: Outcome, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
+        let change = self.changes.remove(&group).expect("the group has a change").change;
+        effects.push(HolderEffect::Notice(Notice::Ended(change.progress(), outcome)));
+        // The copy came back: the operator who wanted it replaced has six copies again.
+        let leaving = change.leaving();
+        let mut nodes = fleet.control.iter().flat_map(|report| &report.nodes);
+        if outcome == Outcome::TakenBack
+            && let Some(node) = nodes.find(|node| node.name == leaving.node && node.is_alive)
+            && let Wish::Replace(copies) = &node.wish
+        {
+            let others = copies.iter().copied().filter(|copy| *copy != leaving.segment);
+            let (node, wish) = (node.name.clone(), Wish::Replace(others.collect()));
+            effects.push(HolderEffect::Wish { node, wish });
+        }
+    }
+}

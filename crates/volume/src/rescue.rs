@@ -1,0 +1,114 @@
+//! Groups that have lost their write quorum for good get new copies while the volume is opened (`docs/protocol.md`, opening,
+//! step 4).
+//!
+//! The [`Holder`](crate::holder::Holder) notices such a group and ends its reign. [`Rescue`] has the next opening look at the group,
+//! and replaces the copies that do not answer.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use units::GroupId;
+
+use crate::fleet::{Fleet, Identities, Pace};
+use crate::opening::{Opening, OpeningEffect};
+use crate::outright::{outright, seems_useful, short_groups};
+use crate::record::{RecordError, VolumeRecord};
+
+/// What one opening does for groups without a write quorum.
+#[derive(Debug)]
+pub struct Rescue {
+    record: VolumeRecord,
+    pace: Pace,
+    identities: Identities,
+    next_look: Duration,
+    /// Since when a group has been short of copies.
+    short_since: Option<Duration>,
+    without_spare: BTreeSet<String>,
+    has_lost_copies: bool,
+    /// How many new copies there were at the last look, and how many bytes they had.
+    copied: (usize, u64),
+    progressed_at: Duration,
+}
+
+impl Rescue {
+    /// For the opening that begins now, with this record.
+    pub fn new(now: Duration, record: VolumeRecord, pace: Pace, identities: Identities) -> Rescue {
+        Rescue {
+            record,
+            pace,
+            identities,
+            next_look: now,
+            short_since: None,
+            without_spare: BTreeSet::new(),
+            has_lost_copies: false,
+            copied: (0, 0),
+            progressed_at: now,
+        }
+    }
+
+    /// The groups that could be given a write quorum again: the opening has to [look at](Opening::look_at) them.
+    pub fn groups(&mut self, now: Duration, fleet: &mut Fleet) -> Vec<GroupId> {
+        let lost = fleet.find_lost(now, &self.record);
+        let Some(nodes) = fleet.nodes(now) else {
+            return Vec::new();
+        };
+        let short = short_groups(&self.record, |member| seems_useful(member, nodes, &lost));
+        let plan = outright(&self.record, nodes, &lost, &short, || self.identities.draw());
+        plan.rebuilt.iter().map(|rebuilt| rebuilt.group).collect()
+    }
+
+    /// Time passes: replaces copies that do not answer the opening.
+    pub fn tick(
+        &mut self,
+        now: Duration,
+        fleet: &mut Fleet,
+        opening: &mut Opening,
+        effects: &mut Vec<OpeningEffect>,
+    ) -> Result<(), RecordError> {
+        if now < self.next_look {
+            return Ok(());
+        }
+        self.next_look = now + self.pace.opening_look;
+        let lost = fleet.find_lost(now, &self.record);
+        self.has_lost_copies = !lost.copies.is_empty();
+        let short = opening.short();
+        if short.is_empty() {
+            self.short_since = None;
+        } else if *self.short_since.get_or_insert(now) + self.pace.answers <= now
+            && let Some(nodes) = fleet.nodes(now)
+        {
+            let plan = outright(&self.record, nodes, &lost, &short, || self.identities.draw());
+            self.without_spare = plan.without_spare.into_iter().map(|(_, node, _)| node).collect();
+            for rebuilt in &plan.rebuilt {
+                opening.replace(rebuilt, effects)?;
+            }
+        }
+        let made = opening.being_made();
+        let reports = made.iter().filter_map(|made| fleet.report_of(&made.joining));
+        let copied = (made.len(), reports.map(|report| report.copied_bytes).sum());
+        if self.copied != copied {
+            (self.copied, self.progressed_at) = (copied, now);
+        }
+        Ok(())
+    }
+
+    /// When the opening began, or new copies last got on. They take as long as there is to copy: an opening's limit counts from here.
+    pub fn progressed_at(&self) -> Duration {
+        self.progressed_at
+    }
+
+    /// The record as the opening found it.
+    pub fn record(&self) -> &VolumeRecord {
+        &self.record
+    }
+
+    /// Nodes whose copies ought to be replaced, while no other node of their zone can take them.
+    pub fn without_spare(&self) -> &BTreeSet<String> {
+        &self.without_spare
+    }
+
+    /// Whether a node answers that has lost its copy.
+    pub fn has_lost_copies(&self) -> bool {
+        self.has_lost_copies
+    }
+}

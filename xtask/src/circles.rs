@@ -1,0 +1,99 @@
+//! No circles between the modules of a crate: what two modules share stands in a file below both.
+//!
+//! A module counts together with those inside of it, and an item that the crate's root passes on counts as its own module's. Tests
+//! may use anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+/// Stands for the items of `lib.rs` or `main.rs` itself.
+const ROOT: &str = "the root";
+
+type Uses = BTreeMap<String, BTreeSet<String>>;
+
+/// The shortest circle through each module that lies on one. `files` are those below `source`, a crate's `src`.
+pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
+    let mut modules: BTreeMap<String, String> = BTreeMap::new();
+    for file in files {
+        let path = file.strip_prefix(source)?.with_extension("");
+        let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
+        if parts.iter().all(|part| part != "tests") {
+            let name = if ["lib", "main"].contains(&&*parts[0]) { ROOT } else { &parts[0] };
+            *modules.entry(name.to_owned()).or_default() += &code(&std::fs::read_to_string(file)?);
+        }
+    }
+    let uses = uses(&modules);
+    Ok(uses.keys().filter_map(|module| circle_through(module, &uses)).collect())
+}
+
+/// Without comments and tests.
+fn code(text: &str) -> String {
+    let lines = text.lines().take_while(|line| *line != "mod tests {");
+    lines.flat_map(|line| [line.split("//").next().unwrap_or(line), "\n"]).collect()
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let parts = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    parts.filter(|word| !word.is_empty())
+}
+
+fn uses(modules: &BTreeMap<String, String>) -> Uses {
+    let mut homes: BTreeMap<&str, &str> = BTreeMap::new();
+    for line in modules.get(ROOT).iter().flat_map(|root| root.split("use ").skip(1)) {
+        let mut path = words(line.split(';').next().unwrap_or(line)).skip_while(|word| *word == "crate");
+        if let Some(module) = path.next() {
+            homes.extend(path.map(|item| (item, module)));
+        }
+    }
+    homes.extend(modules.keys().map(|module| (&**module, &**module)));
+    let used_by = |module: &str, text: &str| -> BTreeSet<String> {
+        if module == ROOT {
+            return modules.keys().filter(|other| *other != ROOT).cloned().collect();
+        }
+        let paths = text.split("crate::").skip(1).flat_map(|rest| match rest.strip_prefix('{') {
+            Some(list) => list.split('}').next().unwrap_or(list).split(',').collect(),
+            None => vec![rest],
+        });
+        let used = paths.filter_map(|path| words(path).next()).map(|name| *homes.get(name).unwrap_or(&ROOT));
+        used.filter(|used| *used != module).map(str::to_owned).collect()
+    };
+    modules.iter().map(|(module, text)| (module.clone(), used_by(module, text))).collect()
+}
+
+/// It begins with its lowest name, so that the same circle is found only once.
+fn circle_through(module: &str, uses: &Uses) -> Option<Vec<String>> {
+    let mut paths = std::collections::VecDeque::from([vec![module.to_owned()]]);
+    let mut seen = BTreeSet::new();
+    while let Some(mut path) = paths.pop_front() {
+        for used in uses.get(path.last()?).into_iter().flatten() {
+            if used == module {
+                let lowest = (0..path.len()).min_by_key(|at| &path[*at])?;
+                path.rotate_left(lowest);
+                return Some(path);
+            }
+            if seen.insert(used) {
+                paths.push_back(path.iter().chain([used]).cloned().collect());
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_circle_is_found_through_lists_and_through_the_root() {
+        let circle = |last: &str| {
+            let texts = [(ROOT, "pub use a::{One, Two};"), ("a", "use crate::{b, d};"), ("b", "crate::c::f()"), ("c", last), ("d", "")];
+            let modules = texts.map(|(name, text)| (name.to_owned(), code(text))).into();
+            circle_through("c", &uses(&modules)).map(|circle| circle.join(" "))
+        };
+        assert_eq!(circle("use crate::Two;").as_deref(), Some("a b c"));
+        assert_eq!(circle("use crate::helper;").as_deref(), Some("c the root"));
+        assert_eq!(circle("use crate::d; // crate::a\nmod tests {\nuse crate::a;"), None);
+    }
+}
