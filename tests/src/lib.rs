@@ -3,6 +3,7 @@
 //! A [`Cluster`] is what a user gets from `borealis up`, in a directory of its own on a free port; it goes down with its
 //! last process when it is dropped. A [`Ledger`] is a client that writes down what was acknowledged to it.
 
+mod clients;
 pub mod exposition;
 mod footprint;
 mod ledger;
@@ -343,67 +344,6 @@ impl Cluster {
             Ok(cluster.sql("CREATE TEMPORARY TABLE written (n int)").is_ok())
         })?;
         Ok(())
-    }
-
-    /// One of PostgreSQL's own programs against the cluster endpoint. Its output.
-    pub fn client_output(&self, program: &str, arguments: &[&str]) -> Result<Output> {
-        let mut command = self.client_command(program);
-        command
-            .args(arguments)
-            .output()
-            .with_context(|| format!("run {program}"))
-    }
-
-    /// One of PostgreSQL's own programs, set to connect to the cluster endpoint.
-    pub fn client_command(&self, program: &str) -> Command {
-        let mut command = Command::new(Path::new(POSTGRESQL_BIN).join(program));
-        command
-            .env("PGHOST", "127.0.0.1")
-            .env("PGPORT", self.port().to_string())
-            .env("PGUSER", "postgres")
-            .env("PGPASSWORD", self.password())
-            .env("PGDATABASE", "postgres")
-            .stdin(Stdio::null());
-        command
-    }
-
-    /// One of PostgreSQL's own programs, which must succeed. Its standard output.
-    pub fn client(&self, program: &str, arguments: &[&str]) -> Result<String> {
-        checked(
-            &format!("{program} {}", arguments.join(" ")),
-            self.client_output(program, arguments)?,
-        )
-    }
-
-    /// SQL statements in one session; unaligned rows without header, trimmed. The first error fails.
-    pub fn sql(&self, statements: &str) -> Result<String> {
-        let text = self.client(
-            "psql",
-            &["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", statements],
-        )?;
-        Ok(text.trim().to_owned())
-    }
-
-    /// Like [`Cluster::sql`], each statement in a transaction of its own.
-    pub fn script(&self, statements: &str) -> Result<String> {
-        let file = self.directory.with_file_name(format!("script-{:x}.sql", random()));
-        std::fs::write(&file, statements)?;
-        let path = file.to_str().context("the temporary directory has a plain name")?;
-        let text = self.client("psql", &["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-f", path])?;
-        Ok(text.trim().to_owned())
-    }
-
-    /// `pgbench ARGUMENTS`, which must not report a failed transaction. Its output.
-    pub fn pgbench(&self, arguments: &[&str]) -> Result<String> {
-        let text = self.client("pgbench", arguments)?;
-        let failed = text
-            .lines()
-            .find(|line| line.starts_with("number of failed transactions"));
-        ensure!(
-            failed.is_none_or(|line| line.contains(": 0 ")),
-            "pgbench reports failed transactions:\n{text}"
-        );
-        Ok(text)
     }
 
     /// Waits until `condition` holds; the error says what was waited for.

@@ -20,7 +20,11 @@ pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
         let path = file.strip_prefix(source)?.with_extension("");
         let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
         if parts.iter().all(|part| part != "tests") {
-            let name = if ["lib", "main"].contains(&&*parts[0]) { ROOT } else { &parts[0] };
+            let name = if ["lib", "main"].contains(&&*parts[0]) {
+                ROOT
+            } else {
+                &parts[0]
+            };
             *modules.entry(name.to_owned()).or_default() += &code(&std::fs::read_to_string(file)?);
         }
     }
@@ -31,7 +35,9 @@ pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
 /// Without comments and tests.
 fn code(text: &str) -> String {
     let lines = text.lines().take_while(|line| *line != "mod tests {");
-    lines.flat_map(|line| [line.split("//").next().unwrap_or(line), "\n"]).collect()
+    lines
+        .flat_map(|line| [line.split("//").next().unwrap_or(line), "\n"])
+        .collect()
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -52,14 +58,22 @@ fn uses(modules: &BTreeMap<String, String>) -> Uses {
         if module == ROOT {
             return modules.keys().filter(|other| *other != ROOT).cloned().collect();
         }
-        let paths = text.split("crate::").skip(1).flat_map(|rest| match rest.strip_prefix('{') {
-            Some(list) => list.split('}').next().unwrap_or(list).split(',').collect(),
-            None => vec![rest],
-        });
-        let used = paths.filter_map(|path| words(path).next()).map(|name| *homes.get(name).unwrap_or(&ROOT));
+        let paths = text
+            .split("crate::")
+            .skip(1)
+            .flat_map(|rest| match rest.strip_prefix('{') {
+                Some(list) => list.split('}').next().unwrap_or(list).split(',').collect(),
+                None => vec![rest],
+            });
+        let used = paths
+            .filter_map(|path| words(path).next())
+            .map(|name| *homes.get(name).unwrap_or(&ROOT));
         used.filter(|used| *used != module).map(str::to_owned).collect()
     };
-    modules.iter().map(|(module, text)| (module.clone(), used_by(module, text))).collect()
+    modules
+        .iter()
+        .map(|(module, text)| (module.clone(), used_by(module, text)))
+        .collect()
 }
 
 /// It begins with its lowest name, so that the same circle is found only once.
@@ -88,7 +102,13 @@ mod tests {
     #[test]
     fn a_circle_is_found_through_lists_and_through_the_root() {
         let circle = |last: &str| {
-            let texts = [(ROOT, "pub use a::{One, Two};"), ("a", "use crate::{b, d};"), ("b", "crate::c::f()"), ("c", last), ("d", "")];
+            let texts = [
+                (ROOT, "pub use a::{One, Two};"),
+                ("a", "use crate::{b, d};"),
+                ("b", "crate::c::f()"),
+                ("c", last),
+                ("d", ""),
+            ];
             let modules = texts.map(|(name, text)| (name.to_owned(), code(text))).into();
             circle_through("c", &uses(&modules)).map(|circle| circle.join(" "))
         };

@@ -1,6 +1,7 @@
 //! Automation of the project: `cargo xtask COMMAND`. The Makefile's targets are one call each.
 
 mod bench_redo;
+mod circles;
 mod dependencies;
 mod fuzz;
 mod instructions;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-use crate::manual;
+use crate::{circles, manual};
 
 /// Every crate with the crates of the workspace it may depend on. An arrow that is not here is an architectural
 /// decision: add it in a commit of its own, with its reason.
@@ -133,7 +133,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// The only crate that may hold `unsafe`.
 const UNSAFE_CRATE: &str = "pg-extension";
 /// Lines beyond which a source file needs a second noun.
-const FILE_LINES_MAX: usize = 800;
+const FILE_LINES_MAX: usize = 500;
 
 /// Fails with every law that is broken.
 pub fn check() -> Result<()> {
@@ -185,11 +185,19 @@ fn check_arrows(folder: &Path, name: &str, allowed: &BTreeMap<&str, &[&str]>, br
 }
 
 fn check_sources(folder: &Path, name: &str, broken: &mut Vec<String>) -> Result<()> {
-    for file in rust_files(&folder.join("src"))? {
+    let source = folder.join("src");
+    let files = rust_files(&source)?;
+    for circle in circles::find(&source, &files)? {
+        broken.push(format!(
+            "modules of {name} use each other in a circle: {}",
+            circle.join(", ")
+        ));
+    }
+    for file in files {
         let text = fs::read_to_string(&file)?;
         let is_tests = file.file_name().is_some_and(|file| file == "tests.rs");
         let lines = text.lines().count();
-        if lines > FILE_LINES_MAX && !is_tests {
+        if lines > FILE_LINES_MAX {
             broken.push(format!(
                 "{} has {lines} lines (at most {FILE_LINES_MAX})",
                 file.display()

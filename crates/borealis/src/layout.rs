@@ -144,16 +144,6 @@ impl StorageEntry {
     }
 }
 
-/// Removes a file, if it is there.
-pub fn remove_file(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("remove {}", path.display()))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Writes a file under another name first, so that nobody ever reads half of it. It is synced, and so is its name.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
     let next = path.with_extension("next");

@@ -11,7 +11,9 @@
 //! | `help` | what `--help` teaches beside the names of things |
 
 mod agent;
+mod asking;
 mod command;
+mod files;
 mod heartbeat;
 mod help;
 mod layout;
@@ -22,6 +24,7 @@ mod metrics_page;
 mod place;
 mod role;
 mod setup;
+mod surface;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -29,6 +32,8 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::surface::daemon::Kind;
+use crate::surface::order::Verb;
 use layout::Layout;
 
 /// PostgreSQL on a six-way replicated, log-structured storage volume.
@@ -144,7 +149,7 @@ enum Command {
     #[command(hide = true)]
     Role {
         /// storage, control, instance or proxy.
-        kind: String,
+        kind: Kind,
         /// Its name.
         name: String,
     },
@@ -204,13 +209,13 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Up(up) => command::up::run(&layout, up),
         Command::Down => command::down::run(&layout),
         Command::Status { json } => command::status::run(&layout, json),
-        Command::Kill { name } => command::order(&layout, "kill", &name),
-        Command::Stop { name } => command::order(&layout, "stop", &name),
-        Command::Start { name } => command::order(&layout, "start", &name),
-        Command::Pause { name } => command::order(&layout, "pause", &name),
+        Command::Kill { name } => command::order(&layout, Verb::Kill, &name),
+        Command::Stop { name } => command::order(&layout, Verb::Stop, &name),
+        Command::Start { name } => command::order(&layout, Verb::Start, &name),
+        Command::Pause { name } => command::order(&layout, Verb::Pause, &name),
         Command::Az { what } => match what {
-            ZoneCommand::Fail { zone } => command::order(&layout, "az-fail", &zone),
-            ZoneCommand::Restore { zone } => command::order(&layout, "az-restore", &zone),
+            ZoneCommand::Fail { zone } => command::order(&layout, Verb::AzFail, &zone),
+            ZoneCommand::Restore { zone } => command::order(&layout, Verb::AzRestore, &zone),
         },
         Command::Storage { what } => command::storage::run(&layout, what),
         Command::Log { what } => command::log::run(&layout, what),
@@ -221,6 +226,6 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Logs { follow, name } => command::logs(&layout, &name, follow),
         Command::Version => command::version(),
         Command::Agent => agent::run(&layout),
-        Command::Role { kind, name } => Ok(role::run(&layout, &kind, &name)),
+        Command::Role { kind, name } => Ok(role::run(&layout, kind, &name)),
     }
 }

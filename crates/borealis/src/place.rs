@@ -17,7 +17,7 @@ use std::time::UNIX_EPOCH;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::layout::remove_file;
+use crate::files::remove_file;
 
 /// Name of the mark.
 const RUNNING: &str = "running";

@@ -14,12 +14,13 @@ use tokio::sync::watch;
 use crate::heartbeat;
 use crate::layout::{Cluster, Layout};
 use crate::setup::configuration;
+use crate::surface::daemon::Kind;
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
 
 /// Runs a daemon to its end.
-pub fn run(layout: &Layout, kind: &str, name: &str) -> ExitCode {
+pub fn run(layout: &Layout, kind: Kind, name: &str) -> ExitCode {
     leave_session();
     if let Err(error) = telemetry::log_to(&layout.log_file(name)) {
         eprintln!("error: {}: {error}", layout.log_file(name).display());
@@ -107,7 +108,7 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
     }
 }
 
-fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
+fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
     // One thread: PostgreSQL must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
@@ -116,7 +117,7 @@ fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
         let cluster = Cluster::load(layout)?;
         let metrics = metrics_address(&cluster, name)?;
         match kind {
-            "storage" => {
+            Kind::Storage => {
                 // A stopped copy is repaired, a wrong one spreads.
                 telemetry::end_on_panic();
                 let config = configuration::of_storage(layout, &cluster, name)?;
@@ -130,12 +131,12 @@ fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
                 ))
                 .await?;
             }
-            "control" => {
+            Kind::Control => {
                 let config = configuration::of_control(layout, &cluster)?;
                 control_plane::run(&layout.metadata_file(), &layout.control_socket(), config, metrics, stop).await?;
             }
-            "proxy" => proxy::run(configuration::of_proxy(layout, &cluster)?, metrics, stop).await?,
-            "instance" => {
+            Kind::Proxy => proxy::run(configuration::of_proxy(layout, &cluster)?, metrics, stop).await?,
+            Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
                 match apart(compute_postgresql::run(config, metrics, stop)).await {
                     Ok(()) => {}
@@ -146,7 +147,6 @@ fn serve(layout: &Layout, kind: &str, name: &str) -> Result<ExitCode> {
                     Err(error) => return Err(error.into()),
                 }
             }
-            other => bail!("there is no role {other}"),
         }
         Ok(ExitCode::SUCCESS)
     });

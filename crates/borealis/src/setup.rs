@@ -17,7 +17,8 @@ use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::layout::{Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry, remove_file};
+use crate::files::remove_file;
+use crate::layout::{Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
 
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];

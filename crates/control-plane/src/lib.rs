@@ -18,6 +18,7 @@ pub mod config;
 pub mod message;
 pub mod metrics;
 mod registry;
+mod sampling;
 mod server;
 mod store;
 

@@ -1,10 +1,8 @@
 //! What the control process tells in numbers.
 
-use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled, Scrape};
+use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
 
 use crate::message::ControlRequest;
-use crate::registry::Registry;
-use crate::store::Store;
 
 telemetry::metrics! {
     /// The metadata store.
@@ -51,29 +49,4 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::SetRetention { .. } => 11,
     };
     REQUESTS.add(at, 1);
-}
-
-/// What stands in the store just now.
-pub(crate) fn look_up(store: &Store, registry: &Registry, scrape: &mut Scrape) {
-    let mut by_state = [("alive", 0), ("silent", 0), ("overdue", 0)];
-    for node in registry.fleet().nodes {
-        let at = match (node.is_alive, node.is_overdue) {
-            (true, _) => 0,
-            (false, false) => 1,
-            (false, true) => 2,
-        };
-        by_state[at].1 += 1;
-    }
-    for (state, count) in by_state {
-        scrape.set(&STORAGE_NODES, &[state], count);
-    }
-    match store.read() {
-        Ok(volume) => {
-            let record_bytes = volume.record.map_or(0, |record| record.len());
-            scrape.set(&RECORD_BYTES, &[], record_bytes as u64);
-            scrape.set(&REVISION, &[], volume.revision);
-            scrape.set(&EPOCH, &[], volume.epoch);
-        }
-        Err(error) => tracing::warn!(%error, "metrics.look_up"),
-    }
 }

@@ -16,6 +16,7 @@ use crate::config::ControlConfig;
 use crate::message::{ControlAnswer, ControlRequest};
 use crate::metrics::{self, CONFLICTS, CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
+use crate::sampling;
 use crate::store::{Store, StoreError};
 
 /// The longest line that is read: a record of some thousand groups.
@@ -124,7 +125,7 @@ pub(crate) async fn serve(
         }
     });
     let measured = telemetry::metrics::serve(metrics_address, CONTROL, |scrape| {
-        metrics::look_up(&state.store, &state.registry.borrow(), scrape)
+        sampling::look_up(&state.store, &state.registry.borrow(), scrape)
     });
     tokio::select! {
         () = serving => Ok(()),

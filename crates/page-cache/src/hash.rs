@@ -53,3 +53,6 @@ impl Hashed for ForkKey {
         ])
     }
 }
+
+/// Places of a set. A page may be in two sets, which fills the partition to nearly its last place.
+pub const WAYS: usize = 16;

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use units::Lsn;
 
-use crate::history::Memory;
+use crate::hash::WAYS;
 use crate::layout::Layout;
+use crate::memory::Memory;
 
 /// `EIO`, for an error that is not the system's.
 const OTHER_ERROR: i32 = 5;
@@ -141,8 +142,8 @@ impl<'a> Header<'a> {
     /// How many ways of each set may be used.
     pub fn ways(self) -> usize {
         match self.get(Word::Ways) {
-            0 => crate::WAYS,
-            ways => crate::WAYS.min(ways as usize),
+            0 => WAYS,
+            ways => WAYS.min(ways as usize),
         }
     }
 

@@ -3,35 +3,16 @@
 //! A table indexed by a hash of the name: names that share a slot only make each other's pages look stale. What the log cuts or drops
 //! needs no note: such blocks are behind their fork's end, and whoever makes a fork longer removes what is here of the new part.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use units::{Epoch, Lsn, PageKey, Position, VolumeId};
 
+use crate::entry::{Facts, PartitionHeader, Usage};
 use crate::hash::Hashed;
 use crate::header::{Before, MAGIC, WORDS, Word};
 use crate::layout::{CHANGES, CHANGES_AT, Layout};
-use crate::partition::{Facts, PartitionHeader, Usage};
-
-/// The cache's memory, read and written like a file.
-pub trait Memory {
-    /// Fills `bytes` from `offset` on.
-    fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
-    /// Writes `bytes` from `offset` on.
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
-}
-
-impl Memory for File {
-    fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.read_exact_at(bytes, offset)
-    }
-
-    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.write_all_at(bytes, offset)
-    }
-}
+use crate::memory::Memory;
 
 fn word_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()

@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use units::{PAGE_BYTES, PageKey};
 
-use crate::hash::{Hashed, NEIGHBOURS, NEIGHBOURS_BYTES};
-use crate::partition::{Entry, PartitionHeader, WAYS};
+use crate::entry::{Entry, PartitionHeader};
+use crate::hash::{Hashed, NEIGHBOURS, NEIGHBOURS_BYTES, WAYS};
 
 /// Words of the header.
 pub const HEADER_WORDS: usize = 512;

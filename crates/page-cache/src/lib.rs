@@ -20,18 +20,23 @@
 
 mod choice;
 mod cuts;
+mod entry;
 mod hash;
 mod header;
 mod history;
 mod layout;
+mod memory;
 mod partition;
 mod tiers;
 
 pub use choice::choose;
 pub use cuts::Cuts;
+pub use entry::{Entry, Facts, PartitionHeader, Usage};
+pub use hash::WAYS;
 pub use hash::{Hashed, NEIGHBOURS_BYTES, mix};
 pub use header::{Before, Header, Life, note_failure};
-pub use history::{History, Memory, Noted};
+pub use history::{History, Noted};
 pub use layout::{HEADER_WORDS, Layout, Part, PartitionParts};
-pub use partition::{Entry, Facts, PageBytes, Pages, Partition, PartitionHeader, Usage, WAYS};
+pub use memory::Memory;
+pub use partition::{PageBytes, Pages, Partition};
 pub use tiers::{DiskPages, Tiers};

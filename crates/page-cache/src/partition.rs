@@ -7,19 +7,18 @@
 //! - While something changes, `changing` says so: a partition that is found like that is forgotten.
 
 use std::io;
-use std::mem::offset_of;
-use std::ops::{AddAssign, Range};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering, compiler_fence};
 
-use units::{Lsn, PAGE_BYTES, PageKey, RelationKey};
+use units::{PAGE_BYTES, PageKey};
 
 use crate::cuts::Cuts;
-use crate::hash::{Hashed, NEIGHBOURS};
+use crate::entry::{Entry, Facts, PartitionHeader, Usage};
+use crate::hash::Hashed;
+use crate::hash::{NEIGHBOURS, WAYS};
 use crate::header::Life;
 use crate::history::Noted;
 
-/// Places of a set. A page may be in two sets, which fills the partition to nearly its last place.
-pub const WAYS: usize = 16;
 /// The tag of a place without a page. Those of pages are odd.
 const FREE: u32 = 0;
 /// The tag of a place whose page the last life left, but which the log has changed since: only its name is still of use.
@@ -27,76 +26,6 @@ const OUTDATED: u32 = 2;
 
 /// The bytes of a page.
 pub type PageBytes = [u8; PAGE_BYTES];
-
-/// What stands in front of a partition. Zeros are an empty one.
-#[derive(Debug, Default)]
-#[repr(C, align(64))]
-pub struct PartitionHeader {
-    changing: AtomicU32,
-    /// Counts pages stored: how long ago a page was used is told by it.
-    clock: u32,
-    /// The life of PostgreSQL that looked at the partition last.
-    life: u64,
-    /// Ways that are in use; zero stands for all.
-    ways: u32,
-    used: u32,
-    hits: u64,
-    misses: u64,
-}
-
-impl PartitionHeader {
-    /// How full the partition is whose header these bytes are, if this life of PostgreSQL looked at it.
-    pub(crate) fn usage_in(bytes: &[u8; size_of::<PartitionHeader>()], life: u64) -> Usage {
-        let word = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
-        if word(offset_of!(PartitionHeader, life)) != life {
-            return Usage::default();
-        }
-        let at = offset_of!(PartitionHeader, used);
-        Usage {
-            pages: u64::from(u32::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]))),
-            hits: word(offset_of!(PartitionHeader, hits)),
-            misses: word(offset_of!(PartitionHeader, misses)),
-        }
-    }
-}
-
-/// What is known of a page. Zeros are fine where no tag is.
-#[derive(Clone, Copy, Debug, Default)]
-#[repr(C)]
-pub struct Entry {
-    tablespace: u32,
-    database: u32,
-    relation: u32,
-    block: u32,
-    fork: u8,
-    from_volume: u8,
-    unused: u16,
-    cuts: u32,
-    used_at: u32,
-    /// Of the page and its name; only where the pages may be damaged.
-    checksum: u32,
-    complete: u64,
-    through: u64,
-}
-
-impl Entry {
-    fn facts(&self) -> Facts {
-        Facts {
-            complete: Lsn::from_raw(self.complete),
-            through: Lsn::from_raw(self.through),
-            from_volume: self.from_volume != 0,
-        }
-    }
-
-    fn key(&self) -> PageKey {
-        let relation = RelationKey {
-            tablespace: self.tablespace,
-            database: self.database,
-            relation: self.relation,
-        };
-        relation.fork(self.fork).page(self.block)
-    }
-}
 
 /// Where the pages of a partition are.
 pub trait Pages {
@@ -119,36 +48,6 @@ impl Pages for &mut [PageBytes] {
     fn write(&mut self, at: usize, page: &PageBytes) -> io::Result<()> {
         self[at].copy_from_slice(page);
         Ok(())
-    }
-}
-
-/// What the storer of a page knows about it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Facts {
-    /// It has every change that the log has up to here.
-    pub complete: Lsn,
-    /// It has nothing, hints included, that the log up to here does not have.
-    pub through: Lsn,
-    /// Whether redo made it; otherwise it is as PostgreSQL wrote it.
-    pub from_volume: bool,
-}
-
-/// How full partitions are, and how often they had a page.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Usage {
-    /// Pages.
-    pub pages: u64,
-    /// Pages that were asked for and found, in this life.
-    pub hits: u64,
-    /// Pages that were asked for and not found, in this life.
-    pub misses: u64,
-}
-
-impl AddAssign for Usage {
-    fn add_assign(&mut self, other: Usage) {
-        self.pages += other.pages;
-        self.hits += other.hits;
-        self.misses += other.misses;
     }
 }
 

@@ -11,9 +11,11 @@ use std::os::unix::fs::FileExt;
 use units::{PAGE_BYTES, PageKey};
 
 use crate::cuts::Cuts;
+use crate::entry::Facts;
+use crate::hash::WAYS;
 use crate::header::Header;
 use crate::history::Noted;
-use crate::partition::{Facts, PageBytes, Pages, Partition, WAYS};
+use crate::partition::{PageBytes, Pages, Partition};
 
 /// A partition's pages in a file.
 pub struct DiskPages<'a> {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::cache::CacheUse;
 use crate::layer::Layer;
 
 /// What a store has done since it was opened. Bytes of layers are those of their files.
@@ -35,17 +36,6 @@ pub struct Activity {
     pub indexes: CacheUse,
     /// How the cache of pages did.
     pub pages: CacheUse,
-}
-
-/// How a cache did.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct CacheUse {
-    /// Times that it had what was asked for.
-    pub hits: u64,
-    /// Times that it had not.
-    pub misses: u64,
-    /// Bytes that it holds just now.
-    pub bytes: u64,
 }
 
 /// The counters behind [`Activity`].

@@ -4,8 +4,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Mutex;
 
-use crate::activity::CacheUse;
-use crate::locked;
+use crate::lock::locked;
 
 struct Entry<V> {
     used: u64,
@@ -92,6 +91,17 @@ impl<K: Eq + Hash, V: Clone> Cache<K, V> {
             bytes: all.bytes as u64,
         }
     }
+}
+
+/// How a cache did.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct CacheUse {
+    /// Times that it had what was asked for.
+    pub hits: u64,
+    /// Times that it had not.
+    pub misses: u64,
+    /// Bytes that it holds just now.
+    pub bytes: u64,
 }
 
 #[cfg(test)]

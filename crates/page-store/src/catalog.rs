@@ -7,8 +7,8 @@ use timeline::Path;
 use units::Lsn;
 use wire_format::{CatalogEntry, CatalogKey};
 
+use crate::error::ReadError;
 use crate::key::{Key, Value, Version};
-use crate::read::ReadError;
 use crate::segment_store::{SegmentStore, order};
 
 /// Distinct keys taken from each source at once.

@@ -4,10 +4,12 @@ use units::{ForkKey, Lsn, PageKey};
 use wire_format::versions::Extent;
 
 use crate::config::StoreConfig;
+use crate::error::ReadError;
+use crate::horizon::Horizon;
 use crate::key::{Key, Value, Version};
-use crate::log::{RANGES_WITH_A_HEADER, Range};
-use crate::read::{ReadError, Reading, Truncations};
-use crate::segment_store::{Horizon, SegmentStore, order};
+use crate::log_index::{RANGES_WITH_A_HEADER, Range};
+use crate::read::{Reading, Truncations};
+use crate::segment_store::{SegmentStore, order};
 
 /// Folds the versions of one key after the other, with what consecutive keys share remembered.
 pub(crate) struct Folder<'a> {

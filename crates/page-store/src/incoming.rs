@@ -9,15 +9,12 @@
 //! - Layers are in the manifest when [`PageStore::take_versions`] answers for the last answer of a pass. What no manifest names
 //!   is gone at the next start.
 
-use std::collections::BTreeMap;
-
 use units::SegmentId;
 use wire_format::message::{VersionCursor, Versions};
 
-use crate::layer_writer::{LayerWriter, checked_runs};
-use crate::locked;
-use crate::read::ReadError;
-use crate::segment_store::SegmentStore;
+use crate::error::ReadError;
+use crate::layer::writer::checked_runs;
+use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
 /// Bytes in one layer, about: a layer of a long pass is finished, and another begun.
@@ -36,17 +33,6 @@ pub struct PassPart {
     pub parts: u32,
 }
 
-/// A pass, as far as it has come.
-#[derive(Default)]
-pub(crate) struct Incoming {
-    pass: u64,
-    /// Something of it is lost.
-    failed: bool,
-    /// What comes next of each part; `None`: it is done.
-    parts: BTreeMap<u32, Option<VersionCursor>>,
-    writers: Vec<Option<LayerWriter>>,
-}
-
 impl PageStore {
     /// Takes versions that a peer gave for a part of a pass, `from` on. `false`: they are not what comes next, and nothing has
     /// changed. Once the last part is done, everything that the pass brought is durable, and there for readers.
@@ -58,7 +44,7 @@ impl PageStore {
         versions: &Versions,
     ) -> Result<bool, ReadError> {
         let segment = self.segment(segment)?;
-        let mut incoming = locked(&segment.incoming);
+        let mut incoming = segment.incoming.lock();
         if incoming.pass < part.pass {
             *incoming = Incoming {
                 pass: part.pass,

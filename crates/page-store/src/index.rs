@@ -10,9 +10,9 @@ use units::Position;
 use wire_format::{Batch, Item};
 
 use crate::header::KeptHeader;
+use crate::horizon::Horizon;
 use crate::key::{Key, Value, Version};
-use crate::log::{self, Place, Range};
-use crate::segment_store::Horizon;
+use crate::log_index::{Place, Range, encode_all};
 
 /// Long records of which not every piece has come yet. What their pieces take is bounded: a record for which there is no
 /// room is followed to its end, and then counts as one that cannot be read.
@@ -190,7 +190,7 @@ pub(crate) fn versions(
             ),
         }
     }
-    for (last, places) in log::encode_all(&places) {
+    for (last, places) in encode_all(&places) {
         let position = Position::new(batch.epoch, last);
         let value = Value::Records(places);
         insert(Key::Records(Range::of(last)), Version { position, value });

@@ -13,20 +13,20 @@
 
 use std::collections::BTreeMap;
 use std::io as std_io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use io::Disk;
 use units::SegmentId;
 use wire_format::Batch;
 
+use crate::error::is_full;
 use crate::journal_entry::{
     ENTRY_BYTES_MAX, ENTRY_HEADER_BYTES, EntryWriter, FileBeginning, JournalEntry, KIND_FILE, KIND_STATE, entry_header,
 };
-use crate::journal_files::{FOLDER, JournalFile, JournalFiles, Location, file_name};
-use crate::locked;
+use crate::journal_files::{FOLDER, JournalFile, JournalFiles, Location, file_name, has_pieces};
+use crate::lock::Ranked;
 use crate::reserve::{NextFile, Reserve};
-use crate::tail::has_pieces;
 
 /// No segment: the beginning of a file belongs to none.
 pub(crate) const NO_SEGMENT: SegmentId = SegmentId::from_bytes([0; 16]);
@@ -64,7 +64,7 @@ pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
     file_bytes: u64,
     reserve: Arc<Reserve>,
-    files: Arc<Mutex<JournalFiles>>,
+    files: Arc<Ranked<JournalFiles>>,
     /// Start of the file that is written.
     current: u64,
     /// Bytes of it that are allocated.
@@ -89,7 +89,7 @@ impl Journal {
         disk: Arc<dyn Disk>,
         file_bytes: u64,
         reserve: Arc<Reserve>,
-        files: Arc<Mutex<JournalFiles>>,
+        files: Arc<Ranked<JournalFiles>>,
         tail: Tail,
         states: BTreeMap<SegmentId, Bytes>,
     ) -> Journal {
@@ -110,8 +110,40 @@ impl Journal {
         }
     }
 
-    fn check_open(&self) -> Result<(), AppendError> {
-        match &locked(&self.files).closed {
+    /// The journal's invariants: every step that succeeds ends here.
+    fn check(&self) {
+        assert!(self.synced <= self.end, "only what is written is synced");
+        if self.sealed {
+            return;
+        }
+        assert!(self.end <= self.next_start, "no offset is given out twice");
+        assert!(
+            self.end <= self.current + self.allocated,
+            "entries go to allocated bytes"
+        );
+        if cfg!(test) || units::checks::are_thorough() {
+            let files = &self.files.lock().files;
+            let last = files.last_key_value().map(|(start, file)| (*start, start + file.bytes));
+            assert_eq!(
+                last,
+                Some((self.current, self.end)),
+                "the last file ends where the journal does"
+            );
+            assert!(
+                files
+                    .iter()
+                    .is_sorted_by(|(start, file), (next, _)| **start + file.bytes <= **next),
+                "files do not overlap"
+            );
+            assert!(
+                self.unsynced.is_sorted_by_key(|(_, offset, _)| *offset),
+                "batches are handed over in order"
+            );
+        }
+    }
+
+    fn require_open(&self) -> Result<(), AppendError> {
+        match &self.files.lock().closed {
             Some(reason) => Err(AppendError::Closed(reason.clone())),
             None => Ok(()),
         }
@@ -119,7 +151,7 @@ impl Journal {
 
     /// Writes the entries behind each other. On an error none of them counts.
     pub(crate) fn append(&mut self, entries: &[JournalEntry]) -> Result<(), AppendError> {
-        self.check_open()?;
+        self.require_open()?;
         let long = entries.iter().map(JournalEntry::journaled_bytes);
         if let Some(bytes) = long.clone().find(|bytes| ENTRY_BYTES_MAX < *bytes) {
             return Err(AppendError::Write(format!("an entry of {bytes} bytes is too long")));
@@ -131,7 +163,7 @@ impl Journal {
         self.allocate(self.end + bytes as u64 - self.current)?;
         let begin = self.end;
         self.write(entries)?;
-        let mut files = locked(&self.files);
+        let mut files = self.files.lock();
         let mut offset = begin;
         for entry in entries {
             offset += entry.journaled_bytes() as u64;
@@ -153,6 +185,7 @@ impl Journal {
         if self.next.is_none() && self.current.midpoint(self.next_start) <= self.end {
             self.reserve.want(self.next_start);
         }
+        self.check();
         Ok(())
     }
 
@@ -191,7 +224,7 @@ impl Journal {
             return Err(refused(&error));
         }
         self.end = end;
-        locked(&self.files).files.entry(self.current).or_default().bytes = self.end - self.current;
+        self.files.lock().files.entry(self.current).or_default().bytes = self.end - self.current;
         Ok(())
     }
 
@@ -221,13 +254,14 @@ impl Journal {
             bytes: out.bytes.len() as u64,
             ..JournalFile::default()
         };
-        locked(&self.files).files.insert(start, file);
+        self.files.lock().files.insert(start, file);
         self.next = None;
         self.current = start;
         self.allocated = allocated;
         self.next_start = start + self.file_bytes.max(needed);
         self.end = out.end();
         self.sealed = false;
+        self.check();
         Ok(())
     }
 
@@ -243,11 +277,12 @@ impl Journal {
 
     /// If the file that begins here is written to, goes on with another one. Then it has no newest state of any segment.
     pub(crate) fn leave(&mut self, start: u64) -> Result<(), AppendError> {
-        self.check_open()?;
+        self.require_open()?;
         if self.current == start {
             self.begin_file(0)?;
             self.sync()?;
         }
+        self.check();
         Ok(())
     }
 
@@ -273,13 +308,13 @@ impl Journal {
 
     fn close(&mut self, error: &std_io::Error) -> AppendError {
         let reason = error.to_string();
-        locked(&self.files).closed = Some(reason.clone());
+        self.files.lock().closed = Some(reason.clone());
         AppendError::Closed(reason)
     }
 
     /// Makes everything appended durable.
     pub(crate) fn sync(&mut self) -> Result<(), AppendError> {
-        self.check_open()?;
+        self.require_open()?;
         if self.synced == self.end {
             return Ok(());
         }
@@ -288,9 +323,10 @@ impl Journal {
             return Err(self.close(&error));
         }
         self.synced = end;
-        if let Some(file) = locked(&self.files).files.get_mut(&self.current) {
+        if let Some(file) = self.files.lock().files.get_mut(&self.current) {
             file.begun = true;
         }
+        self.check();
         Ok(())
     }
 
@@ -308,12 +344,4 @@ fn refused(error: &std_io::Error) -> AppendError {
     } else {
         AppendError::Write(error.to_string())
     }
-}
-
-/// Whether this is an error of a disk without room.
-pub(crate) fn is_full(error: &std_io::Error) -> bool {
-    matches!(
-        error.kind(),
-        std_io::ErrorKind::StorageFull | std_io::ErrorKind::QuotaExceeded
-    )
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use units::{Lsn, Position, SegmentId};
+use wire_format::{Batch, Item};
 
 /// The folder of the files.
 pub(crate) const FOLDER: &str = "journal";
@@ -130,4 +131,9 @@ impl JournalFiles {
         let file = self.files.get_mut(&start);
         file.map(|file| std::mem::take(&mut file.locations)).unwrap_or_default()
     }
+}
+
+/// Whether a batch has a piece of a record that others have the rest of.
+pub(crate) fn has_pieces(batch: &Batch) -> bool {
+    batch.items.iter().any(|item| matches!(item, Item::Fragment { .. }))
 }

@@ -10,7 +10,7 @@ use wire_format::{Batch, EncodedBatch};
 
 use crate::journal_entry::{ENTRY_MAGIC, Entry, FileBeginning, KIND_BATCH, KIND_FILE, KIND_FILLER, KIND_STATE};
 use crate::journal_files::{FOLDER, Location, Named, named};
-use crate::recovery::OpenError;
+use crate::open_error::OpenError;
 
 /// A batch that the journal holds: all that a segment has to know of it. Its bytes are read when they are asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]

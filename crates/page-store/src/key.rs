@@ -5,7 +5,7 @@ use units::{ForkKey, PageKey, Position, RelationKey, is_page_size};
 use wire_format::codec::{Reader, Writer};
 use wire_format::{CatalogKey, CodecError};
 
-use crate::log::Range;
+use crate::log_index::Range;
 
 /// The name of something that has versions. Orders as in layer files.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -3,6 +3,7 @@
 mod blocks;
 mod check;
 mod scan;
+pub(crate) mod writer;
 
 use std::io as std_io;
 use std::sync::Arc;
@@ -15,10 +16,11 @@ use wire_format::versions::Extent;
 
 use crate::block::{Block, Entries, entries};
 use crate::cache::Cache;
+use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::read::ReadError;
 use crate::settled::SettledBlocks;
 use blocks::Index;
+
 pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
 pub(crate) use check::Lost;
 pub(crate) use scan::{Scan, ScannedBlock};

@@ -13,8 +13,6 @@
 //! - A journal whose sync failed is closed for ever; nothing is read from a file without its checksum.
 //! - Memory is bounded by [`StoreConfig`]: tables, cached blocks, and one block per file while layers are merged.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 mod activity;
 mod block;
 mod cache;
@@ -22,8 +20,10 @@ mod catalog;
 mod config;
 mod damage;
 mod engines;
+mod error;
 mod fold;
 mod header;
+mod horizon;
 mod incoming;
 mod index;
 mod journal;
@@ -32,13 +32,16 @@ mod journal_files;
 mod journal_scan;
 mod key;
 mod layer;
-mod layer_writer;
+mod lock;
 mod log;
+mod log_index;
+mod loss;
 mod manifest;
 mod marks;
 mod mend;
 mod mend_journal;
 mod merge;
+mod open_error;
 mod opening;
 mod read;
 mod recovery;
@@ -53,9 +56,12 @@ mod tail;
 mod upkeep;
 mod versions;
 
-pub use activity::{Activity, CacheUse};
+pub use activity::Activity;
+pub use cache::CacheUse;
 pub use config::StoreConfig;
 pub use engines::EngineChoice;
+pub use error::ReadError;
+pub use horizon::Horizon;
 pub use incoming::PassPart;
 pub use journal::AppendError;
 pub use journal_entry::JournalEntry;
@@ -63,18 +69,12 @@ pub use journal_scan::RecoveredBatch;
 pub use manifest::STORE_VERSION;
 pub use mend::Mend;
 pub use mend_journal::{JournalMend, LostBatch};
+pub use open_error::OpenError;
 pub use opening::Opened;
-pub use read::ReadError;
-pub use recovery::{OpenError, RecoveredSegment};
+pub use recovery::RecoveredSegment;
 pub use scrub::Scrubbed;
-pub use segment_store::Horizon;
 pub use store::{FlushedHeader, PageStore, StoreStatus};
 pub use upkeep::Progress;
-
-/// Takes a lock whose critical sections all leave what it guards whole, even one that a panic cuts off.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 #[cfg(test)]
 mod tests;

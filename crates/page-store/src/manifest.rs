@@ -1,6 +1,6 @@
 //! Which layers there are: one small file, replaced as a whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io as std_io;
 
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use units::SegmentId;
 use wire_format::CodecError;
 use wire_format::codec::{Reader, Writer};
 
-use crate::damage::Loss;
+use crate::loss::Loss;
 use crate::{journal_files, layer};
 
 const NEXT: &str = "manifest.next";
@@ -51,6 +51,20 @@ pub(crate) enum ManifestError {
 impl Manifest {
     /// Its name.
     pub(crate) const FILE: &str = "manifest";
+
+    /// The manifest's invariants, before each write: that takes as long as they do.
+    fn check(&self) {
+        assert!(
+            self.names_each_layer_once(),
+            "each layer has a number of its own, which was given out"
+        );
+    }
+
+    fn names_each_layer_once(&self) -> bool {
+        let mut named = BTreeSet::new();
+        let mut layers = self.segments.values().flat_map(|segment| &segment.layers);
+        layers.all(|layer| (1..=self.last_layer).contains(layer) && named.insert(layer))
+    }
 
     fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(1024);
@@ -95,16 +109,12 @@ impl Manifest {
         if LAYER_NUMBER_MAX < manifest.last_layer {
             return Err(CodecError::Malformed("last layer"));
         }
-        let is_given = |layer: &u64| (1..=manifest.last_layer).contains(layer);
         for _ in 0..input.count(19, "segments")? {
             let segment = input.segment()?;
             let through_offset = input.varint("offset")?;
             let loss = Loss::from_code(input.u8("loss")?).ok_or(CodecError::Malformed("loss"))?;
             let layers = (0..input.count(1, "layers")?)
-                .map(|_| {
-                    let layer = input.varint("layer")?;
-                    Some(layer).filter(is_given).ok_or(CodecError::Malformed("layer"))
-                })
+                .map(|_| input.varint("layer"))
                 .collect::<Result<_, CodecError>>()?;
             manifest.segments.insert(
                 segment,
@@ -116,6 +126,9 @@ impl Manifest {
             );
         }
         input.finish()?;
+        if !manifest.names_each_layer_once() {
+            return Err(CodecError::Malformed("layer"));
+        }
         Ok(Ok(manifest))
     }
 
@@ -186,6 +199,7 @@ impl Manifest {
 
     /// Writes what shall replace the manifest on the disk. Until [`Manifest::replace`] nothing has changed.
     pub(crate) fn prepare(&self, disk: &dyn Disk) -> std_io::Result<()> {
+        self.check();
         // A longer file of an earlier, failed attempt must not show behind this one.
         disk.remove(NEXT)?;
         disk.write_at(NEXT, 0, &self.encode())?;
@@ -210,6 +224,19 @@ mod tests {
         };
         let segments = BTreeMap::from([(SegmentId::from_bytes([1; 16]), of_segment)]);
         Manifest::decode(Manifest { last_layer, segments }.encode())
+    }
+
+    #[test]
+    #[should_panic(expected = "a number of its own")]
+    fn a_manifest_that_gives_one_layer_to_two_segments_is_never_written() {
+        let mut manifest = with_layer(7, 7).expect("it was given");
+        manifest
+            .segments
+            .entry(SegmentId::from_bytes([2; 16]))
+            .or_default()
+            .layers
+            .push(7);
+        manifest.save(&io::MemoryDisk::new()).expect("there is room");
     }
 
     #[test]

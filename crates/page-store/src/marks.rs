@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use units::ForkKey;
 
 use crate::key::{Key, Version};
-use crate::locked;
+use crate::lock::locked;
 
 /// Forks whose marks are remembered at most.
 const FORKS_MAX: usize = 4096;

@@ -18,13 +18,12 @@ use timeline::Path;
 use units::{Lsn, Position, SegmentId};
 use wire_format::message::{VersionCursor, Versions};
 
-use crate::damage::Loss;
+use crate::error::ReadError;
 use crate::key::Key;
+use crate::layer::writer::{LayerWriter, checked_runs};
 use crate::layer::{Layer, Lost};
-use crate::layer_writer::{LayerWriter, checked_runs};
-use crate::locked;
+use crate::loss::Loss;
 use crate::manifest::Manifest;
-use crate::read::ReadError;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
@@ -192,7 +191,7 @@ impl PageStore {
     }
 
     fn put_in_place(&self, mend: &mut Mend, old: &BTreeSet<u64>) -> Result<bool, ReadError> {
-        let mut manifest = locked(&self.manifest);
+        let mut manifest = self.manifest.lock();
         let segment = mend.segment.clone();
         if segment.is_removed() || segment.damage().noted != mend.noted {
             return Ok(false);

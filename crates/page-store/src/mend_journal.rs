@@ -17,13 +17,12 @@ use io::Disk;
 use units::{Position, SegmentId};
 use wire_format::EncodedBatch;
 
+use crate::error::ReadError;
 use crate::journal::{AppendError, NO_SEGMENT};
 use crate::journal_entry::{
     ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, EntryWriter, FileBeginning, KIND_BATCH, KIND_FILE, KIND_FILLER,
 };
 use crate::journal_files::{FOLDER, Held, JournalFile, Location, file_name};
-use crate::locked;
-use crate::read::ReadError;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use crate::upkeep;
@@ -82,7 +81,7 @@ impl PageStore {
     /// Reads a file of the journal again: what of it is lost? `None`: nobody needs the file any more.
     pub fn begin_journal_mend(&self, start: u64) -> Result<Option<JournalMend>, ReadError> {
         let name = file_name(start);
-        let left = locked(&self.journal).leave(start);
+        let left = self.journal.lock().leave(start);
         left.map_err(|error| match error {
             AppendError::DiskFull => ReadError::DiskFull { file: name.clone() },
             error => ReadError::Io {
@@ -90,7 +89,7 @@ impl PageStore {
                 what: error.to_string(),
             },
         })?;
-        let _alone = (locked(&self.merging), locked(&self.recycling));
+        let _alone = (self.merging.lock(), self.recycling.lock());
         let Some(file) = self.journal_file(start) else {
             self.note_journal_whole(start, &self.all_segments())?;
             return Ok(None);
@@ -121,7 +120,7 @@ impl PageStore {
 
     /// What is known of a file; `None`: it was given up.
     fn journal_file(&self, start: u64) -> Option<JournalFile> {
-        locked(&self.journal_files).files.get(&start).cloned()
+        self.journal_files.lock().files.get(&start).cloned()
     }
 
     /// Which batches of a file nobody needs. What only a table has of those that nobody wants is written out first.
@@ -143,14 +142,14 @@ impl PageStore {
         };
         let unwanted: Vec<_> = lost.filter(|lost| !is_wanted(lost)).collect();
         let is_kept = |lost: &(LostBatch, Location)| {
-            let manifest = locked(&self.manifest);
+            let manifest = self.manifest.lock();
             let released = released.get(&lost.0.segment);
             released.is_none_or(|released| released.is_kept_without(&held(lost), &manifest))
         };
         for segment in &segments {
             let mut of_it = unwanted.iter().filter(|(batch, _)| batch.segment == segment.id);
             if of_it.any(|lost| !is_kept(lost)) {
-                let _alone = locked(&self.writing);
+                let _alone = self.writing.lock();
                 self.write_table(segment, &|| ())?;
             }
         }
@@ -165,7 +164,7 @@ impl PageStore {
         mut mend: JournalMend,
         batches: &BTreeMap<LostBatch, EncodedBatch>,
     ) -> Result<(), ReadError> {
-        let _alone = (locked(&self.merging), locked(&self.recycling));
+        let _alone = (self.merging.lock(), self.recycling.lock());
         let segments = self.all_segments();
         if self.journal_file(mend.start).is_some() {
             for (gap, lost) in &mend.gaps {
@@ -174,7 +173,7 @@ impl PageStore {
             }
             self.replace_file(mend.start, &mend.bytes)?;
             let forgotten = mend.gone().filter(|batch| !batches.contains_key(batch));
-            let mut files = locked(&self.journal_files);
+            let mut files = self.journal_files.lock();
             if let Some(file) = files.files.get_mut(&mend.start) {
                 for batch in forgotten {
                     file.locations.remove(&(batch.segment, batch.position));
@@ -197,7 +196,7 @@ impl PageStore {
         let mut out = EntryWriter::new(start + gap.start as u64, start, gap.len());
         let end = start + gap.end as u64;
         if gap.start == 0 {
-            let files = locked(&self.journal_files);
+            let files = self.journal_files.lock();
             let before = files.files.range(..start).next_back();
             let beginning = FileBeginning {
                 previous_start: before.map_or(0, |(previous, _)| *previous),

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::error::ReadError;
 use crate::fold::Folder;
 use crate::key::{Key, Version};
+use crate::layer::writer::LayerWriter;
 use crate::layer::{Layer, Scan, ScannedBlock};
-use crate::layer_writer::LayerWriter;
-use crate::read::ReadError;
 use crate::segment_store::order;
 use crate::table::Table;
 

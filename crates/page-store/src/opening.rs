@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::io as std_io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, RwLock};
 
 use io::Disk;
 use units::SegmentId;
@@ -18,15 +18,17 @@ use wire_format::EncodedBatch;
 use crate::activity::Counters;
 use crate::cache::Cache;
 use crate::config::StoreConfig;
-use crate::damage::Loss;
 use crate::engines::EngineChoice;
-use crate::journal::{AppendError, Journal, is_full};
+use crate::error::{ReadError, is_full};
+use crate::journal::{AppendError, Journal};
 use crate::journal_files::{self, JournalFiles};
 use crate::journal_scan;
 use crate::layer::{self, IndexCache, Layer};
+use crate::lock::{Rank, Ranked};
+use crate::loss::Loss;
 use crate::manifest::Manifest;
-use crate::read::ReadError;
-use crate::recovery::{self, OpenError, Recovered, RecoveredSegment};
+use crate::open_error::OpenError;
+use crate::recovery::{self, Recovered, RecoveredSegment};
 use crate::reserve::Reserve;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
@@ -61,7 +63,7 @@ impl PageStore {
             files.note_batch(segment, position, location, true);
         }
         hand_over(&*disk, &files, &recovered, &manifest, &segments)?;
-        let journal_files = Arc::new(Mutex::new(files));
+        let journal_files = Arc::new(Ranked::new(Rank::JournalFiles, files));
         let mut journal = Journal::new(
             disk.clone(),
             config.journal_file_bytes,
@@ -84,16 +86,16 @@ impl PageStore {
             engines: Box::new(engines),
             config,
             handed_over: AtomicU64::new(journal.end),
-            journal: Mutex::new(journal),
+            journal: Ranked::new(Rank::Journal, journal),
             reserve,
             journal_files,
             segments: RwLock::new(segments),
-            manifest: Mutex::new(manifest.clone()),
+            manifest: Ranked::new(Rank::Manifest, manifest.clone()),
             damage_saved: AtomicBool::new(damage_saved),
             counters: Counters::default(),
-            writing: Mutex::default(),
-            merging: Mutex::default(),
-            recycling: Mutex::default(),
+            writing: Ranked::new(Rank::Writing, ()),
+            merging: Ranked::new(Rank::Merging, ()),
+            recycling: Ranked::new(Rank::Recycling, ()),
         };
         Ok(Opened {
             store,

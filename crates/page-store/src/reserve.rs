@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, TryLockError};
 use io::Disk;
 
 use crate::journal_files::{FOLDER, file_name, spare_name};
-use crate::locked;
+use crate::lock::locked;
 
 /// Files that the journal no longer needs, kept for their next life, at most: one is made the next file when the file that is
 /// written is half full, the other covers what comes in while upkeep is busy.

@@ -3,16 +3,15 @@
 //! A start reads every file of the journal. So what only the journal has is written out as layers, and files that nobody needs any
 //! more go. Nothing depends on it: wherever it is cut off, the store is as after a crash.
 
+use crate::error::ReadError;
 use crate::journal_files::FOLDER;
-use crate::locked;
-use crate::read::ReadError;
 use crate::store::PageStore;
 
 impl PageStore {
     /// Leaves as little of the journal as the segments' horizons permit. Best when nothing is appended any more.
     pub fn put_at_rest(&self) -> Result<(), ReadError> {
         self.write_tables()?;
-        let rested = locked(&self.journal).rest();
+        let rested = self.journal.lock().rest();
         rested.map_err(|error| ReadError::Io {
             file: FOLDER.to_owned(),
             what: error.to_string(),

@@ -12,11 +12,10 @@ use std::sync::atomic::Ordering;
 
 use units::SegmentId;
 
+use crate::error::ReadError;
 use crate::journal_entry::Entry;
 use crate::journal_files::file_name;
-use crate::locked;
 use crate::manifest::Manifest;
-use crate::read::ReadError;
 use crate::store::PageStore;
 
 /// What a pass over everything at rest has found.
@@ -91,7 +90,7 @@ impl PageStore {
     /// not, whoever has a batch there loses its vote: what it acknowledged would not survive a restart.
     fn check_journal(&self, from: u64) -> Option<(u64, Result<u64, ReadError>)> {
         // No file is given up meanwhile, and none begins another life.
-        let _alone = (locked(&self.merging), locked(&self.recycling));
+        let _alone = (self.merging.lock(), self.recycling.lock());
         let stretch = self.stretch(from)?;
         let checked = self.check_stretch(&stretch);
         if let Err(error @ (ReadError::Corrupt { .. } | ReadError::Missing { .. })) = &checked {
@@ -104,7 +103,7 @@ impl PageStore {
 
     fn stretch(&self, from: u64) -> Option<Stretch> {
         let synced = self.handed_over.load(Ordering::Acquire);
-        let files = locked(&self.journal_files);
+        let files = self.journal_files.lock();
         let (start, file) = files.files.range(from..).next()?;
         Some(Stretch {
             start: *start,
@@ -134,7 +133,7 @@ impl PageStore {
 
     /// Whether the manifest on the disk is the one that is in memory; if not, it is now.
     fn check_manifest(&self) -> Result<bool, ReadError> {
-        let manifest = locked(&self.manifest);
+        let manifest = self.manifest.lock();
         if !self.damage_saved.load(Ordering::Acquire) || manifest.is_stored(&*self.disk) {
             return Ok(true);
         }

@@ -1,56 +1,26 @@
 //! What the store holds of one segment: tables, layers, and how far they may be folded.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use engine::Engine;
 use timeline::Path;
 use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
+use wire_format::message::VersionCursor;
 use wire_format::{Batch, Item};
 
 use crate::config::StoreConfig;
-use crate::damage::{Damage, Loss};
-use crate::incoming::Incoming;
+use crate::error::ReadError;
+use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
 use crate::key::{Key, Value, Version};
+use crate::layer::writer::LayerWriter;
 use crate::layer::{BlockCache, Layer};
-use crate::locked;
+use crate::lock::{Rank, Ranked, RankedGuard, locked};
+use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
-use crate::read::ReadError;
 use crate::table::{Table, VERSION_BYTES};
-
-/// How far a segment's log may be folded, collected and recycled.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Horizon {
-    /// The path of timelines that reads go along from now on.
-    pub path: Path,
-    /// The announced durable position: nothing above is folded.
-    pub durable: Position,
-    /// The granted floor: versions that only older reads need may go.
-    pub floor: Position,
-    /// Batches up to here are no longer wanted by anyone: their journal may go once they are in layers. The segment holds
-    /// everything that the path sees up to here, synced; nothing above is folded either, since an image made over a hole
-    /// would swallow the record that fills it.
-    pub recycle_through: Position,
-    /// Of a tail, which keeps log only: nobody wants anything at or below this any more. What lies above stays as it came,
-    /// and nothing is folded. `None`: it is a full segment.
-    pub let_go: Option<Position>,
-}
-
-impl Horizon {
-    /// Up to where records may be folded into images.
-    pub(crate) fn fold_point(&self) -> Lsn {
-        self.floor.lsn.min(self.settled_point())
-    }
-
-    /// Up to where no record comes any more: all that the path sees is here, and stays. Of a tail nothing is folded.
-    pub(crate) fn settled_point(&self) -> Lsn {
-        if self.let_go.is_some() {
-            return Lsn::ZERO;
-        }
-        self.durable.lsn.min(self.recycle_through.lsn)
-    }
-}
 
 /// What indexing has come to.
 pub(crate) struct Indexed {
@@ -89,14 +59,14 @@ pub(crate) struct SegmentStore {
     /// It is not wanted any more: nothing of it is written down again.
     removed: AtomicBool,
     /// What comes from the layers of peers and is no layer yet.
-    pub(crate) incoming: Mutex<Incoming>,
+    pub(crate) incoming: Ranked<Incoming>,
     /// Synced, but not indexed. Apart from `indexed`, so that handing over never waits for indexing.
     pub(crate) arrivals: Mutex<Vec<(u64, Arc<Batch>)>>,
     /// About how much memory the arrivals take.
     pub(crate) arrived_bytes: AtomicUsize,
     /// Held while arrivals are indexed: whoever holds it next finds all of them in the table. After a panic meanwhile nobody
     /// does: see [`SegmentStore::indexed`].
-    indexed: Mutex<Indexed>,
+    indexed: Ranked<Indexed>,
     pub(crate) tables: RwLock<Tables>,
     layers: RwLock<Arc<Vec<Arc<Layer>>>>,
     horizon: Mutex<Option<Horizon>>,
@@ -132,10 +102,10 @@ impl SegmentStore {
             damaged: AtomicBool::new(loss != Loss::Nothing),
             damage: Mutex::new(Damage::at_start(loss)),
             removed: AtomicBool::new(false),
-            incoming: Mutex::default(),
+            incoming: Ranked::new(Rank::Incoming, Incoming::default()),
             arrivals: Mutex::default(),
             arrived_bytes: AtomicUsize::new(0),
-            indexed: Mutex::new(indexed),
+            indexed: Ranked::new(Rank::Indexed, indexed),
             tables: RwLock::default(),
             layers: RwLock::new(Arc::new(layers)),
             horizon: Mutex::default(),
@@ -196,8 +166,10 @@ impl SegmentStore {
 
     /// What was taken to be indexed when a panic came is in no table: every page made without it would be wrong, and the
     /// journal that still has it must not go. So the panic spreads to whoever comes next.
-    pub(crate) fn indexed(&self) -> MutexGuard<'_, Indexed> {
-        self.indexed.lock().expect("no batch was lost while it was indexed")
+    pub(crate) fn indexed(&self) -> RankedGuard<'_, Indexed> {
+        let indexed = self.indexed.lock();
+        assert!(!self.indexed.is_poisoned(), "no batch was lost while it was indexed");
+        indexed
     }
 
     /// What has arrived below `end`, and whether that was all. Nothing above: a record may not be in a table that is written
@@ -471,4 +443,15 @@ pub(crate) fn order(versions: &mut Vec<Version>) {
         }
         same
     });
+}
+
+/// A pass, as far as it has come.
+#[derive(Default)]
+pub(crate) struct Incoming {
+    pub(crate) pass: u64,
+    /// Something of it is lost.
+    pub(crate) failed: bool,
+    /// What comes next of each part; `None`: it is done.
+    pub(crate) parts: BTreeMap<u32, Option<VersionCursor>>,
+    pub(crate) writers: Vec<Option<LayerWriter>>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use io::Disk;
@@ -13,21 +13,23 @@ use wire_format::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
 use crate::activity::{Activity, Counters};
 use crate::catalog;
 use crate::config::StoreConfig;
-use crate::damage::Loss;
 use crate::engines::EngineChoice;
+use crate::error::ReadError;
 use crate::header::KeptHeader;
+use crate::horizon::Horizon;
 use crate::journal::{AppendError, Journal};
 use crate::journal_entry::JournalEntry;
 use crate::journal_files::JournalFiles;
 use crate::key::{Key, Value, Version};
+use crate::layer::writer::LayerWriter;
 use crate::layer::{BlockCache, IndexCache};
-use crate::layer_writer::LayerWriter;
-use crate::locked;
-use crate::log::{RANGES_WITH_A_HEADER, Range};
+use crate::lock::Ranked;
+use crate::log_index::{RANGES_WITH_A_HEADER, Range};
+use crate::loss::Loss;
 use crate::manifest::Manifest;
-use crate::read::{PageCache, ReadError, Reading};
+use crate::read::{PageCache, Reading};
 use crate::reserve::Reserve;
-use crate::segment_store::{Horizon, SegmentStore};
+use crate::segment_store::SegmentStore;
 
 /// Tables may outgrow their limit so many times before appending waits until one is written out.
 pub(crate) const TABLES_OVERRUN: usize = 3;
@@ -71,22 +73,22 @@ pub struct PageStore {
     pub(crate) indexes: Arc<IndexCache>,
     pub(crate) pages: PageCache,
     /// Held over writes and syncs: only by who appends.
-    pub(crate) journal: Mutex<Journal>,
+    pub(crate) journal: Ranked<Journal>,
     pub(crate) reserve: Arc<Reserve>,
-    pub(crate) journal_files: Arc<Mutex<JournalFiles>>,
+    pub(crate) journal_files: Arc<Ranked<JournalFiles>>,
     /// Everything below this journal offset was handed to the segments.
     pub(crate) handed_over: AtomicU64,
     pub(crate) segments: RwLock<BTreeMap<SegmentId, Arc<SegmentStore>>>,
-    pub(crate) manifest: Mutex<Manifest>,
+    pub(crate) manifest: Ranked<Manifest>,
     /// Whether the manifest on the disk knows of everything that was found lost.
     pub(crate) damage_saved: AtomicBool,
     pub(crate) counters: Counters,
     /// Held while a table is written out, by whoever does it: one at a time.
-    pub(crate) writing: Mutex<()>,
+    pub(crate) writing: Ranked<()>,
     /// Held while layers are merged or journal files removed.
-    pub(crate) merging: Mutex<()>,
+    pub(crate) merging: Ranked<()>,
     /// Held while journal files are removed or written anew: taken after `merging`, which takes long, or without it.
-    pub(crate) recycling: Mutex<()>,
+    pub(crate) recycling: Ranked<()>,
 }
 
 impl PageStore {
@@ -113,7 +115,7 @@ impl PageStore {
     /// slowly than log comes in, the caller is made to help: memory stays bounded.
     pub fn append(&self, entries: &[JournalEntry]) -> Result<(), AppendError> {
         self.make_room()?;
-        let mut journal = locked(&self.journal);
+        let mut journal = self.journal.lock();
         journal.append(entries)?;
         for entry in entries {
             if let JournalEntry::State { segment, bytes } = entry {
@@ -146,7 +148,7 @@ impl PageStore {
 
     /// Makes everything appended durable, and readable.
     pub fn sync(&self) -> Result<(), AppendError> {
-        let mut journal = locked(&self.journal);
+        let mut journal = self.journal.lock();
         journal.sync()?;
         for (segment, offset, batch) in journal.take_synced() {
             if let Ok(store) = self.segment(segment) {
@@ -182,7 +184,7 @@ impl PageStore {
 
     /// The segment's state as the journal has it.
     pub fn last_state(&self, segment: SegmentId) -> Option<Bytes> {
-        locked(&self.journal).states.get(&segment).cloned()
+        self.journal.lock().states.get(&segment).cloned()
     }
 
     /// Indexes what was synced since the last time. Reads do it by themselves; doing it when there is time spares them. Most of what
@@ -233,7 +235,7 @@ impl PageStore {
     /// The bytes of a batch that the journal still holds.
     pub fn read_batch(&self, segment: SegmentId, position: Position) -> Result<Option<EncodedBatch>, ReadError> {
         let found = || {
-            let files = locked(&self.journal_files);
+            let files = self.journal_files.lock();
             let location = files.location(segment, position)?;
             Some((files.place(location.offset)?, location.bytes))
         };
@@ -261,7 +263,7 @@ impl PageStore {
     }
 
     fn journal_file_of(&self, segment: SegmentId, position: Position) -> Option<u64> {
-        let files = locked(&self.journal_files);
+        let files = self.journal_files.lock();
         let location = files.location(segment, position)?;
         let (start, _) = files.files.range(..=location.offset).next_back()?;
         Some(*start)
@@ -392,7 +394,7 @@ impl PageStore {
     pub fn status(&self) -> StoreStatus {
         let segments = self.all_segments();
         let layer_bytes = |segment: &Arc<SegmentStore>| segment.layers().iter().map(|layer| layer.file_bytes).sum();
-        let journal = locked(&self.journal_files);
+        let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
             table_bytes: self.table_bytes(&segments) as u64,

@@ -9,45 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use units::Position;
-use wire_format::{Batch, Item};
 
-use crate::journal_files::Held;
+use crate::error::ReadError;
+use crate::journal_files::has_pieces;
 use crate::layer::Layer;
-use crate::read::ReadError;
-use crate::segment_store::{Horizon, SegmentStore};
+use crate::segment_store::SegmentStore;
 use crate::store::{PageStore, TABLES_OVERRUN};
-use crate::{key::Version, locked};
-
-impl Horizon {
-    /// Whether nobody wants what ends here any more.
-    pub(crate) fn has_let_go(&self, position: Position) -> bool {
-        let through = self.let_go.filter(|_| self.path.sees(position));
-        through.is_some_and(|through| position.lsn <= through.lsn)
-    }
-
-    /// Of versions of one key those that somebody wants. For a full segment all.
-    pub(crate) fn keep_wanted(&self, versions: &mut Vec<Version>) {
-        versions.retain(|version| !self.has_let_go(version.position));
-    }
-
-    /// Whether the journal may lose what it holds of the segment in one file, although no layer has it. A record that came in
-    /// pieces may end above what was let go: its pieces stay until they are in a layer.
-    pub(crate) fn needs_no_journal(&self, held: &Held) -> bool {
-        let is_let_go = self.let_go.is_some_and(|through| held.highest_lsn <= through.lsn);
-        is_let_go && !held.has_pieces
-    }
-
-    /// Whether nothing of a layer is wanted.
-    fn needs_no_layer(&self, layer: &Layer) -> bool {
-        // Along one path positions rise with their LSNs, and what the path does not see of these reigns is over.
-        self.let_go.is_some_and(|through| layer.extent.newest() <= through)
-    }
-}
-
-/// Whether a batch has a piece of a record that others have the rest of.
-pub(crate) fn has_pieces(batch: &Batch) -> bool {
-    batch.items.iter().any(|item| matches!(item, Item::Fragment { .. }))
-}
 
 impl SegmentStore {
     /// Whether it keeps log only.
@@ -69,7 +36,7 @@ impl PageStore {
     pub(crate) fn settle_tail(&self, tail: &SegmentStore) -> Result<(), ReadError> {
         let end = self.handed_over.load(Ordering::Acquire);
         while !self.index_tail(tail, end, TABLES_OVERRUN * self.config.table_bytes_max)? {
-            let _alone = locked(&self.writing);
+            let _alone = self.writing.lock();
             self.write_table(tail, &|| ())?;
         }
         Ok(())
@@ -113,7 +80,7 @@ impl PageStore {
 
     /// A tail's batches in this part of the journal, in the order in which they came.
     fn journaled(&self, tail: &SegmentStore, part: Range<u64>) -> Vec<Journaled> {
-        let files = locked(&self.journal_files);
+        let files = self.journal_files.lock();
         let mut journaled = Vec::new();
         for file in files.files.values() {
             let Some(held) = file.held.get(&tail.id).filter(|held| part.start <= held.last_offset) else {

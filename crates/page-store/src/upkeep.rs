@@ -13,14 +13,15 @@ use std::sync::atomic::Ordering;
 
 use units::{Lsn, SegmentId};
 
+use crate::error::ReadError;
 use crate::fold::Folder;
+use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
 use crate::layer::{self, Layer};
-use crate::locked;
 use crate::manifest::Manifest;
 use crate::merge;
-use crate::read::{ReadError, Reading};
-use crate::segment_store::{Horizon, SegmentStore};
+use crate::read::Reading;
+use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
 /// Steps of a long piece of work between two looks at whether a table is due, or a journal file wanted.
@@ -66,7 +67,7 @@ impl PageStore {
             Ok(false) => {}
             Err(error) => failed = Some(error),
         }
-        let _alone = locked(&self.merging);
+        let _alone = self.merging.lock();
         match self.remove_layers() {
             Ok(true) => return Ok(Progress::SegmentRemoved),
             Ok(false) => {}
@@ -105,7 +106,7 @@ impl PageStore {
     /// Writes out the table that is due, if one is: the largest when tables take too much memory, or one that keeps a journal
     /// that is too long.
     pub(crate) fn write_due_table(&self, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let _alone = locked(&self.writing);
+        let _alone = self.writing.lock();
         self.settle();
         let segments = self.all_segments();
         let due = match self.segment_that_pins_the_journal(&segments) {
@@ -122,7 +123,7 @@ impl PageStore {
     /// the file for a long record that is still coming in: its table would be written in vain, and again with every flush.
     fn segment_that_pins_the_journal(&self, segments: &[Arc<SegmentStore>]) -> Option<SegmentId> {
         let needed: BTreeMap<SegmentId, u64> = {
-            let files = locked(&self.journal_files);
+            let files = self.journal_files.lock();
             let is_long = self.config.journal_retained_bytes_max <= files.bytes();
             let oldest = files.oldest().filter(|_| is_long)?;
             let pinning = oldest.1.held.iter().filter(|(id, held)| {
@@ -145,8 +146,8 @@ impl PageStore {
             .iter()
             .map(|segment| (segment.id, segment.indexed_through()))
             .collect();
-        let manifest = locked(&self.manifest);
-        let files = locked(&self.journal_files);
+        let manifest = self.manifest.lock();
+        let files = self.journal_files.lock();
         let (_, oldest) = files.oldest()?;
         if files.bytes() < self.config.journal_retained_bytes_max {
             return None;
@@ -164,7 +165,7 @@ impl PageStore {
         for tail in segments.iter().filter(|segment| segment.is_tail()) {
             self.settle_tail(tail)?;
         }
-        let _alone = locked(&self.writing);
+        let _alone = self.writing.lock();
         self.settle();
         for segment in &segments {
             self.write_table(segment, &|| ())?;
@@ -174,13 +175,13 @@ impl PageStore {
 
     /// Takes segments that were removed out of the manifest, and removes their layers.
     fn remove_layers(&self) -> Result<bool, ReadError> {
-        let mut manifest = locked(&self.manifest);
+        let mut manifest = self.manifest.lock();
         let known: BTreeSet<SegmentId> = self.all_segments().iter().map(|segment| segment.id).collect();
         let mut next = manifest.clone();
         next.segments.retain(|segment, _| known.contains(segment));
         // Only once the journal says durably that they are removed.
         if next.segments.len() == manifest.segments.len()
-            || self.handed_over.load(Ordering::Acquire) < locked(&self.journal).end
+            || self.handed_over.load(Ordering::Acquire) < self.journal.lock().end
         {
             return Ok(false);
         }
@@ -197,7 +198,7 @@ impl PageStore {
     }
 
     pub(crate) fn next_layer(&self) -> u64 {
-        let mut manifest = locked(&self.manifest);
+        let mut manifest = self.manifest.lock();
         manifest.last_layer += 1;
         manifest.last_layer
     }
@@ -219,7 +220,7 @@ impl PageStore {
 
     pub(crate) fn write_table(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
         let horizon = self.settled_horizon(segment);
-        let layered_through = locked(&self.manifest).through_offset(segment.id);
+        let layered_through = self.manifest.lock().through_offset(segment.id);
         let Some(table) = segment.freeze(layered_through) else {
             return Ok(false);
         };
@@ -276,7 +277,7 @@ impl PageStore {
         through_offset: u64,
     ) -> Result<Option<Arc<Layer>>, ReadError> {
         // A table is written and layers are merged at the same time: what one adds, the other must not leave out.
-        let mut manifest = locked(&self.manifest);
+        let mut manifest = self.manifest.lock();
         let new = new.map(Arc::new);
         if segment.is_removed() {
             new.iter().for_each(|layer| layer.make_obsolete());
@@ -315,22 +316,22 @@ impl PageStore {
 
     /// Gives up the oldest file of the journal if nobody needs it.
     fn recycle_journal(&self, segments: &[Arc<SegmentStore>]) -> Result<bool, ReadError> {
-        let _alone = locked(&self.recycling);
+        let _alone = self.recycling.lock();
         let Some(start) = self.unneeded_file(segments) else {
             return Ok(false);
         };
         if !self.damage_saved.load(Ordering::Acquire) {
             // The file may be all that tells of it.
-            let saved = locked(&self.manifest).save(&*self.disk);
+            let saved = self.manifest.lock().save(&*self.disk);
             saved.map_err(|error| ReadError::io("manifest", &error))?;
             self.damage_saved.store(true, Ordering::Release);
         }
-        let forgotten = locked(&self.journal_files).forget_batches(start);
+        let forgotten = self.journal_files.lock().forget_batches(start);
         drop(forgotten);
         // One after the other, each durably, so that no power cut leaves a gap.
         let given_back = self.reserve.give_back(start);
         given_back.map_err(|error| ReadError::io(journal_files::FOLDER, &error))?;
-        locked(&self.journal_files).files.remove(&start);
+        self.journal_files.lock().files.remove(&start);
         self.note_journal_whole(start, segments)?;
         self.counters.journal_file_recycled();
         Ok(true)
@@ -339,8 +340,8 @@ impl PageStore {
     /// The oldest file of the journal, if it could go and nobody needs it.
     fn unneeded_file(&self, segments: &[Arc<SegmentStore>]) -> Option<u64> {
         let released = released(segments);
-        let manifest = locked(&self.manifest);
-        let files = locked(&self.journal_files);
+        let manifest = self.manifest.lock();
+        let files = self.journal_files.lock();
         let (start, oldest) = files.oldest()?;
         let unneeded = |(segment, held): (&SegmentId, &Held)| match released.get(segment) {
             // It was removed.

@@ -17,8 +17,8 @@ use bytes::Bytes;
 use units::{Position, SegmentId};
 use wire_format::message::{VersionCursor, Versions, VersionsAsked};
 
+use crate::error::ReadError;
 use crate::key::Key;
-use crate::read::ReadError;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use cut::Cut;

@@ -19,7 +19,7 @@ use wire_format::broker::{
 use crate::counters::count;
 use crate::page::PageBytes;
 use crate::readahead::Announced;
-use crate::sizes::SizeEntry;
+use crate::size_entry::SizeEntry;
 use crate::{errors, settings, shared_memory};
 
 /// A question is asked this often before its failure is reported.

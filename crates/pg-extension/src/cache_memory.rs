@@ -4,11 +4,10 @@
 
 use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
-use std::io;
 use std::os::fd::AsRawFd;
-use std::ptr;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
+use std::{io, ptr};
 
 use page_cache::{
     Cuts, DiskPages, Header, Layout, NEIGHBOURS_BYTES, Noted, Part, Partition, PartitionHeader, PartitionParts,
@@ -34,19 +33,9 @@ unsafe impl Send for Mapped {}
 // SAFETY: as above.
 unsafe impl Sync for Mapped {}
 
-/// What is where, for the size that is set.
-pub fn layout() -> Layout {
-    let disk_pages = if settings::cache_disk().is_empty() {
-        0
-    } else {
-        settings::cache_disk_pages()
-    };
-    Layout::new(settings::cache_pages(), disk_pages)
-}
-
 /// Maps the memory; called in the postmaster, before any child runs. Without it the server works as well, and slower.
 pub fn create() {
-    let layout = layout();
+    let layout = settings::cache_layout();
     match map(layout.bytes()) {
         Ok(start) => {
             let disk = (layout.disk_pages() != 0).then(|| open(settings::cache_disk()));

@@ -15,13 +15,15 @@
 //! - Between `hold` and `release` neither `QueryCancelPending` nor `ProcDiePending` becomes set by a signal.
 //! - A process that has committed without a quorum does nothing any more, not even a worker of a subscription.
 
+mod subscriptions;
+
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 
-use crate::{life, subscriptions};
+use crate::life;
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
 /// No value of `synchronous_commit`: nothing to put back.

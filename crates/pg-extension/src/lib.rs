@@ -8,7 +8,9 @@
 //! - A page of a permanent relation is never written to a file of the cluster (but for `borealis.compare`).
 //! - This is the only crate with `unsafe`; every block says why it is sound.
 
+mod c_string;
 mod self_check;
+mod size_entry;
 mod storage_manager;
 
 mod broker_client;
@@ -37,7 +39,6 @@ mod reserved_name;
 mod resource_managers;
 mod shipper_login;
 mod statements;
-mod subscriptions;
 mod tablespaces;
 
 mod functions;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, VariableSetKind};
 use pgrx::{PgSqlErrorCode, pg_guard};
 
-use crate::statements::text;
+use crate::c_string::text;
 use crate::{builtin_functions, errors};
 
 static STOCK_SET_CONFIG: OnceLock<[PGFunction; 1]> = OnceLock::new();

@@ -6,6 +6,7 @@ use std::ffi::{CStr, c_char, c_int};
 use std::ptr;
 
 use owned_settings::library::{self, Range};
+use page_cache::Layout;
 use pgrx::pg_sys;
 use units::Lsn;
 
@@ -309,4 +310,10 @@ pub fn warm_start() -> bool {
 pub fn compare() -> bool {
     // SAFETY: see `broker_socket`.
     unsafe { COMPARE }
+}
+
+/// What is where, for the size that is set.
+pub fn cache_layout() -> Layout {
+    let disk_pages = if cache_disk().is_empty() { 0 } else { cache_disk_pages() };
+    Layout::new(cache_pages(), disk_pages)
 }

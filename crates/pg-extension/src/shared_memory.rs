@@ -10,17 +10,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use pgrx::pg_sys;
-use units::PageKey;
+use units::{ForkKey, PageKey};
 
-use crate::cache_memory;
 use crate::counters::Counters;
-use crate::errors;
 use crate::fixed_table::{FixedTable, Place, TableHeader};
 use crate::overlay_partition::{Kept, Partition, PartitionHeader, Slot};
 use crate::page::PageBytes;
-use crate::settings;
-use crate::sizes::{SizeEntry, SizesTable};
-use units::ForkKey;
+use crate::size_entry::{SizeEntry, SizesTable};
+use crate::{errors, settings};
 
 /// Slots for last-written LSNs: 8 MiB, of which memory is taken where pages were written.
 const LAST_WRITTEN_SLOTS: usize = 1 << 20;
@@ -138,7 +135,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
 
 /// How many locks there are: the size table's first, then the overlay's, then the one of who moves a fork, then the page cache's.
 fn locks_count() -> i32 {
-    (SIZES_PARTITIONS + overlay_partitions() + 1 + cache_memory::layout().partitions()) as i32
+    (SIZES_PARTITIONS + overlay_partitions() + 1 + settings::cache_layout().partitions()) as i32
 }
 
 /// Asks for memory and locks; called when PostgreSQL collects such wishes.

@@ -18,49 +18,13 @@ use pgrx::PgSqlErrorCode;
 use units::{ForkKey, Lsn, fork};
 
 use crate::counters::count;
-use crate::fixed_table::FixedTable;
+use crate::size_entry::{SizeEntry, SizesTable};
 use crate::{broker_client, errors, log_position, shared_memory};
 
 /// How many entries that the volume knows are looked for at a time, once there is no other room.
 const ROOM_WANTED: usize = 64;
 /// The most questions a reader asks for that. One that has nowhere to note a change asks about its whole partition.
 const READERS_QUESTIONS_MAX: usize = 8;
-
-/// A partition of the table.
-pub type SizesTable<'a> = FixedTable<'a, ForkKey, SizeEntry>;
-
-/// What is known about a fork.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SizeEntry {
-    /// How many blocks it has; `None` if there is no such fork.
-    pub blocks: Option<u32>,
-    /// Whether it belongs to an unlogged relation, and lies in a file of the cluster: then `blocks` means nothing.
-    pub local: bool,
-    /// Whether this instance changed it, and the volume may not know that yet.
-    pub changed: bool,
-    /// Where the log ended at the last change.
-    pub changed_at: Lsn,
-    /// For `borealis.compare`: whether md's file has the same pages.
-    pub in_files: bool,
-}
-
-impl SizeEntry {
-    /// What the volume says about a fork.
-    pub fn from_volume(blocks: Option<u32>, local: bool) -> SizeEntry {
-        SizeEntry {
-            blocks,
-            local,
-            changed: false,
-            changed_at: Lsn::ZERO,
-            in_files: false,
-        }
-    }
-
-    /// Whether the volume says the same.
-    fn is(&self, volume: SizeEntry) -> bool {
-        self.local == volume.local && (self.local || self.blocks == volume.blocks)
-    }
-}
 
 /// What is known about the fork.
 pub fn get(fork: ForkKey) -> Option<SizeEntry> {

@@ -3,12 +3,13 @@
 //! Refused until it works: moving a database to another tablespace. Refused for good: setting what Borealis owns
 //! (`protected_settings`).
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{c_char, c_int, c_void};
 
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, NodeTag, ObjectAccessType, Oid, PlannedStmt, TransactionStmtKind};
 use pgrx::{PgSqlErrorCode, pg_guard};
 
+use crate::c_string::text;
 use crate::{auto_settings, commit_guard, databases, errors, protected_settings, range_maps, tablespaces};
 
 static mut PREVIOUS_UTILITY: pg_sys::ProcessUtility_hook_type = None;
@@ -23,15 +24,6 @@ pub fn install() {
         PREVIOUS_ACCESS = pg_sys::object_access_hook;
         pg_sys::object_access_hook = Some(object_access);
     }
-}
-
-/// A text of a parse tree.
-pub fn text<'a>(pointer: *const c_char) -> &'a str {
-    if pointer.is_null() {
-        return "";
-    }
-    // SAFETY: texts in parse trees end with zero and live as long as the statement.
-    unsafe { CStr::from_ptr(pointer) }.to_str().unwrap_or_default()
 }
 
 /// Raises the error that says what does not work yet, and what does.

@@ -11,26 +11,25 @@
 //! - Its last-written LSN is noted before the overlay may forget it.
 //! - `truncate` (critical section) and what drops a relation (after the commit) ask nobody.
 
-use std::cell::RefCell;
+mod volume_pages;
+
 use std::ffi::c_char;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use pgrx::pg_sys::{self, BlockNumber, ForkNumber, RelFileNode, RelFileNodeBackend, SMgrRelation};
 use pgrx::{PgSqlErrorCode, pg_guard};
-use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey, fork};
+use units::{ForkKey, PAGE_BYTES, RelationKey, fork};
 
-use crate::broker_client::Soon;
 use crate::counters::count;
 use crate::function_table::{self, Table};
-use crate::overlay_partition::Keep;
 use crate::page::{self, PageBytes};
 use crate::persistence::{self, Persistence};
-use crate::readahead::Readahead;
-use crate::sizes::SizeEntry;
+use crate::size_entry::SizeEntry;
+use crate::storage_manager::volume_pages::{keep, read_from_volume, skip_to};
 use crate::{
-    broker_client, cache, compare, databases, errors, final_pages, free_space, judge, last_written, log_position,
-    logged_later, overlay, settings, shared_memory, sizes,
+    broker_client, cache, compare, databases, errors, free_space, judge, last_written, log_position, overlay, settings,
+    shared_memory, sizes,
 };
 
 static MD: OnceLock<Md> = OnceLock::new();
@@ -50,10 +49,6 @@ macro_rules! md {
         // SAFETY: PostgreSQL's own function, with the arguments that PostgreSQL gave us for it.
         unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function($($argument),*)) }
     }};
-}
-
-thread_local! {
-    static READAHEAD: RefCell<Readahead> = const { RefCell::new(Readahead::new()) };
 }
 
 /// Puts our functions into the server's table.
@@ -382,58 +377,6 @@ unsafe extern "C-unwind" fn write(
     }
 }
 
-/// A fork may get this block next: those between its end and there are zeros that nobody writes, as a hash index has them.
-fn skip_to(fork: ForkKey, block: u32) {
-    let blocks = sizes::get(fork).and_then(|entry| entry.blocks).unwrap_or(0);
-    if blocks < block {
-        cache::remove_blocks(fork, blocks..block);
-    }
-}
-
-/// Notes the page's last-written LSN and puts it into the cache, and into the overlay if it has to stay.
-fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
-    let inserted = log_position::inserted();
-    // Copied first: others may set hints in a shared buffer while it is written, and a page must not change under our eyes.
-    // SAFETY: PostgreSQL gives a whole page.
-    let page: PageBytes = unsafe { bytes.cast::<PageBytes>().read() };
-    if extends && page::is_zeroed(&page) {
-        // Needs no room: what the volume does not know reads as zeros, and truncation noted what the volume must know.
-        overlay::remove(key);
-        cache::remove(key);
-        return;
-    }
-    // The visibility map and this flag change without a new LSN on the page that would tell.
-    let silent = key.fork.fork == fork::VISIBILITY
-        || (key.fork.fork == fork::MAIN && page::is_heap(&page) && page::is_all_visible(&page));
-    let written = if silent {
-        page::lsn(&page).max(log_position::inserted())
-    } else {
-        page::lsn(&page)
-    };
-    last_written::note_page(key, written);
-    cache::keep_written(*key, &page, inserted, written);
-    // Whoever extends a map with more than a blank page copies it, and has logged the copy.
-    let logged = match extends {
-        true => free_space::blank(key, &page),
-        false => free_space::log(key, &page),
-    };
-    let keep: Keep = logged.unwrap_or_else(|| judge::keep_for(key, &page, written));
-    if logged_later::is_unlogged(&keep) && !persistence::is_shared(bytes) {
-        logged_later::note(key);
-    }
-    // SAFETY: plain variables of this process.
-    let is_shutdown = unsafe {
-        pg_sys::MyBackendType == pg_sys::BackendType::B_CHECKPOINTER
-            && (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0
-    };
-    // The checkpointer is told to shut down when nobody is left who could read: the log has nearly everything that stays.
-    if is_shutdown {
-        final_pages::keep(*key, &page, keep);
-    } else {
-        overlay::store(*key, &page, keep);
-    }
-}
-
 #[pg_guard]
 unsafe extern "C-unwind" fn read(
     relation: SMgrRelation,
@@ -461,51 +404,6 @@ unsafe extern "C-unwind" fn read(
         md!(read(relation, number, block, in_file.as_mut_ptr().cast()));
         compare::check(&key, page, &in_file, from_volume);
     }
-}
-
-fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut PageBytes) {
-    let blocks = known(relation, key.fork).blocks.unwrap_or(0);
-    if key.block >= blocks {
-        errors::raise(
-            PgSqlErrorCode::ERRCODE_DATA_CORRUPTED,
-            format!("cannot read {key}: the fork has only {blocks} blocks"),
-            "",
-        );
-    }
-    let mut needed: Lsn = last_written::needed(key);
-    let maps_forgotten = &shared_memory::counters().maps_forgotten;
-    if key.fork.fork == fork::VISIBILITY
-        && maps_forgotten.load(Ordering::Acquire) != 0
-        && last_written::is_noted(needed)
-    {
-        // Bits are cleared before the record that says so is inserted (see `judge`). A map that nobody has written since the server
-        // started needs none of that log, which may never become durable.
-        needed = needed.max(log_position::inserted());
-    }
-    if key.fork.fork == fork::FREE_SPACE {
-        // Its record is durable, and noted nowhere (see `free_space`).
-        needed = needed.max(log_position::durable());
-    }
-    if needed > log_position::flushed() {
-        log_position::flush(needed);
-    }
-    let soon = Soon {
-        wanted: match key.fork.fork {
-            // Changed without a word in the log, and small.
-            fork::VISIBILITY | fork::FREE_SPACE => 1,
-            _ => {
-                READAHEAD.with_borrow_mut(|readahead| readahead.wanted_soon(*key, blocks, settings::readahead_blocks()))
-            }
-        },
-        has_room: cache::pages_max() != (0, 0),
-    };
-    let given = broker_client::read_page(*key, needed, soon, page, |key, page, complete| {
-        cache::keep_ahead(key, page, complete);
-        count(&shared_memory::counters().pages_read_from_volume);
-    });
-    READAHEAD.with_borrow_mut(|readahead| readahead.given(*key, given));
-    cache::keep_read(*key, page, needed);
-    count(&shared_memory::counters().pages_read_from_volume);
 }
 
 #[pg_guard]

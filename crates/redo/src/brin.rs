@@ -4,10 +4,9 @@
 use units::{Lsn, PAGE_BYTES};
 use wal::{BlockReference, DecodedRecord};
 
-use crate::bufpage::{HEADER_BYTES, PageMut};
+use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
 use crate::fault::{Applied, Fault, u16_at, u32_at};
 use crate::heap_tuple::{TUPLE_ID_BYTES, TupleId};
-use crate::mask::mask_header;
 
 const CREATE_INDEX: u8 = 0x00;
 const INSERT: u8 = 0x10;

@@ -427,3 +427,15 @@ pub(crate) const DEAD: Pointer = Pointer {
     state: State::Dead,
     bytes: 0,
 };
+
+pub(crate) const MARKER: u8 = 0;
+
+/// `PD_HAS_FREE_LINES`, `PD_PAGE_FULL`.
+pub(crate) const HINTS: u16 = 0x0003;
+
+/// LSN and checksum (`mask_page_lsn_and_checksum`), and of the hints those in the flags.
+pub(crate) fn mask_header(page: &mut PageMut<'_>) {
+    page.bytes_mut()[..10].fill(MARKER);
+    let flags = page.u16(10);
+    page.set_u16(10, flags & !HINTS);
+}

@@ -4,7 +4,7 @@
 use units::Lsn;
 use wal::{BlockReference, DecodedRecord};
 
-use crate::bufpage::{HEADER_BYTES, PageMut};
+use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
 use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
 use crate::ginblock::{
     COMPRESSED, DATA, DATA_AT, DATA_BYTES_MAX, DELETED, FULL_ROWS, INCOMPLETE_SPLIT, LEAF, LIST, META, NO_BLOCK,
@@ -12,7 +12,6 @@ use crate::ginblock::{
 };
 use crate::gindatapage::recompress;
 use crate::itup::{Spacing, index_tuples};
-use crate::mask::mask_header;
 
 const CREATE_PTREE: u8 = 0x10;
 const INSERT: u8 = 0x20;

@@ -6,13 +6,9 @@
 use units::Page;
 use wal::resource_manager;
 
-use crate::bufpage::{PageMut, Pointer, State, aligned};
+use crate::bufpage::{HINTS, MARKER, PageMut, Pointer, State, aligned};
 use crate::heap_tuple::{TupleId, XMAX_COMMITTED, XMAX_INVALID};
 use crate::{brin, gin, gist, hashpage, nbtree, spgutils};
-
-const MARKER: u8 = 0;
-/// `PD_HAS_FREE_LINES`, `PD_PAGE_FULL`.
-const HINTS: u16 = 0x0003;
 
 /// Masks a page that a record of this resource manager changed. A page that is no page stays as it is.
 pub fn mask(page: &mut Page, block: u32, manager: u8) {
@@ -46,13 +42,6 @@ pub fn mask(page: &mut Page, block: u32, manager: u8) {
         resource_manager::SPGIST => spgutils::mask_last_used(&mut page),
         _ => {}
     }
-}
-
-/// LSN and checksum (`mask_page_lsn_and_checksum`), and of the hints those in the flags.
-pub(crate) fn mask_header(page: &mut PageMut<'_>) {
-    page.bytes_mut()[..10].fill(MARKER);
-    let flags = page.u16(10);
-    page.set_u16(10, flags & !HINTS);
 }
 
 fn mask_heap(page: &mut PageMut<'_>, block: u32) {

@@ -5,9 +5,8 @@
 use units::PAGE_BYTES;
 
 use crate::bufpage::PageMut;
-use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
+use crate::fault::{Applied, Fault, slice_at, u8_at, u16_at, u16s_at, u32_at};
 use crate::heap_tuple::TupleId;
-use crate::spgxlog::{Downlink, Numbers, State};
 
 /// `sizeof(SpGistPageOpaqueData)`, and what stands in it.
 const OPAQUE_BYTES: usize = 8;
@@ -277,5 +276,65 @@ pub(crate) fn mask_last_used(page: &mut PageMut<'_>) {
     let is_meta = page.spgist_opaque(0).is_ok_and(|at| page.u16(at) & META != 0);
     if is_meta {
         page.bytes_mut()[LAST_USED].fill(0);
+    }
+}
+
+/// `spgxlogState`: what dead tuples say of who made them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct State {
+    /// The transaction that leaves redirections behind.
+    pub(crate) transaction: u32,
+    /// The index is being built: nobody can follow a redirection yet, so there are none.
+    pub(crate) is_build: bool,
+}
+
+impl State {
+    pub(crate) fn decode(data: &[u8], at: usize) -> Result<State, Fault> {
+        Ok(State {
+            transaction: u32_at(data, at)?,
+            is_build: is_set(data, at + 4)?,
+        })
+    }
+}
+
+pub(crate) fn is_set(data: &[u8], at: usize) -> Result<bool, Fault> {
+    Ok(u8_at(data, at)? != 0)
+}
+
+/// Item numbers of a record, one behind the other.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Numbers<'a>(&'a [u8]);
+
+impl<'a> Numbers<'a> {
+    /// `count` numbers at the head of `rest`, which is left behind them.
+    pub(crate) fn take(rest: &mut &'a [u8], count: usize) -> Result<Numbers<'a>, Fault> {
+        let taken = slice_at(rest, 0, 2 * count)?;
+        *rest = &rest[taken.len()..];
+        Ok(Numbers(taken))
+    }
+
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = u16> + Clone + 'a {
+        u16s_at(self.0, 0, self.0.len() / 2).into_iter().flatten()
+    }
+
+    pub(crate) fn last(&self) -> Result<u16, Fault> {
+        let last = self.iter().next_back();
+        last.ok_or(Fault::Mismatch("the record names no item"))
+    }
+}
+
+/// Where the link to something lies: a node of an inner tuple.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Downlink {
+    pub(crate) number: u16,
+    pub(crate) node: u16,
+}
+
+impl Downlink {
+    pub(crate) fn decode(data: &[u8], at: usize) -> Result<Downlink, Fault> {
+        Ok(Downlink {
+            number: u16_at(data, at)?,
+            node: u16_at(data, at + 2)?,
+        })
     }
 }

@@ -1,67 +1,7 @@
 //! The main data of SP-GiST's records. Follows `access/spgxlog.h`; tuples in it are not aligned.
 
-use crate::fault::{Fault, slice_at, u8_at, u16_at, u16s_at, u32_at};
-use crate::spgutils::{inner_tuple_at_head, leaf_tuple_at_head};
-
-/// `spgxlogState`: what dead tuples say of who made them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct State {
-    /// The transaction that leaves redirections behind.
-    pub(crate) transaction: u32,
-    /// The index is being built: nobody can follow a redirection yet, so there are none.
-    pub(crate) is_build: bool,
-}
-
-impl State {
-    fn decode(data: &[u8], at: usize) -> Result<State, Fault> {
-        Ok(State {
-            transaction: u32_at(data, at)?,
-            is_build: is_set(data, at + 4)?,
-        })
-    }
-}
-
-fn is_set(data: &[u8], at: usize) -> Result<bool, Fault> {
-    Ok(u8_at(data, at)? != 0)
-}
-
-/// Item numbers of a record, one behind the other.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Numbers<'a>(&'a [u8]);
-
-impl<'a> Numbers<'a> {
-    /// `count` numbers at the head of `rest`, which is left behind them.
-    fn take(rest: &mut &'a [u8], count: usize) -> Result<Numbers<'a>, Fault> {
-        let taken = slice_at(rest, 0, 2 * count)?;
-        *rest = &rest[taken.len()..];
-        Ok(Numbers(taken))
-    }
-
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = u16> + Clone + 'a {
-        u16s_at(self.0, 0, self.0.len() / 2).into_iter().flatten()
-    }
-
-    pub(crate) fn last(&self) -> Result<u16, Fault> {
-        let last = self.iter().next_back();
-        last.ok_or(Fault::Mismatch("the record names no item"))
-    }
-}
-
-/// Where the link to something lies: a node of an inner tuple.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Downlink {
-    pub(crate) number: u16,
-    pub(crate) node: u16,
-}
-
-impl Downlink {
-    fn decode(data: &[u8], at: usize) -> Result<Downlink, Fault> {
-        Ok(Downlink {
-            number: u16_at(data, at)?,
-            node: u16_at(data, at + 2)?,
-        })
-    }
-}
+use crate::fault::{Fault, slice_at, u8_at, u16_at};
+use crate::spgutils::{Downlink, Numbers, State, inner_tuple_at_head, is_set, leaf_tuple_at_head};
 
 /// `spgxlogAddLeaf`.
 pub(crate) struct AddLeaf<'a> {

@@ -55,6 +55,21 @@ impl Chain {
         }
     }
 
+    /// The links by predecessor mirror those by name.
+    pub(crate) fn check(&self) {
+        // On one timeline both have the same order, which spares the search.
+        let mut pairs = self
+            .links
+            .values()
+            .map(|link| (link.previous, link.end))
+            .zip(&self.after);
+        assert_eq!(self.links.len(), self.after.len(), "each link has one predecessor");
+        assert!(
+            pairs.all(|(link, listed)| link == *listed || self.after.contains(&link)),
+            "each link is found by its predecessor"
+        );
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.links.len()
     }

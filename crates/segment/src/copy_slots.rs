@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use units::SegmentId;
 
-use crate::Segment;
-use crate::copying::ANSWER_LIMIT;
+use crate::segment::Segment;
+use crate::segment::copying::ANSWER_LIMIT;
 
 /// Segments that copy at once.
 pub const SLOTS: usize = 2;

@@ -7,8 +7,6 @@ use wire_format::log::LogAsked;
 use wire_format::message::{Member, Request, Response, VersionsAsked};
 use wire_format::{CatalogKey, EncodedBatch};
 
-use crate::PartId;
-
 /// What the shell has to do, in this order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
@@ -23,7 +21,7 @@ pub enum Effect {
     /// The segment is not wanted any more: journal that, and remove it with everything it holds.
     Remove,
     /// Ask a peer for versions, and write what it gives; what became of it comes back through
-    /// [`Segment::taken`](crate::Segment::taken).
+    /// [`Segment::taken`](crate::segment::Segment::taken).
     Take {
         /// Who is asked.
         peer: Member,
@@ -32,7 +30,7 @@ pub enum Effect {
         /// Which part of which pass it belongs to.
         part: PartId,
     },
-    /// Ask a peer; its answer comes back through [`Segment::fetched`](crate::Segment::fetched).
+    /// Ask a peer; its answer comes back through [`Segment::fetched`](crate::segment::Segment::fetched).
     Fetch {
         /// Who is asked.
         peer: Member,
@@ -99,4 +97,15 @@ pub struct Horizon {
     pub all_complete: Position,
     /// Of a tail: what lies at or below is to be dropped, and everything above is kept as it came.
     pub let_go: Option<Position>,
+}
+
+/// A part of a pass, as the shell names it when it writes what came.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct PartId {
+    /// Number of the pass: they rise for as long as the process lives.
+    pub pass: u64,
+    /// Number of the part in it.
+    pub part: u32,
+    /// How many parts it has; one until the first answer has divided it.
+    pub parts: u32,
 }

@@ -18,7 +18,8 @@ use units::{EngineId, Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, Seg
 use wire_format::message::{Member, Promised, Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item};
 
-use crate::{Effect, Link, Read, Segment, SegmentState};
+use crate::segment::Segment;
+use crate::{Effect, Link, Read, SegmentState};
 
 const VOLUME: VolumeId = VolumeId::from_bytes([1; 16]);
 

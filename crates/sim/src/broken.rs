@@ -13,7 +13,7 @@ use wire_format::{Batch, EncodedBatch};
 
 use crate::Broken;
 use crate::disk::Disk;
-use crate::writer::FLUSH_BYTES;
+use crate::toy::FLUSH_BYTES;
 
 /// What a segment is asked. With links by LSN only, whatever it holds that ends at the LSN of a batch's predecessor stands
 /// for that predecessor.

@@ -12,10 +12,10 @@ use volume::VolumeRecord;
 use volume::record::MemberRecord;
 use wire_format::CatalogEntry;
 
-use crate::Promise;
 use crate::disk::Disk;
+use crate::names::node_named;
+use crate::outcome::Promise;
 use crate::toy::Record;
-use crate::world::node_named;
 
 /// A promise that was broken: which, and how.
 pub(crate) type Violation = (Promise, String);

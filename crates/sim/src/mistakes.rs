@@ -3,7 +3,7 @@
 //! The shipping code has no switch for them: `broken.rs` hands it what it would have seen, or passes on what it would have
 //! said, if the rule did not hold.
 
-use crate::Promise;
+use crate::outcome::Promise;
 
 /// What the histories have in common in which a mistake is looked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,8 +6,8 @@ use timeline::Path;
 use units::{Lsn, Position};
 use wire_format::CatalogEntry;
 
-use crate::Promise;
 use crate::checker::{Checker, Logged, Violation};
+use crate::outcome::Promise;
 use crate::toy::{self, Record};
 
 impl Checker {

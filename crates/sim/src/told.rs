@@ -4,9 +4,9 @@ use segment::Segment;
 use units::{Epoch, GroupId, Position, SegmentId};
 use wire_format::message::Response;
 
-use crate::Promise;
 use crate::checker::{Checker, Violation};
 use crate::disk::Disk;
+use crate::outcome::Promise;
 
 /// The most that one copy ever promised and acknowledged.
 #[derive(Default, Debug)]

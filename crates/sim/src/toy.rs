@@ -6,7 +6,6 @@ use units::{EngineId, Epoch, ForkKey, Lsn, PageKey, Position, RelationKey};
 use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::random::Random;
-use crate::writer::FLUSH_BYTES;
 
 /// The one fork there is.
 pub(crate) const FORK: ForkKey = ForkKey {
@@ -198,3 +197,6 @@ impl Engine for Toy {
         Ok(())
     }
 }
+
+/// Log in one flush: so much that segments forget the links of some dozen flushes that every copy has.
+pub(crate) const FLUSH_BYTES: u64 = 8 << 10;

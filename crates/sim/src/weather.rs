@@ -136,3 +136,30 @@ impl Weather {
         losses <= LOSSES_MAX
     }
 }
+
+/// Faults that strike from time to time, and how often each beside the others.
+pub(crate) const FROM_TIME_TO_TIME: &[(Fault, u64)] = &[
+    (Fault::NodeKilled, 4),
+    (Fault::PowerCut, 8),
+    (Fault::ZoneDown, 2),
+    (Fault::ZonePlusOneDown, 2),
+    (Fault::AllDown, 2),
+    (Fault::WriterPaused, 6),
+    (Fault::WriterKilled, 4),
+    (Fault::OpenerDuelled, 2),
+    (Fault::ConnectionBroken, 4),
+    (Fault::CutBothWays, 3),
+    (Fault::CutOneWay, 4),
+    (Fault::NodePaused, 4),
+    (Fault::DiskFull, 3),
+    (Fault::DiskSlow, 3),
+    (Fault::DiskWiped, 1),
+    (Fault::BitFlipped, 1),
+    (Fault::BitFlippedAwake, 1),
+    (Fault::WriteMisdirected, 1),
+    (Fault::ClockJumped, 2),
+    (Fault::MetadataWentBack, 1),
+    (Fault::CopyReplaced, 5),
+    (Fault::NodeDrained, 2),
+    (Fault::WishCalledOff, 2),
+];

@@ -1,6 +1,16 @@
 //! The simulated world: virtual time, six nodes or nine, however many writers, and one metadata store.
 
 mod birth;
+mod client;
+mod event;
+mod faults;
+mod healing;
+mod holding;
+mod mending;
+mod network;
+mod node;
+mod shipping;
+mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,20 +19,22 @@ use bytes::Bytes;
 use quorum::COPIES_COUNT;
 use units::{Epoch, GroupId, SegmentId, SegmentKind, Zone};
 use volume::fleet::Fleet;
-use volume::placement::{StorageNode, Wish};
+use volume::placement::Wish;
 use volume::record::{GroupRecord, MemberRecord};
 use volume::{Opening, VolumeRecord};
 
 use crate::checker::{Checker, Violation};
-use crate::event::Event;
 use crate::metadata::Metadata;
-use crate::network::{End, Link};
-use crate::node::Node;
+use crate::names::{NODES, SPARES, node_name, node_named, storage_node, zone_of};
+use crate::outcome::Report;
 use crate::random::Random;
 use crate::tally::{Fault, Tally};
 use crate::weather::Weather;
-use crate::writer::{News, Stage, Writer};
-use crate::{Broken, Report, broken};
+use crate::world::event::Event;
+use crate::world::network::{End, Link};
+use crate::world::node::Node;
+use crate::world::writer::{News, Stage, Writer};
+use crate::{Broken, broken};
 
 /// Nothing goes wrong before the volume is made.
 const FAULTS_FROM: Duration = Duration::from_millis(60);
@@ -32,9 +44,6 @@ const END: Duration = Duration::from_millis(5000);
 /// A history that has not healed by then goes on, at most so long: longer than the longest pauses of the shipping code, one
 /// after the other.
 const END_LATEST: Duration = Duration::from_millis(80_000);
-/// Nodes of two in each zone; with spares there are three.
-const NODES: usize = COPIES_COUNT;
-const SPARES: usize = Zone::ALL.len();
 /// How long an opener tries.
 const OPENING_LIMIT: Duration = Duration::from_millis(1200);
 
@@ -97,28 +106,6 @@ pub(crate) struct World {
 pub(crate) struct Home {
     pub(crate) node: usize,
     pub(crate) group: GroupId,
-}
-
-/// The zone of a node: two in each, then the spares.
-pub(crate) fn zone_of(node: usize) -> usize {
-    if node < NODES { node / 2 } else { node - NODES }
-}
-
-pub(crate) fn node_name(node: usize) -> String {
-    format!("storage-{}", node + 1)
-}
-
-/// The node of a name.
-pub(crate) fn node_named(name: &str) -> usize {
-    let number = name
-        .strip_prefix("storage-")
-        .and_then(|number| number.parse::<usize>().ok());
-    number.expect("every name is made of a number") - 1
-}
-
-/// A node that is well.
-pub(crate) fn storage_node(node: usize) -> StorageNode {
-    StorageNode::new(node_name(node), Zone::ALL[zone_of(node)], String::new())
 }
 
 impl World {

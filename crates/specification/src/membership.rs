@@ -5,11 +5,11 @@
 //! LSN of some moment since then. A change that was undone and begun again begins with nothing.
 
 use crate::action::Action;
-use crate::mistakes::Mistake;
+use crate::mistake::Mistake;
+use crate::model::segment::Segment;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Seats};
 use crate::record::Membership;
-use crate::segment::Segment;
 
 impl Model {
     /// Everything that can happen to the membership in this state.

@@ -1,18 +1,22 @@
 //! The whole: one state of the volume with everybody who works on it, and every step that can come next.
 //!
-//! The steps themselves stand with the nouns that take them: [`crate::opener`], [`crate::writer`], [`crate::membership`],
-//! [`crate::segment`], `tails`.
+//! The steps themselves stand with the nouns that take them: [`crate::model::opener`], [`crate::model::writer`], [`crate::membership`],
+//! [`crate::model::segment`], `tails`.
+
+pub mod opener;
+pub mod segment;
+pub mod writer;
 
 use std::hash::Hash;
 
 use crate::action::Action;
 use crate::configuration::Configuration;
-use crate::mistakes::Mistake;
+use crate::mistake::Mistake;
+use crate::model::opener::{Opener, Phase};
+use crate::model::segment::Segment;
+use crate::model::writer::Writer;
 use crate::names::{EPOCHS_MAX, Epoch, FlushSet, Lsn, Seat, Seats};
-use crate::opener::{Opener, Phase};
 use crate::record::{Membership, Record};
-use crate::segment::Segment;
-use crate::writer::Writer;
 
 /// What is explored: a configuration, and perhaps one rule that is broken.
 #[derive(Clone, Debug)]

@@ -1,9 +1,9 @@
 //! What has to be seen on the way: properties hold easily in a model in which nothing happens.
 
 use crate::configuration::Configuration;
+use crate::model::opener::Phase;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, FlushSet, Lsn};
-use crate::opener::Phase;
 use crate::record::Membership;
 
 /// Something that happens in some state.

@@ -4,7 +4,7 @@
 //! copy they let go: whoever opens the volume later has a full copy among those that promise.
 
 use crate::action::Action;
-use crate::mistakes::Mistake;
+use crate::mistake::Mistake;
 use crate::model::{Model, State};
 use crate::names::{Epoch, FlushSet, Lsn, Seat};
 

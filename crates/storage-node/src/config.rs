@@ -7,8 +7,7 @@ use node_link::{Addresses, Credentials, Secret};
 use page_store::StoreConfig;
 use serde::{Deserialize, Serialize};
 
-use crate::StorageError;
-use crate::scrub::Schedule;
+use crate::error::StorageError;
 
 /// What one storage node is told: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
 /// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
@@ -131,4 +130,13 @@ impl StorageConfig {
             name: self.name.clone(),
         })
     }
+}
+
+/// How often everything is read, and how fast.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Schedule {
+    /// From the beginning of one pass to that of the next.
+    pub(crate) interval: Duration,
+    /// At most so many in a second, on average.
+    pub(crate) bytes_per_second: u64,
 }

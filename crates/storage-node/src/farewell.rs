@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::node::Node;
-use crate::turns::Work;
+use crate::work::Work;
 
 /// How long it may take. Whoever stops a node kills it a little later.
 const LIMIT: Duration = Duration::from_secs(4);

@@ -2,59 +2,14 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::StorageConfig;
+use crate::error::{FORMAT_VERSION, IdentityError};
 
-/// Version of everything in the directory. Another one is refused.
-pub const FORMAT_VERSION: u32 = 1;
 const FILE: &str = "node.json";
-
-/// Why a directory cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
-    /// It cannot be read or written.
-    #[error("{file}: {error}")]
-    Io {
-        /// The file.
-        file: PathBuf,
-        /// What the operating system says.
-        error: std::io::Error,
-    },
-    /// Another process works in it.
-    #[error("another process is using {0}")]
-    InUse(PathBuf),
-    /// It is somebody else's.
-    #[error("{file} says that this directory belongs to {found}, not to {expected}")]
-    Foreign {
-        /// The file.
-        file: PathBuf,
-        /// Node and cluster it belongs to.
-        found: String,
-        /// Node and cluster that was started.
-        expected: String,
-    },
-    /// It was written by another build.
-    #[error(
-        "{file}: format version {found}, this build reads version {FORMAT_VERSION}; pg_dump with the other build moves the data"
-    )]
-    Version {
-        /// The file.
-        file: PathBuf,
-        /// Its version.
-        found: u32,
-    },
-    /// It is not what this program writes.
-    #[error("{file} cannot be understood: {what}")]
-    Malformed {
-        /// The file.
-        file: PathBuf,
-        /// Why.
-        what: String,
-    },
-}
 
 #[derive(Serialize, Deserialize)]
 struct Identity {

@@ -26,6 +26,7 @@
 pub mod config;
 mod contained;
 mod copies;
+mod error;
 mod farewell;
 mod identity;
 mod last_pass;
@@ -34,12 +35,15 @@ mod mend;
 pub mod metrics;
 mod network;
 mod node;
+mod passes;
 mod peers;
 mod reads;
+mod sampling;
 mod scrub;
 mod strangers;
 mod turns;
 mod upkeep;
+mod work;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,49 +58,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 pub use config::StorageConfig;
 use contained::Contained;
-pub use identity::{FORMAT_VERSION, IdentityError};
+pub use error::StorageError;
+pub use error::{FORMAT_VERSION, IdentityError};
 use last_pass::LastPass;
 use metrics::STORAGE;
 pub use network::GREETING_LIMIT;
 use network::Served;
 use node::Node;
 pub use page_store::STORE_VERSION;
-
-/// Why a storage node could not start, or had to stop.
-#[derive(Debug, thiserror::Error)]
-pub enum StorageError {
-    /// Its configuration contradicts itself.
-    #[error("configuration: {0}")]
-    Config(String),
-    /// Its directory is not its own, of another version, or cannot be used.
-    #[error(transparent)]
-    Identity(#[from] IdentityError),
-    /// Its files cannot be opened.
-    #[error("open the page store: {0}")]
-    Store(#[from] page_store::OpenError),
-    /// A segment's state is not readable.
-    #[error("segment {segment}: {error}")]
-    State {
-        /// Which.
-        segment: units::SegmentId,
-        /// Why.
-        error: segment::StateError,
-    },
-    /// The address cannot be listened on.
-    #[error("listen on {address}: {error}")]
-    Listen {
-        /// The address.
-        address: String,
-        /// What the operating system says.
-        error: std::io::Error,
-    },
-    /// A sync of the journal failed: what it holds is known only after a restart.
-    #[error("the journal is closed ({0}); the node has to be started again")]
-    JournalClosed(String),
-    /// A thread could not be started.
-    #[error("start a thread: {0}")]
-    Thread(std::io::Error),
-}
 
 /// Runs the node, and serves its metrics on their address, until `stop` says so. Everything acknowledged is on disk at any moment: a farewell only spares the next start some reading.
 pub async fn run(
@@ -207,7 +176,7 @@ pub async fn run(
     };
     let asking = tokio::spawn(peers::run(caller, question_queue, answers));
     let measured = telemetry::metrics::serve(metrics_address, STORAGE, |scrape| {
-        metrics::look_up(&served, &config.directory, config.memory_bytes, scrape);
+        sampling::look_up(&served, &config.directory, config.memory_bytes, scrape);
     });
     let serving = network::serve(
         &config.listen,

@@ -18,7 +18,7 @@ use wire_format::{EncodedBatch, Member};
 
 use crate::metrics::{MEND_BYTES, MEND_FAILED};
 use crate::node::Node;
-use crate::turns::Work;
+use crate::work::Work;
 use crate::{peers, upkeep};
 
 /// Between two looks at whether anything is lost.

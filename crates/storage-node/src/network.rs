@@ -10,15 +10,14 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use wire_format::Request;
-use wire_format::frame::encode_response;
 use wire_format::message::Response;
 
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
 use crate::reads::{self, ReadWork};
 use crate::strangers::Strangers;
-use crate::turns::Work;
+use crate::work::{Answers, ReplyTo, Work};
 
 /// Answers waiting to be written to one connection; a caller that does not read them is cut off.
 const ANSWERS_MAX: usize = 4096;
@@ -26,39 +25,6 @@ const ANSWERS_MAX: usize = 4096;
 const WRITE_BYTES: usize = 64 << 10;
 /// How long a caller may take for its greeting.
 pub const GREETING_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
-
-/// The answers of one connection.
-struct Answers {
-    queue: mpsc::Sender<[Bytes; 2]>,
-    /// Told when an answer could not be queued: a caller that waits for it would wait for ever.
-    stuck: Notify,
-}
-
-/// Where the answer to one request goes.
-#[derive(Clone)]
-pub(crate) struct ReplyTo {
-    connection: u64,
-    number: u64,
-    answers: Arc<Answers>,
-}
-
-impl ReplyTo {
-    pub(crate) fn connection(&self) -> u64 {
-        self.connection
-    }
-
-    /// Whether the caller matches answers by what they say, not by number.
-    pub(crate) fn is_posted(&self) -> bool {
-        self.number == 0
-    }
-
-    pub(crate) fn send(&self, response: &Response) {
-        let answer = encode_response(self.number, response);
-        if let Err(mpsc::error::TrySendError::Full(_)) = self.answers.queue.try_send(answer) {
-            self.answers.stuck.notify_one();
-        }
-    }
-}
 
 /// What a connection's requests are handed to.
 #[derive(Clone)]

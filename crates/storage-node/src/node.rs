@@ -11,8 +11,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use units::SegmentId;
 use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, SegmentStatus};
 
-use crate::scrub::Passes;
-use crate::{StorageConfig, StorageError};
+use crate::StorageConfig;
+use crate::error::StorageError;
+use crate::passes::Passes;
 
 /// Links of batches held in memory, at most, by all segments together; beyond it the oldest durable ones are forgotten.
 pub(crate) const LINKS_MAX: usize = 150_000;

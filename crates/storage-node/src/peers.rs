@@ -15,7 +15,7 @@ use wire_format::message::{Request, Response};
 
 use crate::copies::Arrived;
 use crate::metrics::{CATCH_UP_QUESTIONS, CATCH_UP_UNANSWERED};
-use crate::turns::Work;
+use crate::work::Work;
 
 /// Questions waiting to be asked, of all peers and of each.
 pub(crate) const QUEUE_MAX: usize = 64;

@@ -12,8 +12,8 @@ use units::{Epoch, SegmentId};
 use wire_format::message::{Refusal, Request, Response};
 
 use crate::metrics::{self, CATCH_UP_SERVED_BYTES, PAGE_READ_SECONDS};
-use crate::network::ReplyTo;
 use crate::node::Node;
+use crate::work::ReplyTo;
 
 /// Reads waiting for a thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 256;

@@ -1,12 +1,11 @@
 //! The scrubbing thread: everything at rest is read again, slowly, over and over, and at once when somebody asks.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use page_store::{ReadError, Scrubbed};
 use tokio::sync::watch;
-use wire_format::message::ScrubStatus;
 
+use crate::config::Schedule;
 use crate::last_pass::{LastPass, first_rest, seconds_since_1970};
 use crate::metrics::{SCRUB_BYTES, SCRUB_FAILED, SCRUB_PASSES};
 use crate::node::Node;
@@ -15,61 +14,6 @@ use crate::node::Node;
 const REST_MAX: Duration = Duration::from_millis(200);
 /// How much this thread yields to the others (nice level).
 const NICE: i32 = 15;
-
-/// How often everything is read, and how fast.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Schedule {
-    /// From the beginning of one pass to that of the next.
-    pub(crate) interval: Duration,
-    /// At most so many in a second, on average.
-    pub(crate) bytes_per_second: u64,
-}
-
-/// The passes so far, for whoever asks.
-#[derive(Default)]
-pub(crate) struct Passes(Mutex<ScrubStatus>);
-
-impl Passes {
-    fn now(&self) -> MutexGuard<'_, ScrubStatus> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// What there is to say, but for what the store counts.
-    pub(crate) fn status(&self) -> ScrubStatus {
-        self.now().clone()
-    }
-
-    /// When the last pass ended before the node was started.
-    pub(crate) fn remember(&self, ended_at: Option<u64>) {
-        self.now().ended_at = ended_at.unwrap_or(0);
-    }
-
-    /// Asks for a pass that begins now.
-    pub(crate) fn ask(&self) {
-        self.now().asked += 1;
-    }
-
-    fn is_asked_after(&self, pass: u64) -> bool {
-        pass < self.now().asked
-    }
-
-    fn begin(&self, bytes_expected: u64) -> u64 {
-        let mut now = self.now();
-        now.is_under_way = true;
-        now.bytes = 0;
-        now.bytes_expected = bytes_expected;
-        now.failed = None;
-        now.asked
-    }
-
-    fn end(&self, pass: u64, failed: Option<String>) {
-        let mut now = self.now();
-        now.is_under_way = false;
-        now.ended = pass;
-        now.ended_at = seconds_since_1970();
-        now.failed = failed;
-    }
-}
 
 /// Runs until the node stops.
 pub(crate) fn run(node: &Node, schedule: Schedule, last: &LastPass, stop: &watch::Receiver<bool>) {

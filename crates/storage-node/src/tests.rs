@@ -16,7 +16,8 @@ use units::{EngineId, Epoch, ForkKey, GroupId, Lsn, PageKey, Position, RelationK
 use wire_format::message::{Member, Refusal, SegmentHealth, SegmentStatus};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item, Request, Response};
 
-use crate::{StorageConfig, StorageError};
+use crate::StorageConfig;
+use crate::error::StorageError;
 
 const FORK: ForkKey = ForkKey {
     relation: RelationKey {

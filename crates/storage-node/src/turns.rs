@@ -9,14 +9,15 @@ use std::time::{Duration, Instant};
 use node_core::{NotMended, Question, Segments};
 use page_store::{AppendError, JournalEntry};
 use segment::{Forgets, MendStep, PartId, Segment, Taken};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use units::SegmentId;
 use wire_format::message::{Request, Response};
 
 use crate::load::LOAD;
 use crate::metrics::{APPEND_BYTES, CATCH_UP_BYTES, SYNC_SECONDS, SYNCS_FAILED};
-use crate::network::{Connection, ReplyTo, Served};
+use crate::network::{Connection, Served};
 use crate::node::{LINKS_MAX, Node};
+use crate::work::{ReplyTo, Work};
 
 /// Requests waiting for the journal thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 4096;
@@ -25,40 +26,6 @@ const TURN_MAX: usize = 1024;
 const TICK: Duration = Duration::from_millis(25);
 /// Ticks between two looks at what can be forgotten.
 const FORGET_TICKS: u64 = 20;
-
-/// What the journal thread is asked.
-pub(crate) enum Work {
-    Request {
-        reply: ReplyTo,
-        request: Request,
-        /// What it takes of the memory for log that waits, until the turn that takes it has ended.
-        room: OwnedSemaphorePermit,
-    },
-    /// A peer answered a segment's question; `None`: it did not.
-    Fetched {
-        segment: SegmentId,
-        response: Option<Response>,
-    },
-    /// What became of a segment's question for versions.
-    Taken {
-        segment: SegmentId,
-        part: PartId,
-        taken: Taken,
-    },
-    /// A copy that lost something is being mended.
-    Mending {
-        segment: SegmentId,
-        step: MendStep,
-        /// Told once the step is synced, and not refused.
-        done: oneshot::Sender<bool>,
-    },
-    Tick,
-    /// The node ends: what all copies have is let go, and no more turns are taken.
-    End {
-        /// Told once that is synced.
-        done: oneshot::Sender<()>,
-    },
-}
 
 /// Sends a tick now and then. One that finds the queue full is not needed: the thread is busy enough.
 async fn send_ticks(work: mpsc::Sender<Work>) {

@@ -3,6 +3,7 @@
 //! Everything that can be mistaken for something else has a type of its own, prints the way an operator would write it
 //! and orders the way the protocol needs it. This crate depends on nothing.
 
+pub mod checks;
 mod engine;
 mod identity;
 mod page;

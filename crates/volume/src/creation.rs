@@ -3,8 +3,8 @@
 use units::{EngineId, Epoch, GroupId, Lsn, SegmentId, SegmentKind, VolumeId};
 use wire_format::{Member, Request};
 
+use crate::record::segment_kinds::SegmentKinds;
 use crate::record::{GroupRecord, MemberRecord, OpenedTimeline, RECORD_VERSION, VolumeRecord};
-use crate::segment_kinds::SegmentKinds;
 use crate::stripes::Geometry;
 
 /// The reign that imports the first content.

@@ -16,21 +16,23 @@ pub mod growth;
 pub mod heat;
 pub mod holder;
 pub mod membership;
+mod opened;
 mod opening;
 pub mod outright;
 pub mod placement;
 pub mod record;
 pub mod rescue;
 pub mod retention;
-mod segment_kinds;
 mod shipper;
 pub mod stripes;
 
 pub use flush::{FlushParts, FlushTooLong, Share};
-pub use opening::{BeingMade, Opened, Opening, OpeningEffect, OpeningError};
+pub use opened::GroupMembers;
+pub use opened::Opened;
+pub use opening::{BeingMade, Opening, OpeningEffect, OpeningError};
 pub use record::VolumeRecord;
-pub use segment_kinds::SegmentKinds;
-pub use shipper::{CopyStanding, GroupMembers, SMALL_FLUSH_BYTES, Shipper, ShipperEffect, ShipperLimits};
+pub use record::segment_kinds::SegmentKinds;
+pub use shipper::{CopyStanding, SMALL_FLUSH_BYTES, Shipper, ShipperEffect, ShipperLimits};
 
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@
 //! timeline; install it; read the engine's marks. Dying anywhere before the record is changed leaves only a used-up epoch.
 
 mod candidate;
+mod check;
 mod copying;
 mod group;
 mod installing;
@@ -13,20 +14,18 @@ mod replacing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorum::Membership;
 use timeline::Path;
-use units::{Epoch, GroupId, Lsn, Position, SegmentId};
+use units::{Epoch, GroupId, Position, SegmentId};
 use wire_format::Member;
 use wire_format::message::{HeldFlush, Promised, Refusal, Request, Response};
 
+use crate::opened::Opened;
+use crate::record::{GroupRecord, RecordError, VolumeRecord};
 use candidate::Candidate;
 use copying::{Context, Copy};
 use group::Group;
-pub use replacing::BeingMade;
 
-use crate::GroupMembers;
-use crate::record::{GroupRecord, RecordError, VolumeRecord};
+pub use replacing::BeingMade;
 
 /// How long more than three answers are waited for: the more answer, the fewer copies have to be made.
 const ALL_ANSWERS_PAUSE: Duration = Duration::from_millis(20);
@@ -61,27 +60,6 @@ pub enum OpeningEffect {
     CompareAndSwap(VolumeRecord),
     /// The volume is open.
     Opened(Box<Opened>),
-}
-
-/// An open volume.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Opened {
-    /// The record as it is now.
-    pub record: VolumeRecord,
-    /// The path of timelines, this reign last.
-    pub path: Path,
-    /// Group 0's copies: all of both lists, if its membership is joint.
-    pub members: Vec<Member>,
-    /// Which of them count.
-    pub membership: Membership,
-    /// The other groups. Of those that were looked at it is known where they end.
-    pub others: Vec<GroupMembers>,
-    /// The recovered end: the reign begins here.
-    pub branch: Lsn,
-    /// The last flush of the history: the first one of this reign links to it.
-    pub last: Position,
-    /// The engine's marks as of the branch.
-    pub marks: Bytes,
 }
 
 /// Why the volume was not opened.
@@ -240,6 +218,7 @@ impl Opening {
             copy.begin(true);
             self.greet(segment, effects);
         }
+        self.check();
     }
 
     /// Asks for the promise, or once the record is changed tells the path.
@@ -276,6 +255,7 @@ impl Opening {
         self.ask_no_longer(segment);
         self.copy_on(effects);
         self.ask_marks(effects);
+        self.check();
     }
 
     /// If `segment` was asked for the marks, it will not tell them.
@@ -298,6 +278,7 @@ impl Opening {
         }
         self.copy_on(effects);
         self.ask_marks(effects);
+        self.check();
         Ok(())
     }
 
@@ -438,7 +419,9 @@ impl Opening {
             }
             _ => {}
         }
-        self.tick(now, effects)
+        let outcome = self.tick(now, effects);
+        self.check();
+        outcome
     }
 
     fn promised(&mut self, segment: SegmentId, promised: Promised) -> Result<(), OpeningError> {

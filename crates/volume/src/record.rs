@@ -3,6 +3,8 @@
 //! Changed only by compare-and-swap on its revision, by the holder of the taken epoch. It is small JSON text, so that a
 //! person can read it in an emergency; ids and LSNs are strings as everywhere else.
 
+pub(crate) mod segment_kinds;
+
 use quorum::{COPIES_COUNT, FULL_COPIES_MIN, Membership};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -10,7 +12,7 @@ use timeline::{Branch, InvalidPath, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::Member;
 
-use crate::segment_kinds::SegmentKinds;
+use crate::record::segment_kinds::SegmentKinds;
 use crate::stripes::Geometry;
 
 /// Version of the record.

@@ -11,6 +11,7 @@
 
 mod announcing;
 mod answers;
+mod check;
 mod copy;
 mod gathering;
 mod group;
@@ -27,10 +28,10 @@ use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use wire_format::Member;
 use wire_format::message::{Refusal, Request};
 
+use crate::opened::GroupMembers;
+use crate::{FlushParts, FlushTooLong, Opened};
 use copy::{Copy, Flights};
 use group::Group;
-
-use crate::{FlushParts, FlushTooLong, Opened};
 
 /// How long a copy that refused or did not take a message is left alone.
 const STALL_PAUSE: Duration = Duration::from_millis(500);
@@ -112,20 +113,6 @@ impl CopyStanding {
     pub fn counts(&self) -> bool {
         self.live && self.vouches
     }
-}
-
-/// A group that exists when a reign begins.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct GroupMembers {
-    /// Its number.
-    pub group: GroupId,
-    /// Which of its copies count.
-    pub membership: Membership,
-    /// All of them.
-    pub members: Vec<Member>,
-    /// Its last batch in this history, to which the next one links, if it is known: as after an opening for the groups that
-    /// it had to look at. `None`: its copies will tell when it is first used.
-    pub last: Option<Position>,
 }
 
 /// The writer's side of one volume in one reign.
@@ -237,6 +224,7 @@ impl Shipper {
             .extend(copies.iter().map(|copy| (copy.member.segment, members.group)));
         let group = Group::new(members.group, members.membership, copies, members.last);
         self.others.insert(members.group, group);
+        self.check();
     }
 
     fn copies_of(&mut self, members: Vec<Member>) -> Vec<Copy> {

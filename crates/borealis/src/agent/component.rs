@@ -14,6 +14,8 @@ use crate::layout::{Cluster, Layout};
 use crate::role::REPLACED;
 use crate::setup::arrival::mark_storage_running;
 use crate::setup::ports::is_taken;
+use crate::surface::daemon::Kind;
+use crate::surface::word;
 
 /// A daemon that lived so long was sound: its death is not one of a row.
 const SOUND_AFTER: Duration = Duration::from_secs(10);
@@ -51,9 +53,9 @@ impl Launcher {
         Launcher { program, cache }
     }
 
-    fn command(&self, kind: &str) -> Command {
+    fn command(&self, kind: Kind) -> Command {
         let mut command = Command::new(&self.program);
-        for (variable, file) in self.cache.iter().filter(|_| kind == "instance") {
+        for (variable, file) in self.cache.iter().filter(|_| kind == Kind::Instance) {
             command.env(
                 variable,
                 format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd()),
@@ -74,7 +76,7 @@ pub(crate) enum End {
 
 /// A daemon.
 pub(crate) struct Component {
-    pub(crate) kind: &'static str,
+    pub(crate) kind: Kind,
     pub(crate) name: String,
     /// It is to stay down.
     pub(crate) stopped: bool,
@@ -94,7 +96,7 @@ pub(crate) struct Component {
 
 impl Component {
     /// A daemon as an earlier agent may have left it.
-    pub(crate) fn adopt(layout: &Layout, kind: &'static str, name: &str, stopped: bool) -> Component {
+    pub(crate) fn adopt(layout: &Layout, kind: Kind, name: &str, stopped: bool) -> Component {
         let process = Process::from_file(&layout.pid_file(name), layout.directory());
         if let Some(process) = &process {
             tracing::info!(name, pid = process.pid(), "process.adopt");
@@ -128,7 +130,7 @@ impl Component {
         if let Some(child) = &mut self.child
             && let Ok(Some(status)) = child.try_wait()
         {
-            let replaced = self.kind == "instance" && status.code() == Some(i32::from(REPLACED));
+            let replaced = self.kind == Kind::Instance && status.code() == Some(i32::from(REPLACED));
             ended = Some(if replaced { End::Replaced } else { End::Died });
             tracing::warn!(name = %self.name, %status, "process.end");
             self.child = None;
@@ -204,7 +206,7 @@ impl Component {
         let errors = std::fs::File::create(layout.error_file(&self.name)).context("its file for standard error")?;
         let child = launcher
             .command(self.kind)
-            .args(["role", self.kind, &self.name, "--dir"])
+            .args(["role", &word(&self.kind), &self.name, "--dir"])
             .arg(layout.directory())
             .envs(ALLOCATOR)
             .current_dir(layout.directory())

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, flock};
-use serde::{Deserialize, Serialize};
 use supervision::Process;
+use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -25,6 +25,9 @@ use crate::role::metrics_address;
 use crate::setup;
 use crate::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use crate::setup::ports::replace_taken;
+use crate::surface::daemon::Kind;
+use crate::surface::order::{Answer, Order};
+use crate::surface::word;
 use component::{Component, End, Launcher};
 
 /// How often the daemons are looked at. The death of its own children the agent hears at once.
@@ -36,43 +39,6 @@ pub const ORDERS_MAX: usize = 16;
 pub const ORDER_BYTES_MAX: u64 = 64 << 10;
 /// How long somebody may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
-
-/// What the agent is asked, one line of JSON.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Order {
-    /// `kill`, `stop`, `start`, `pause`, `az-fail`, `az-restore`, `failover`, `storage-add`,
-    /// `storage-remove`, `down` or `list`.
-    pub order: String,
-    /// Whom it concerns.
-    pub name: String,
-}
-
-/// What it answers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Answer {
-    /// Done; something to tell the person.
-    Done(String),
-    /// The daemons.
-    List(Vec<Listed>),
-    /// Not done.
-    Failed(String),
-}
-
-/// A daemon, as the agent sees it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Listed {
-    /// Its name.
-    pub name: String,
-    /// Its process, if it lives.
-    pub pid: Option<u32>,
-    /// It was paused.
-    pub paused: bool,
-    /// It is to stay down.
-    pub stopped: bool,
-    /// It was started and died young, several times in a row.
-    pub failing: bool,
-}
 
 /// The agent's state.
 pub(crate) struct Agent {
@@ -108,21 +74,21 @@ impl Agent {
             failing_over: false,
             cluster,
         };
-        agent.add("control", "control");
+        agent.add(Kind::Control, "control");
         let storage: Vec<String> = agent.cluster.storage.iter().map(|node| node.name.clone()).collect();
-        storage.iter().for_each(|name| agent.add("storage", name));
+        storage.iter().for_each(|name| agent.add(Kind::Storage, name));
         for instance in agent.cluster.instances.clone() {
             // A writer that was replaced while it was paused: it must be known, to be woken or killed.
             if !instance.retired || Process::from_file(&layout.pid_file(&instance.name), layout.directory()).is_some() {
-                agent.add("instance", &instance.name);
+                agent.add(Kind::Instance, &instance.name);
             }
         }
-        agent.add("proxy", "proxy");
+        agent.add(Kind::Proxy, "proxy");
         agent.choose_metrics_address("agent");
         Ok(agent)
     }
 
-    pub(crate) fn add(&mut self, kind: &'static str, name: &str) {
+    pub(crate) fn add(&mut self, kind: Kind, name: &str) {
         self.choose_metrics_address(name);
         let stopped = self.cluster.stopped.iter().any(|stopped| stopped == name);
         self.components
@@ -146,7 +112,7 @@ impl Agent {
             let ended = component.look(now);
             if ended.is_some()
                 && component.stopped
-                && component.kind == "storage"
+                && component.kind == Kind::Storage
                 && let Err(error) = mark_storage_at_rest(&self.layout, &self.cluster, &component.name)
             {
                 tracing::error!(name = %component.name, "directory.unmark: a copy of it will be refused: {error:#}");
@@ -242,7 +208,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let address = metrics_address(&agent.borrow().cluster, "agent")?;
     let measured = telemetry::metrics::serve(address, metrics::AGENT, |scrape| {
-        metrics::look_up(&agent.borrow(), scrape);
+        look_up(&agent.borrow(), scrape);
     });
     tokio::pin!(measured);
     loop {
@@ -297,4 +263,15 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, has_place: boo
     text.push(b'\n');
     writer.write_all(&text).await?;
     Ok(())
+}
+
+/// How the daemons are just now.
+fn look_up(agent: &Agent, scrape: &mut Scrape) {
+    for component in &agent.components {
+        let labels = [component.name.as_str(), &word(&component.kind)];
+        scrape.set(&metrics::DAEMON_UP, &labels, u64::from(component.is_alive()));
+        let is_failing = component.is_failing(agent.began.elapsed());
+        scrape.set(&metrics::DAEMON_FAILING, &labels, u64::from(is_failing));
+        scrape.set(&metrics::DAEMON_STARTS, &labels, component.starts);
+    }
 }

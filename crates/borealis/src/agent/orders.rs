@@ -10,10 +10,12 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;
 
-use super::{Agent, Answer, Listed, Order, storage};
-use crate::command::status::instance_status;
+use super::{Agent, storage};
+use crate::asking::instance_status;
 use crate::layout::InstanceEntry;
 use crate::setup;
+use crate::surface::daemon::{Kind, Listed};
+use crate::surface::order::{Answer, Order, Verb};
 
 /// How long a daemon may take to end by itself before it is killed. An instance's PostgreSQL has a limit of its own.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
@@ -32,19 +34,18 @@ pub(super) type Shared = Rc<RefCell<Agent>>;
 
 pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
     let name = order.name.as_str();
-    match order.order.as_str() {
-        "list" => Ok(Answer::List(list(&agent.borrow()))),
-        "kill" => kill(agent, name).await,
-        "stop" => stop(agent, name).await,
-        "start" => start(agent, name),
-        "pause" => pause(agent, name).await,
-        "az-fail" => zone(agent, name, true),
-        "az-restore" => zone(agent, name, false),
-        "failover" => failover(agent).await,
-        "storage-add" => storage::add(agent, name),
-        "storage-remove" => storage::remove(agent, name).await,
-        "down" => down(agent).await,
-        other => bail!("there is no order {other}"),
+    match order.verb {
+        Verb::List => Ok(Answer::List(list(&agent.borrow()))),
+        Verb::Kill => kill(agent, name).await,
+        Verb::Stop => stop(agent, name).await,
+        Verb::Start => start(agent, name),
+        Verb::Pause => pause(agent, name).await,
+        Verb::AzFail => zone(agent, name, true),
+        Verb::AzRestore => zone(agent, name, false),
+        Verb::Failover => failover(agent).await,
+        Verb::StorageAdd => storage::add(agent, name),
+        Verb::StorageRemove => storage::remove(agent, name).await,
+        Verb::Down => down(agent).await,
     }
 }
 
@@ -110,13 +111,10 @@ async fn kill(agent: &Shared, name: &str) -> Result<Answer> {
         let status = instance_status(&layout, &resolved)
             .await
             .with_context(|| format!("{resolved} does not answer\nhint:  `borealis logs {resolved}` shows why"))?;
-        let pid = status["postmaster_pid"]
-            .as_u64()
+        let pid = status
+            .postmaster_pid
             .context("its PostgreSQL is not running\nhint:  `borealis status` shows what it is doing")?;
-        let postmaster = u32::try_from(pid)
-            .ok()
-            .and_then(Process::of)
-            .context("its PostgreSQL is gone")?;
+        let postmaster = Process::of(pid).context("its PostgreSQL is gone")?;
         postmaster.signal(Signal::KILL)?;
         return Ok(Answer::Done(format!("killed the postmaster of {resolved} (pid {pid})")));
     }
@@ -153,7 +151,7 @@ fn limit_of(agent: &Agent, name: &str) -> Duration {
     let is_instance = agent
         .components
         .iter()
-        .any(|component| component.name == name && component.kind == "instance");
+        .any(|component| component.name == name && component.kind == Kind::Instance);
     if is_instance { INSTANCE_STOP_LIMIT } else { STOP_LIMIT }
 }
 
@@ -265,7 +263,7 @@ async fn fail_over(agent: &Shared) -> Result<Answer> {
     if let Some(running) = replaced.and_then(|component| component.process().filter(|_| !component.paused)) {
         running.signal_tree(Signal::KILL)?;
     }
-    agent.add("instance", &entry.name);
+    agent.add(Kind::Instance, &entry.name);
     Ok(Answer::Done(format!("{} takes over from {old}", entry.name)))
 }
 
@@ -286,10 +284,9 @@ async fn name_writer(control: &Client, entry: &InstanceEntry) -> Result<()> {
     }
 }
 
-/// Writer first, so that it can ship what it has; storage next; what the others need last.
 async fn down(agent: &Shared) -> Result<Answer> {
     agent.borrow_mut().going_down = true;
-    for kind in ["instance", "proxy", "storage", "control"] {
+    for kind in Kind::IN_ORDER_OF_STOPPING {
         let running: Vec<(Process, Duration)> = {
             let agent = agent.borrow();
             let of_kind = agent.components.iter().filter(|component| component.kind == kind);

@@ -4,10 +4,11 @@ use anyhow::{Context, Result, bail};
 use control_plane::Client;
 use control_plane::message::StorageWish;
 
-use super::Answer;
 use super::orders::{Shared, stop};
-use crate::command::storage::{copies_on, record};
+use crate::asking::{copies_on, record};
 use crate::setup;
+use crate::surface::daemon::Kind;
+use crate::surface::order::Answer;
 
 /// Starts one more.
 pub(super) fn add(agent: &Shared, zone: &str) -> Result<Answer> {
@@ -15,7 +16,7 @@ pub(super) fn add(agent: &Shared, zone: &str) -> Result<Answer> {
     let layout = agent.layout.clone();
     let entry = setup::add_storage(&layout, &mut agent.cluster, zone)?;
     agent.cluster.store(&layout)?;
-    agent.add("storage", &entry.name);
+    agent.add(Kind::Storage, &entry.name);
     Ok(Answer::Done(format!(
         "{} is being started in zone {}: a spare, until a copy moves to it",
         entry.name, entry.zone

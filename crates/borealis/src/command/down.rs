@@ -8,13 +8,13 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use supervision::Process;
 
-use crate::agent::Answer;
 use crate::command::ask_agent;
 use crate::layout::{Cluster, Layout};
 use crate::setup::arrival::mark_at_rest;
+use crate::surface::daemon::Kind;
+use crate::surface::order::{Answer, Verb};
+use crate::surface::word;
 
-/// What is stopped after what: the writer first, so that it can ship what it has, and control last.
-const ORDER: [&str; 4] = ["instance", "proxy", "storage", "control"];
 /// How long daemons of one kind may take to end by themselves. The writer's PostgreSQL has a limit of its own within it.
 const INSTANCE_LIMIT: Duration = Duration::from_secs(30);
 const LIMIT: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
     let Some(agent) = Process::from_file(&layout.pid_file("agent"), layout.directory()) else {
         return without_agent(layout, &cluster);
     };
-    match ask_agent(layout, "down", "")? {
+    match ask_agent(layout, Verb::Down, "")? {
         Answer::Done(text) => {
             wait_for_the_end(agent);
             println!("{text}");
@@ -55,9 +55,9 @@ fn without_agent(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
         println!("the cluster in {} is not running", layout.directory().display());
         return Ok(ExitCode::SUCCESS);
     }
-    for kind in ORDER {
-        let limit = if kind == "instance" { INSTANCE_LIMIT } else { LIMIT };
-        let of_kind = left.iter().filter(|(name, _)| name.starts_with(kind));
+    for kind in Kind::IN_ORDER_OF_STOPPING {
+        let limit = if kind == Kind::Instance { INSTANCE_LIMIT } else { LIMIT };
+        let of_kind = left.iter().filter(|(name, _)| name.starts_with(&word(&kind)));
         end(&of_kind.map(|(_, process)| *process).collect::<Vec<_>>(), limit)?;
     }
     if super::up::living(layout)?.is_empty() {

@@ -13,7 +13,7 @@ use node_link::Caller;
 use tokio::task::LocalSet;
 use units::Lsn;
 
-use crate::command::status::credentials;
+use crate::asking::credentials;
 use crate::layout::{Cluster, Layout};
 
 /// How often it is told how far the export is.
@@ -48,7 +48,7 @@ pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
     let control = Client::new(&layout.control_socket());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let exported = LocalSet::new().block_on(&runtime, async {
-        let record = super::storage::record(&control).await?;
+        let record = crate::asking::record(&control).await?;
         let record = record.context("there is no volume yet")?;
         let mut told = Instant::now();
         let mut tell = |from: Lsn, at: Lsn, to: Lsn| {

@@ -21,14 +21,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use crate::agent::{Answer, Order};
 use crate::layout::{Cluster, FORMAT_VERSION, Layout};
+use crate::surface::order::{Answer, Order, Verb};
 
 /// How long the agent may take for an order: stopping everything without a quorum takes longest.
 const ANSWER_LIMIT: Duration = Duration::from_secs(90);
 
 /// Gives the agent an order.
-pub fn ask_agent(layout: &Layout, order: &str, name: &str) -> Result<Answer> {
+pub fn ask_agent(layout: &Layout, verb: Verb, name: &str) -> Result<Answer> {
     let socket = layout.agent_socket();
     let mut stream = match UnixStream::connect(&socket) {
         Ok(stream) => stream,
@@ -41,7 +41,7 @@ pub fn ask_agent(layout: &Layout, order: &str, name: &str) -> Result<Answer> {
     };
     stream.set_read_timeout(Some(ANSWER_LIMIT))?;
     let order = Order {
-        order: order.to_owned(),
+        verb,
         name: name.to_owned(),
     };
     let mut line = serde_json::to_vec(&order)?;
@@ -55,9 +55,9 @@ pub fn ask_agent(layout: &Layout, order: &str, name: &str) -> Result<Answer> {
 }
 
 /// An order that is answered with a sentence.
-pub fn order(layout: &Layout, order: &str, name: &str) -> Result<ExitCode> {
+pub fn order(layout: &Layout, verb: Verb, name: &str) -> Result<ExitCode> {
     Cluster::load(layout)?;
-    match ask_agent(layout, order, name)? {
+    match ask_agent(layout, verb, name)? {
         Answer::Done(text) => {
             println!("{text}");
             Ok(ExitCode::SUCCESS)
@@ -76,7 +76,7 @@ pub fn failover(layout: &Layout, to: Option<&str>) -> Result<ExitCode> {
             "{name} is no reader: the cluster has none, its writer is {writer}\nhint:  leave --to away, and a new writer is started"
         );
     }
-    order(layout, "failover", "")
+    order(layout, Verb::Failover, "")
 }
 
 /// Versions of this build and of what it reads.

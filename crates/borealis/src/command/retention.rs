@@ -4,9 +4,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use compute::status::Role;
 use control_plane::Client;
 
-use crate::command::status::instance_status_blocking;
+use crate::asking::instance_status_blocking;
 use crate::layout::{Cluster, Layout};
 
 /// How long the writer may take to keep another window: it asks the control process every second.
@@ -26,7 +27,7 @@ pub fn run(layout: &Layout, seconds: Option<u64>) -> Result<ExitCode> {
 fn show(layout: &Layout) -> Result<()> {
     let control = Client::new(&layout.control_socket());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let record = runtime.block_on(super::storage::record(&control))?;
+    let record = runtime.block_on(crate::asking::record(&control))?;
     let record = record.context("there is no volume yet")?;
     println!("{}", words(record.retention_seconds));
     Ok(())
@@ -58,8 +59,8 @@ fn kept_seconds(layout: &Layout) -> Result<Option<u64>> {
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
     Ok(status
-        .filter(|status| status["role"] == "writer")
-        .and_then(|status| status["retention_seconds"].as_u64()))
+        .filter(|status| status.role == Some(Role::Writer))
+        .map(|status| status.retention_seconds))
 }
 
 fn words(seconds: u64) -> String {

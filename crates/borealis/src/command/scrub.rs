@@ -8,7 +8,7 @@ use node_link::Credentials;
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
-use crate::command::status::{ask_node, credentials};
+use crate::asking::{ask_node, credentials};
 use crate::layout::{Cluster, Layout, StorageEntry};
 
 /// How often it is looked how far a pass is.

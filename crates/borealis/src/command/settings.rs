@@ -14,7 +14,7 @@ use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles}
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
 use compute_postgresql::user_settings;
 
-use crate::command::status::instance_status_blocking;
+use crate::asking::instance_status_blocking;
 use crate::layout::{Cluster, Layout};
 
 /// What `--help` teaches.
@@ -100,7 +100,7 @@ fn failure(layout: &Layout, cluster: &Cluster, files: &SettingsFiles) -> Result<
     let status = cluster
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
-    let said = status.and_then(|status| Some(status["failure"].as_str()?.to_owned()));
+    let said = status.and_then(|status| status.failure);
     Ok(said.map(|said| said.split("\nhint:").next().unwrap_or_default().to_owned()))
 }
 

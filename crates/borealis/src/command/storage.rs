@@ -9,14 +9,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
 use control_plane::message::{Fleet, StorageNode, StorageWish};
 use serde_json::{Value, json};
-use volume::VolumeRecord;
 
-use crate::command::status::instance_status;
+use crate::asking::{copies_on, instance_status, record};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
+use crate::surface::order::Verb;
 
 /// How often it is looked how far something is.
 const POLL: Duration = Duration::from_millis(200);
@@ -95,15 +96,15 @@ pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
     let control = Client::new(&layout.control_socket());
     match command {
         StorageCommand::List { json } => runtime.block_on(list(&cluster, &control, json)),
-        StorageCommand::Add { zone } => order(layout, "storage-add", zone.as_deref().unwrap_or_default()),
+        StorageCommand::Add { zone } => order(layout, Verb::StorageAdd, zone.as_deref().unwrap_or_default()),
         StorageCommand::Replace { name, no_wait } => {
             check_name(&cluster, &name)?;
-            ask_agent(layout, "list", "")?;
+            ask_agent(layout, Verb::List, "")?;
             runtime.block_on(replace(layout, &control, &name, !no_wait))
         }
         StorageCommand::Drain { name, no_wait } => {
             check_name(&cluster, &name)?;
-            ask_agent(layout, "list", "")?;
+            ask_agent(layout, Verb::List, "")?;
             runtime.block_on(drain(layout, &control, &name, !no_wait))
         }
         StorageCommand::Keep { name } => {
@@ -118,7 +119,7 @@ pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
         }
         StorageCommand::Remove { name } => {
             check_name(&cluster, &name)?;
-            order(layout, "storage-remove", &name)
+            order(layout, Verb::StorageRemove, &name)
         }
     }
 }
@@ -144,21 +145,6 @@ async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
     told.map_err(|error| {
         anyhow::anyhow!("{error}\nhint:  a storage node is known once it was started: `borealis start {name}`")
     })
-}
-
-/// The volume's record; `None` before there is a volume.
-pub async fn record(control: &Client) -> Result<Option<VolumeRecord>> {
-    let stored = control.read().await.context("read the volume's record")?;
-    let text = stored.record.as_deref();
-    let record = text.map(VolumeRecord::parse).transpose();
-    record.context("the volume's record")
-}
-
-/// The copies on a node, of every list, by their identities.
-pub fn copies_on(record: &VolumeRecord, name: &str) -> BTreeSet<String> {
-    let members = record.groups.iter().flat_map(|group| group.all_members());
-    let on_node = members.filter(|member| member.node == name);
-    on_node.map(|member| member.segment.to_string()).collect()
 }
 
 /// What is wanted of a node, in one word.
@@ -316,10 +302,10 @@ async fn watch(
         }
         let cluster = Cluster::load(layout)?;
         let status = match cluster.writer() {
-            Some(writer) => instance_status(layout, &writer.name).await.unwrap_or(Value::Null),
-            None => Value::Null,
+            Some(writer) => instance_status(layout, &writer.name).await.unwrap_or_default(),
+            None => InstanceStatus::default(),
         };
-        let lines = progress(&status, name);
+        let lines = progress(&status.changes, name);
         if !lines.is_empty() {
             heard_at = Instant::now();
         }
@@ -328,8 +314,7 @@ async fn watch(
                 println!("  {line}");
             }
         }
-        let mut waiting = status["without_spare"].as_array().into_iter().flatten();
-        let waits = waiting.any(|node| node.as_str() == Some(name));
+        let waits = status.without_spare.iter().any(|node| node == name);
         waits_since = waits.then(|| waits_since.unwrap_or_else(Instant::now));
         if waits_since.is_some_and(|since| SPARE_LIMIT < since.elapsed()) {
             let fleet = fleet(control).await?;
@@ -352,23 +337,18 @@ async fn watch(
 }
 
 /// What the writer does for a node's copies, a line each. Tenths, so that long copies tell something now and then.
-fn progress(status: &Value, name: &str) -> Vec<String> {
-    let changes = status["changes"].as_array().into_iter().flatten();
-    let of_node = changes.filter(|change| change["leaving"].as_str() == Some(name));
-    let line = |change: &Value| {
-        let number = |name: &str| change[name].as_u64().unwrap_or(0);
-        let (copied, expected) = (number("copied_bytes"), number("copied_bytes_expected"));
+fn progress(changes: &[ChangeStatus], name: &str) -> Vec<String> {
+    let of_node = changes.iter().filter(|change| change.leaving == name);
+    let line = |change: &ChangeStatus| {
+        let (copied, expected) = (change.copied_bytes, change.copied_bytes_expected);
         let share = match (10 * copied).checked_div(expected) {
             Some(tenths) => format!(", {} % of {} MiB", 10 * tenths.min(10), expected.div_ceil(MIB)),
             None => String::new(),
         };
-        let text = |name: &str| change[name].as_str().unwrap_or_default().to_owned();
-        let why = change["why"].as_str().map_or(String::new(), |why| format!(" ({why})"));
+        let why = change.why.as_ref().map_or(String::new(), |why| format!(" ({why})"));
         format!(
             "group {}, from {name} to {}: {}{share}{why}",
-            number("group"),
-            text("joining"),
-            text("activity")
+            change.group, change.joining, change.activity
         )
     };
     of_node.map(line).collect()
@@ -380,11 +360,16 @@ mod tests {
 
     #[test]
     fn progress_is_told_of_the_asked_node_in_tenths() {
-        let change = |leaving: &str, copied: u64, expected: u64| {
-            json!({ "group": 3, "leaving": leaving, "joining": "storage-7", "activity": "copying",
-                    "copied_bytes": copied, "copied_bytes_expected": expected })
+        let change = |leaving: &str, copied_bytes, copied_bytes_expected| ChangeStatus {
+            group: 3,
+            leaving: leaving.to_owned(),
+            joining: "storage-7".to_owned(),
+            activity: "copying".to_owned(),
+            copied_bytes,
+            copied_bytes_expected,
+            why: None,
         };
-        let status = json!({ "changes": [change("storage-3", 29 * MIB, 100 * MIB), change("storage-4", 0, 0)] });
+        let status = [change("storage-3", 29 * MIB, 100 * MIB), change("storage-4", 0, 0)];
         assert_eq!(
             progress(&status, "storage-3"),
             ["group 3, from storage-3 to storage-7: copying, 20 % of 100 MiB"]
@@ -393,7 +378,7 @@ mod tests {
             progress(&status, "storage-4"),
             ["group 3, from storage-4 to storage-7: copying"]
         );
-        assert!(progress(&status, "storage-5").is_empty() && progress(&Value::Null, "storage-3").is_empty());
+        assert!(progress(&status, "storage-5").is_empty());
     }
 
     #[test]

@@ -16,18 +16,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use compute::status::InstanceState;
 use rustix::process::Signal;
 use supervision::Process;
 use volume::SegmentKinds;
 
-use crate::agent::Answer;
+use crate::asking::instance_status_blocking;
 use crate::command::psql::answers;
-use crate::command::status::instance_status_blocking;
 use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
 use crate::command::{ask_agent, environment};
-use crate::layout::{Cluster, Layout, POSTGRESQL_BIN, Ports, remove_file};
+use crate::files::remove_file;
+use crate::layout::{Cluster, Layout, POSTGRESQL_BIN, Ports};
 use crate::setup::arrival::{self, Arrival};
 use crate::setup::{self, Division, ports};
+use crate::surface::order::{Answer, Verb};
 
 /// How long a start may go on without a word of what it is doing now.
 const READY_LIMIT: Duration = Duration::from_secs(120);
@@ -207,8 +209,8 @@ fn try_again(layout: &Layout) -> Result<()> {
     let status = cluster
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
-    let failed = status.filter(|status| status["failure"].is_string());
-    let pid = failed.and_then(|status| u32::try_from(status["process_pid"].as_u64()?).ok());
+    let failed = status.filter(|status| status.failure.is_some());
+    let pid = failed.map(|status| status.process_pid);
     // Its agent starts it again at once.
     pid.and_then(Process::of).map_or(Ok(()), end_at_once)
 }
@@ -271,7 +273,7 @@ fn is_starting(layout: &Layout) -> bool {
     let status = cluster
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
-    status.is_none_or(|status| status["state"] != "available")
+    status.is_none_or(|status| status.state != InstanceState::Available)
 }
 
 fn check_port(port: u16) -> Result<()> {
@@ -360,7 +362,7 @@ fn wait_until_ready(layout: &Layout, interrupted: impl Fn() -> bool) -> Result<b
             .writer()
             .context("no instance is the writer\nhint:  `borealis failover` starts a new one")?;
         if let Some(status) = instance_status_blocking(layout, &writer.name) {
-            let activity = status["activity"].as_str().unwrap_or_default();
+            let activity = status.activity.as_str();
             if activity != told && !activity.is_empty() {
                 println!("  {}", activity.lines().next().unwrap_or_default());
                 attempts += u32::from(activity.starts_with("starting again"));
@@ -368,15 +370,15 @@ fn wait_until_ready(layout: &Layout, interrupted: impl Fn() -> bool) -> Result<b
                 deadline = Instant::now() + READY_LIMIT;
                 systemd::wait_on(READY_LIMIT);
             }
-            if let Some(failure) = status["failure"].as_str() {
+            if let Some(failure) = &status.failure {
                 // Nobody but a person can put that right.
                 bail!("{failure}");
             }
-            if status["state"] == "available" && answers(cluster.port)? {
+            if status.state == InstanceState::Available && answers(cluster.port)? {
                 return Ok(true);
             }
         }
-        let Answer::List(listed) = ask_agent(layout, "list", "")? else {
+        let Answer::List(listed) = ask_agent(layout, Verb::List, "")? else {
             bail!("an answer to another order");
         };
         let failing = listed.iter().find(|one| one.failing);

@@ -15,8 +15,8 @@ use wire_format::versions::Extent;
 
 use super::{file_name, read_at};
 use crate::cache::Cache;
+use crate::error::ReadError;
 use crate::key::Key;
-use crate::read::ReadError;
 
 /// Blocks whose entries are read together. Few in tests, so that small layers have many parts.
 const PART_BLOCKS: usize = if cfg!(test) { 3 } else { 128 };

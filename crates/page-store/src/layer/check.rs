@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use io::Disk;
 
 use super::{BlockEntry, FOOTER_BYTES, Layer, file_name, read_error};
+use crate::error::ReadError;
 use crate::key::Key;
-use crate::layer_writer::{CheckedRun, LayerWriter};
-use crate::read::ReadError;
+use crate::layer::writer::{CheckedRun, LayerWriter};
 
 /// Bytes that are read at once where everything is read.
 const CHECKED_AT_ONCE: u64 = 256 << 10;

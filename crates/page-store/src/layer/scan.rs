@@ -7,8 +7,8 @@ use wire_format::versions::Extent;
 
 use super::{BlockEntry, Layer, Walk, file_name, read_at, unpack, unpacked_bytes};
 use crate::block::{Entries, entries};
+use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::read::ReadError;
 
 /// Bytes that are read at once where blocks follow each other.
 const READ_BYTES: u64 = 128 << 10;

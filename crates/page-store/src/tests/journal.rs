@@ -373,3 +373,12 @@ fn what_a_waiting_copy_does_not_need_leaves_the_journal() {
     assert!(left <= config().journal_retained_bytes_max, "{left} of {pinned} bytes");
     assert!(pages(&world) == before, "the versions are in layers");
 }
+
+#[test]
+#[should_panic(expected = "the last file ends where the journal does")]
+fn an_end_that_the_files_do_not_know_of_is_found_by_the_next_step() {
+    let mut world = World::new();
+    appended(&mut world, 1);
+    world.store.journal.lock().end += 1;
+    world.store.sync().expect("the disk is sound");
+}

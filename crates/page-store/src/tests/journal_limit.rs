@@ -53,7 +53,7 @@ fn a_long_merge_does_not_keep_journal_files_that_nobody_needs() {
         let progress = world.store.maintain(&|| {
             keys.set(keys.get() + 1);
             // Who appends may have to write a table out, and this may be called by somebody who does.
-            let is_free = world.store.writing.try_lock().is_ok();
+            let is_free = world.store.writing.is_free();
             if is_free && LONG < keys.get() && keys.get().is_multiple_of(4) {
                 append(&world.store, &world.path, BUSY, &busy, 10);
                 most.set(world.store.status().journal_bytes.max(most.get()));

@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError};
 
 use wire_format::message::VersionsAsked;
 
+use crate::error::ReadError;
 use crate::key::{Key, Version};
 use crate::layer::Layer;
-use crate::read::ReadError;
 use crate::segment_store::SegmentStore;
 
 /// Bytes that a version in a table takes besides its content, about.

@@ -8,9 +8,9 @@ use wire_format::message::VersionsAsked;
 
 use super::End;
 use super::runs::{Runs, Wanted};
+use crate::error::ReadError;
 use crate::key::{Key, Version};
 use crate::layer::Scan;
-use crate::read::ReadError;
 use crate::segment_store::{SegmentStore, order};
 
 /// Where versions of the key come from, in the order of their positions.

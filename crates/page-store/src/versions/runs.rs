@@ -6,9 +6,9 @@ use wire_format::message::VersionsAsked;
 use wire_format::versions::{BlockName, Run};
 
 use super::cut::{TableVersions, WantedLayer};
+use crate::error::ReadError;
 use crate::key::{Key, Version};
 use crate::layer::{BlockEntry, Layer, pack};
-use crate::read::ReadError;
 use crate::segment_store::order;
 
 /// Bytes of versions in a block before it is closed.

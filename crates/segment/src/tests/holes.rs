@@ -127,3 +127,12 @@ fn a_lost_answer_is_waited_for_only_a_few_round_trips() {
     }
     assert!((15..=40).contains(&questions), "{questions} questions in 100 s");
 }
+
+#[test]
+#[should_panic(expected = "as far as its batches follow each other")]
+fn a_complete_position_that_stays_behind_is_found_by_the_next_step() {
+    let mut copy = Copy::new();
+    copy.append(1, batch(1, 10, Position::ZERO));
+    copy.segment.fall_back_to(Position::ZERO);
+    copy.segment.synced();
+}

@@ -7,25 +7,24 @@ use engine::Engine;
 use segment::Segment;
 use units::{GroupId, Lsn, Position, SegmentKind, VolumeId};
 use volume::fleet::Fleet;
-use volume::growth;
 use volume::placement::Wish;
 use volume::record::MemberRecord;
-use volume::{GroupMembers, Shipper, ShipperLimits, VolumeRecord, creation};
+use volume::{GroupMembers, Shipper, ShipperLimits, VolumeRecord, creation, growth};
 
 use super::{FAULTS_FROM, NODES, SPARES, World, storage_node};
 use crate::Broken;
 use crate::checker::Checker;
 use crate::disk::Disk;
-use crate::event::Event;
 use crate::layout::Layout;
 use crate::metadata::Metadata;
 use crate::mistakes::Focus;
-use crate::node::Node;
 use crate::random::Random;
 use crate::tally::Tally;
-use crate::toy::Toy;
+use crate::toy::{FLUSH_BYTES, Toy};
 use crate::weather::Weather;
-use crate::writer::{FLUSH_BYTES, Stage, Writer};
+use crate::world::event::Event;
+use crate::world::node::Node;
+use crate::world::writer::{Stage, Writer};
 
 impl World {
     /// A new volume, with its first writer.

@@ -2,6 +2,10 @@
 //!
 //! Nothing happens by itself: a test says which messages arrive, and in which order. Disks sync at once.
 
+mod opener;
+
+pub use opener::Opener;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -437,92 +441,6 @@ impl Writer {
     /// What is under way to these copies never arrives.
     pub fn lose(&mut self, names: &str) {
         self.sent.retain(|(name, _)| !names.contains(*name));
-    }
-}
-
-/// Somebody who opens the volume.
-pub struct Opener {
-    epoch: Epoch,
-    revision: u64,
-    pub opening: Opening,
-    reached: BTreeSet<char>,
-    effects: Vec<OpeningEffect>,
-    /// What becomes of every promise on its way, if a rule is broken.
-    pub lies: Option<fn(&mut Promised)>,
-    swap: Option<VolumeRecord>,
-    opened: Option<Opened>,
-    now: Duration,
-}
-
-impl Opener {
-    /// Reaches these copies and hears them, for as long as there is anything to say.
-    pub fn reach(&mut self, six: &mut Six, names: &str) -> Result<(), OpeningError> {
-        for name in names.chars() {
-            self.reached.insert(name);
-            self.opening.connected(id(name), &mut self.effects);
-        }
-        self.go_on(six)
-    }
-
-    /// These copies can no longer be reached.
-    pub fn leave(&mut self, names: &str) {
-        for name in names.chars() {
-            self.reached.remove(&name);
-            self.opening.disconnected(id(name), &mut self.effects);
-        }
-    }
-
-    fn go_on(&mut self, six: &mut Six) -> Result<(), OpeningError> {
-        // Two ticks: long enough that no further answer is waited for, and that who refused is asked again.
-        for _ in 0..2 {
-            self.hear(six)?;
-            self.now += Duration::from_secs(1);
-            self.opening.tick(self.now, &mut self.effects)?;
-        }
-        self.hear(six)
-    }
-
-    fn hear(&mut self, six: &mut Six) -> Result<(), OpeningError> {
-        for _ in 0..MESSAGES_MAX {
-            if self.effects.is_empty() {
-                return Ok(());
-            }
-            match self.effects.remove(0) {
-                OpeningEffect::Send { segment, request } if self.reached.contains(&name(segment)) => {
-                    let mut response = six.ask(name(segment), &request);
-                    if let (Some(lies), Response::Promised(promised)) = (self.lies, &mut response) {
-                        lies(promised);
-                    }
-                    self.opening.response(self.now, segment, response, &mut self.effects)?;
-                }
-                OpeningEffect::Send { .. } => {}
-                OpeningEffect::CompareAndSwap(record) => self.swap = Some(record),
-                OpeningEffect::Connect(..) => unreachable!("there is one group"),
-                OpeningEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
-                OpeningEffect::Opened(opened) => self.opened = Some(*opened),
-            }
-        }
-        panic!("there is no end of messages");
-    }
-
-    /// Where the new timeline is to begin, once a write quorum has everything up to there.
-    pub fn candidate(&self) -> Option<Lsn> {
-        self.swap
-            .as_ref()
-            .and_then(|record| record.last().map(|last| last.branch))
-    }
-
-    /// Changes the record, if it is still what was read; then the reign begins.
-    pub fn record(&mut self, store: &mut Store, six: &mut Six) -> Result<Opened, OpeningError> {
-        let record = self.swap.take().expect("there is a candidate on a write quorum");
-        let swapped = (store.epoch, store.revision) == (self.epoch, self.revision);
-        if swapped {
-            store.revision += 1;
-            store.record = record;
-        }
-        self.opening.recorded(swapped, &mut self.effects)?;
-        self.go_on(six)?;
-        Ok(self.opened.take().expect("a complete copy tells the marks"))
     }
 }
 

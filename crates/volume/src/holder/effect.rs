@@ -8,9 +8,9 @@ use wire_format::{Member, Request};
 
 use crate::heat::HeatMove;
 use crate::membership::{ChangeProgress, Outcome};
+use crate::opened::GroupMembers;
 use crate::placement::Wish;
 use crate::record::VolumeRecord;
-use crate::shipper::GroupMembers;
 
 /// What the shell has to do, in this order.
 #[derive(Debug)]

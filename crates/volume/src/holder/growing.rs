@@ -11,8 +11,8 @@ use super::effect::{HolderEffect, Notice};
 use super::{Amendment, Holder};
 use crate::fleet::Fleet;
 use crate::growth;
+use crate::opened::GroupMembers;
 use crate::record::{GroupRecord, MemberRecord};
-use crate::shipper::GroupMembers;
 
 const HAS_PATH: &str = "the volume was opened along its path";
 

@@ -35,6 +35,7 @@ impl Opening {
         for segment in connected {
             self.greet(segment, effects);
         }
+        self.check();
         Ok(())
     }
 

@@ -59,6 +59,7 @@ impl Opening {
             effects.push(OpeningEffect::Connect(id, group.members()));
             self.named.insert(id, group);
         }
+        self.check();
     }
 
     /// Groups that are fenced, but have no write quorum among the copies that answer: which of them do. Empty before the end is
@@ -140,6 +141,7 @@ impl Opening {
         }
         self.replaced.insert(id, next);
         effects.push(OpeningEffect::Connect(id, new));
+        self.check();
         Ok(())
     }
 

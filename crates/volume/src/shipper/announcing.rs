@@ -33,6 +33,7 @@ impl Shipper {
                 });
             }
         }
+        self.check();
     }
 
     /// Whether a group is, or is about to be, awake.
@@ -65,6 +66,7 @@ impl Shipper {
         {
             effects.push(self.install(group, copy));
         }
+        self.check();
     }
 
     /// The connection is gone, and every unanswered message with it.
@@ -72,6 +74,7 @@ impl Shipper {
         if let Some((_, copy, flights)) = self.copy_of_mut(segment) {
             copy.begin(false, flights);
         }
+        self.check();
     }
 
     /// A message was not taken by the connection: the copy is left alone for a while, then told everything again.
@@ -80,6 +83,7 @@ impl Shipper {
             copy.stalled_until = Some(now + STALL_PAUSE);
             self.stalled.insert((group, segment));
         }
+        self.check();
     }
 
     /// Time passes: announcements, and another try with copies that were left alone.
@@ -110,6 +114,7 @@ impl Shipper {
         for id in loud {
             self.announce_to(id, effects);
         }
+        self.check();
     }
 
     /// Whether the copies were told the last there is: that every one of them has all of the log.

@@ -50,6 +50,7 @@ impl Shipper {
         self.advance(now, segment, effects);
         self.feed(segment, effects);
         self.feed_starved(segment, effects);
+        self.check();
     }
 
     fn complete(&mut self, segment: SegmentId, complete: Position) {

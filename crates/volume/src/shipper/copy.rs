@@ -46,6 +46,10 @@ impl Copy {
         }
     }
 
+    pub(super) fn bytes_in_flight(&self) -> u64 {
+        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
+    }
+
     pub(super) fn takes_log(&self) -> bool {
         self.connected && self.installed && self.stalled_until.is_none()
     }

@@ -60,5 +60,6 @@ impl Shipper {
         if !new.is_empty() {
             effects.push(ShipperEffect::Connect(id, new));
         }
+        self.check();
     }
 }

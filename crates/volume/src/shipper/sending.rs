@@ -20,9 +20,11 @@ impl Shipper {
             self.wake(*group, effects);
         }
         if self.waiting.is_empty() && self.all_awake(&parts) {
-            return self.send(parts, effects);
+            self.send(parts, effects)?;
+        } else {
+            self.waiting.push_back(parts);
         }
-        self.waiting.push_back(parts);
+        self.check();
         Ok(())
     }
 

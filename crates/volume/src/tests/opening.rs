@@ -450,3 +450,14 @@ fn a_copy_that_what_it_is_sent_does_not_help_is_left_alone_for_a_while() {
     opener.tick(LATER + Duration::from_millis(60));
     assert_eq!(opener.asked_for_batches().len(), 1);
 }
+
+#[test]
+#[should_panic(expected = "only promises to this opener count")]
+fn a_promise_to_another_epoch_is_found_by_the_next_step() {
+    let mut opener = Opener::new(4);
+    opener
+        .hear(1, Response::Promised(promised(1, 2, 30, 0)))
+        .expect("a promise");
+    opener.opening.skip_an_epoch();
+    opener.later();
+}

@@ -456,3 +456,12 @@ fn a_damaged_copy_takes_log_and_does_not_count() {
     writer.appended(1..=4, 110);
     assert!(writer.shipper.writable() && writer.shipper.readable());
 }
+
+#[test]
+#[should_panic(expected = "those of the kept batches")]
+fn a_batch_that_goes_uncounted_is_found_by_the_next_step() {
+    let mut writer = Writer::new(limits());
+    writer.submit(110, 110);
+    writer.shipper.lose_a_batch();
+    writer.submit(120, 120);
+}

@@ -1,93 +1,67 @@
 //! `borealis status` for people: one line for each storage node and instance, and what does not get well by itself.
 
-use serde_json::Value;
+use compute::status::{CacheStatus, ChangeStatus, Quorum};
+use volume::SegmentKinds;
 
-fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
+use crate::surface::status::{Scrub, Status, Storage, Volume};
+use crate::surface::word;
+
+fn progress(done_bytes: u64, all_bytes: u64) -> String {
+    format!("{} of {} MiB", done_bytes >> 20, all_bytes.div_ceil(1 << 20))
 }
 
 /// What stands behind a storage node's line: what does not get well by itself, what it copies, or that it holds nothing.
-fn trouble(node: &Value) -> String {
-    let is = |what: &str| node[what].as_bool().unwrap_or(false);
-    let number = |what: &str| node[what].as_u64().unwrap_or(0);
-    if is("mending") {
+fn trouble(node: &Storage) -> String {
+    if node.mending == Some(true) {
         "  damaged: being mended from its peers, no vote until then".to_owned()
-    } else if is("damaged") {
+    } else if node.damaged == Some(true) {
         "  damaged: no vote until `borealis storage replace`".to_owned()
-    } else if number("lost") != 0 {
+    } else if Some(0) < node.lost {
         "  lost its copies: no vote until `borealis storage replace`".to_owned()
-    } else if number("copying") != 0 {
-        let (copied, expected) = (
-            number("copied_bytes") >> 20,
-            number("copied_bytes_expected").div_ceil(1 << 20),
-        );
-        format!("  copying: {copied} of {expected} MiB")
-    } else if node["segments"].as_u64() == Some(0) {
+    } else if Some(0) < node.copying {
+        format!("  copying: {}", progress(node.copied_bytes, node.copied_bytes_expected))
+    } else if node.segments == Some(0) {
         "  spare".to_owned()
-    } else if is("stranded") {
+    } else if node.stranded == Some(true) {
         "  stranded: no other node has the log that it lacks".to_owned()
     } else {
-        scrubbing(&node["scrub"])
+        node.scrub.as_ref().map(scrubbing).unwrap_or_default()
     }
 }
 
 /// A pass that is under way, or what was found since the node was started.
-fn scrubbing(scrub: &Value) -> String {
-    let number = |what: &str| scrub[what].as_u64().unwrap_or(0);
-    if scrub["running"].as_bool().unwrap_or(false) {
-        let (read, all) = (
-            number("bytes_checked") >> 20,
-            number("bytes_expected").div_ceil(1 << 20),
-        );
-        format!("  scrub: {read} of {all} MiB")
-    } else if number("files_damaged") != 0 {
-        let damaged = match number("files_damaged") {
-            1 => "1 file was".to_owned(),
-            files => format!("{files} files were"),
-        };
-        format!("  scrub: {damaged} damaged, {} mended", number("files_mended"))
-    } else {
-        String::new()
+fn scrubbing(scrub: &Scrub) -> String {
+    match scrub.files_damaged {
+        _ if scrub.running => format!("  scrub: {}", progress(scrub.bytes_checked, scrub.bytes_expected)),
+        0 => String::new(),
+        1 => format!("  scrub: 1 file was damaged, {} mended", scrub.files_mended),
+        files => format!("  scrub: {files} files were damaged, {} mended", scrub.files_mended),
     }
 }
 
-/// Copies that are on their way from one node to another, a line each.
-fn moves(volume: &Value) -> String {
-    let changes = volume["changes"].as_array().into_iter().flatten();
-    let line = |change: &Value| {
-        let why = change["why"].as_str().map_or(String::new(), |why| format!(" ({why})"));
-        let of = |name: &str| text(&change[name]);
-        format!(
-            "move: group {}, {} to {}: {}{why}\n",
-            of("group"),
-            of("leaving"),
-            of("joining"),
-            of("activity")
-        )
-    };
-    changes.map(line).collect()
+/// A copy that is on its way from one node to another.
+fn moving(change: &ChangeStatus) -> String {
+    let why = change.why.as_ref().map_or(String::new(), |why| format!(" ({why})"));
+    format!(
+        "move: group {}, {} to {}: {}{why}\n",
+        change.group, change.leaving, change.joining, change.activity
+    )
 }
 
 /// Which of a storage node's segments keep log only, if any does.
-fn tails(node: &Value) -> String {
-    let number = |what: &str| node[what].as_u64().unwrap_or(0);
-    match (number("segments"), number("tails")) {
-        (_, 0) => String::new(),
-        (1, 1) => "  tail".to_owned(),
-        (all, tails) => format!("  {tails} of {all} segments are tails"),
+fn tails(node: &Storage) -> String {
+    match node.segments.zip(node.tails) {
+        None | Some((_, 0)) => String::new(),
+        Some((1, 1)) => "  tail".to_owned(),
+        Some((all, tails)) => format!("  {tails} of {all} segments are tails"),
     }
 }
 
 /// Which copies a quorum that is lost waits for.
-fn lost_quorums(volume: &Value) -> String {
-    let lost = |which: &str| volume["quorum"][which] == "lost";
-    let is_mixed = volume["segments"] == "full-and-tail";
+fn lost_quorums(volume: &Volume) -> String {
+    let is_mixed = volume.segments == Some(SegmentKinds::FullAndTail);
     let mut out = String::new();
-    if lost("write") {
+    if volume.quorum.write == Quorum::Lost {
         let rule = if is_mixed {
             "four of its six, or all three full ones"
         } else {
@@ -95,7 +69,7 @@ fn lost_quorums(volume: &Value) -> String {
         };
         out += &format!("  commits wait: of each group's segments they need {rule}\n");
     }
-    if lost("read") {
+    if volume.quorum.read == Quorum::Lost {
         let rule = if is_mixed {
             "three of its six, one of them full"
         } else {
@@ -107,41 +81,39 @@ fn lost_quorums(volume: &Value) -> String {
 }
 
 /// What the page cache of an instance is worth: how full it is, and which part of the reads it answered.
-fn cache(instance: &Value) -> String {
-    let number = |what: &str| instance["cache"][what].as_u64().unwrap_or(0);
-    let asked = number("hits") + number("misses");
-    let name = text(&instance["name"]);
-    if let Some(failure) = instance["cache"]["failure"].as_str() {
+fn cache(name: &str, cache: &CacheStatus) -> String {
+    let asked = cache.hits + cache.misses;
+    if let Some(failure) = cache.failure.as_deref() {
         return format!("{name} has no page cache, and is slower: {failure}\n");
     }
-    if number("size_bytes") == 0 {
+    if cache.size_bytes == 0 {
         return String::new();
     }
-    let answered = match (100 * (number("hits") + number("disk_hits"))).checked_div(asked) {
+    let answered = match (100 * (cache.hits + cache.disk_hits)).checked_div(asked) {
         Some(part) => format!("; {part} % of {asked} reads since PostgreSQL started"),
         None => String::new(),
     };
-    let filled = |used: &str, size: &str| format!("{} of {} MiB", number(used) >> 20, number(size) >> 20);
-    let disk = match instance["cache"]["disk_failure"].as_str() {
+    let filled = |used: u64, size: u64| format!("{} of {} MiB", used >> 20, size >> 20);
+    let disk = match cache.disk_failure.as_deref() {
         Some(failure) => format!(", none on disk: {failure}"),
-        None if number("disk_size_bytes") == 0 => String::new(),
-        None => format!(", {} on disk", filled("disk_used_bytes", "disk_size_bytes")),
+        None if cache.disk_size_bytes == 0 => String::new(),
+        None => format!(", {} on disk", filled(cache.disk_used_bytes, cache.disk_size_bytes)),
     };
-    let memory = filled("used_bytes", "size_bytes");
+    let memory = filled(cache.used_bytes, cache.size_bytes);
     format!("page cache of {name}: {memory}{disk}{answered}\n")
 }
 
-pub(super) fn of(status: &Value) -> String {
-    let volume = &status["volume"];
+pub(super) fn of(status: &Status) -> String {
+    let volume = &status.volume;
     let mut out = format!(
         "volume {}  epoch {}  durable {}  {} MiB\n",
-        text(&volume["id"]),
-        text(&volume["epoch"]),
-        text(&volume["durable_lsn"]),
-        volume["size_bytes"].as_u64().unwrap_or(0) >> 20,
+        word(&volume.id),
+        word(&volume.epoch),
+        word(&volume.durable_lsn),
+        volume.size_bytes.unwrap_or(0) >> 20,
     );
-    let quorum = &volume["quorum"];
-    let missing: Vec<String> = quorum["missing"].as_array().into_iter().flatten().map(text).collect();
+    let quorum = &volume.quorum;
+    let missing = &quorum.missing;
     let missing = if missing.is_empty() {
         "none".to_owned()
     } else {
@@ -149,28 +121,28 @@ pub(super) fn of(status: &Value) -> String {
     };
     out += &format!(
         "quorum: write {}, read {}; missing: {missing}\n{}",
-        text(&quorum["write"]),
-        text(&quorum["read"]),
+        word(&quorum.write),
+        word(&quorum.read),
         lost_quorums(volume)
     );
-    if let Some(hint) = quorum["hint"].as_str() {
+    if let Some(hint) = quorum.hint.as_deref() {
         out += &format!("hint:  {hint}\n");
     }
-    out += &moves(volume);
+    out.extend(volume.changes.iter().flatten().map(moving));
     out.push('\n');
     out += &format!(
         "{:<12} {:<5} {:<12} {:>8}  {:<18} {:>12}\n",
         "storage", "zone", "state", "pid", "complete LSN", "lag bytes"
     );
-    for node in status["storage"].as_array().into_iter().flatten() {
+    for node in &status.storage {
         out += &format!(
             "{:<12} {:<5} {:<12} {:>8}  {:<16} {:>12}{}{}\n",
-            text(&node["name"]),
-            text(&node["zone"]),
-            text(&node["state"]),
-            text(&node["pid"]),
-            text(&node["complete_lsn"]),
-            text(&node["lag_bytes"]),
+            node.name,
+            node.zone,
+            word(&node.state),
+            word(&node.pid),
+            word(&node.complete_lsn),
+            word(&node.lag_bytes),
             tails(node),
             trouble(node),
         );
@@ -179,73 +151,66 @@ pub(super) fn of(status: &Value) -> String {
         "\n{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
         "instance", "role", "state", "pid", "address", "activity"
     );
-    for instance in status["instances"].as_array().into_iter().flatten() {
+    for instance in &status.instances {
         out += &format!(
             "{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
-            text(&instance["name"]),
-            text(&instance["role"]),
-            text(&instance["state"]),
-            text(&instance["process_pid"]),
-            text(&instance["address"]),
-            instance["activity"].as_str().unwrap_or_default(),
+            instance.name,
+            word(&instance.role),
+            word(&instance.state),
+            word(&instance.process_pid),
+            instance.address,
+            instance.activity.as_deref().unwrap_or_default(),
         );
-        if let Some(failure) = instance["failure"].as_str() {
+        if let Some(failure) = instance.failure.as_deref() {
             out += &format!("error: {failure}\n");
         }
     }
-    out.extend(status["instances"].as_array().into_iter().flatten().map(cache));
-    out + &format!("\ncluster endpoint: {}\n", text(&status["endpoints"]["cluster"]))
+    out.extend(
+        status
+            .instances
+            .iter()
+            .filter_map(|one| Some(cache(&one.name, one.cache.as_ref()?))),
+    );
+    out + &format!("\ncluster endpoint: {}\n", status.endpoints.cluster)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn the_cache_says_how_full_it_is_and_why_it_has_no_disk() {
-        let line = |cache: Value| super::cache(&json!({ "name": "instance-1", "cache": cache }));
-        assert_eq!(line(Value::Null), "");
+        let mut told = CacheStatus::default();
+        assert_eq!(cache("one", &told), "");
+        (told.size_bytes, told.used_bytes) = (64 << 20, 32 << 20);
+        assert_eq!(cache("one", &told), "page cache of one: 32 of 64 MiB\n");
+        (told.disk_size_bytes, told.disk_used_bytes) = (1 << 30, 5 << 20);
+        (told.hits, told.misses, told.disk_hits) = (2, 2, 1);
         assert_eq!(
-            line(json!({ "size_bytes": 0, "failure": "Cannot allocate memory (os error 12)" })),
-            "instance-1 has no page cache, and is slower: Cannot allocate memory (os error 12)\n"
+            cache("one", &told),
+            "page cache of one: 32 of 64 MiB, 5 of 1024 MiB on disk; 75 % of 4 reads since PostgreSQL started\n"
         );
-        let memory = json!({ "size_bytes": 64 << 20, "used_bytes": 32 << 20, "hits": 0, "misses": 0 });
-        assert_eq!(line(memory.clone()), "page cache of instance-1: 32 of 64 MiB\n");
-        let with = |more: Value| {
-            let mut cache = memory.clone();
-            let fields = cache.as_object_mut().expect("an object");
-            fields.extend(more.as_object().expect("an object").clone());
-            line(cache)
-        };
-        let disk =
-            json!({ "disk_size_bytes": 1 << 30, "disk_used_bytes": 5 << 20, "hits": 2, "misses": 2, "disk_hits": 1 });
-        assert_eq!(
-            with(disk),
-            "page cache of instance-1: 32 of 64 MiB, 5 of 1024 MiB on disk; 75 % of 4 reads since PostgreSQL started\n"
-        );
-        let full = json!({ "disk_size_bytes": 1 << 30, "disk_failure": "No space left on device (os error 28)" });
-        assert!(with(full).contains("none on disk: No space left"));
+        told.disk_failure = Some("No space left".to_owned());
+        assert!(cache("one", &told).contains("none on disk: No space left"));
+        told.failure = Some("no memory".to_owned());
+        assert_eq!(cache("one", &told), "one has no page cache, and is slower: no memory\n");
     }
 
     #[test]
     fn what_does_not_get_well_by_itself_is_said() {
-        assert_eq!(trouble(&json!({"damaged": false, "stranded": false})), "");
-        assert_eq!(
-            trouble(&json!({"damaged": null, "stranded": null})),
-            "",
-            "nobody answered"
-        );
-        assert!(trouble(&json!({"damaged": false, "stranded": true})).contains("stranded"));
-        assert!(trouble(&json!({"damaged": true, "stranded": true})).contains("storage replace"));
-        assert!(trouble(&json!({"damaged": true, "mending": true})).contains("being mended"));
-        let read = json!({ "running": true, "bytes_checked": 3 << 20, "bytes_expected": 9 << 20, "files_damaged": 0 });
-        assert_eq!(trouble(&json!({ "scrub": read })), "  scrub: 3 of 9 MiB");
-        let found = json!({ "running": false, "files_damaged": 2, "files_mended": 2 });
-        assert_eq!(
-            trouble(&json!({ "scrub": found })),
-            "  scrub: 2 files were damaged, 2 mended"
-        );
+        let mut node = Storage::default();
+        assert_eq!(trouble(&node), "", "it did not answer");
+        let scrub = node.scrub.get_or_insert_default();
+        (scrub.files_damaged, scrub.files_mended) = (2, 2);
+        assert_eq!(trouble(&node), "  scrub: 2 files were damaged, 2 mended");
+        let scrub = node.scrub.get_or_insert_default();
+        (scrub.running, scrub.bytes_checked, scrub.bytes_expected) = (true, 3 << 20, 9 << 20);
+        assert_eq!(trouble(&node), "  scrub: 3 of 9 MiB");
+        node.stranded = Some(true);
+        assert!(trouble(&node).contains("stranded"));
+        node.damaged = Some(true);
+        assert!(trouble(&node).contains("storage replace"));
+        node.mending = Some(true);
+        assert!(trouble(&node).contains("being mended"));
     }
 }

@@ -1,0 +1,139 @@
+//! What `borealis status --json` prints. Scripts rely on it: fields are added, never renamed. What a daemon would have to tell is null
+//! while it does not answer, and a field of the type `()` always is.
+
+use std::collections::BTreeMap;
+
+use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
+use serde::Serialize;
+use volume::SegmentKinds;
+
+use super::daemon::State;
+
+/// The whole cluster.
+#[derive(Default, Debug, Serialize)]
+pub struct Status {
+    pub volume: Volume,
+    pub storage: Vec<Storage>,
+    pub instances: Vec<Instance>,
+    pub endpoints: Endpoints,
+    pub control: Control,
+    pub proxy: Proxy,
+    pub agent: Agent,
+}
+
+/// The volume, as the metadata store and the writer know it.
+#[derive(Default, Debug, Serialize)]
+pub struct Volume {
+    pub id: Option<String>,
+    pub epoch: Option<u64>,
+    pub durable_lsn: Option<String>,
+    pub size_bytes: Option<u64>,
+    pub groups: usize,
+    pub segments: Option<SegmentKinds>,
+    pub free_bytes: Option<u64>,
+    pub quorum: Quorums,
+    pub changes: Option<Vec<ChangeStatus>>,
+    pub retention_seconds: Option<u64>,
+    pub floor_lsn: Option<String>,
+    pub log_bytes_shipped: Option<u64>,
+    pub log_bytes_received: Option<u64>,
+}
+
+/// The quorums of all groups together.
+#[derive(Default, Debug, Serialize)]
+pub struct Quorums {
+    pub write: Quorum,
+    pub read: Quorum,
+    /// Nodes with a copy that does not count.
+    pub missing: Vec<String>,
+    /// What to do about a lost quorum.
+    pub hint: Option<String>,
+}
+
+/// A storage node.
+#[derive(Default, Debug, Serialize)]
+pub struct Storage {
+    pub name: String,
+    pub zone: String,
+    pub pid: Option<u32>,
+    pub state: State,
+    pub address: String,
+    pub metrics: Option<String>,
+    pub segments: Option<usize>,
+    pub tails: Option<usize>,
+    pub complete_lsn: Option<String>,
+    pub lag_bytes: Option<u64>,
+    pub journal_bytes: Option<u64>,
+    pub layer_bytes: Option<u64>,
+    pub pages_read: Option<u64>,
+    pub damaged: Option<bool>,
+    pub stranded: Option<bool>,
+    pub mending: Option<bool>,
+    /// Copies that it should have, and has not.
+    pub lost: Option<usize>,
+    pub copying: Option<usize>,
+    pub copied_bytes: u64,
+    pub copied_bytes_expected: u64,
+    pub scrub: Option<Scrub>,
+    pub stopped_because: Option<String>,
+}
+
+/// What a node read again of what it has at rest, and what it found.
+#[derive(Default, Debug, Serialize)]
+pub struct Scrub {
+    pub running: bool,
+    pub last_ended_at: Option<u64>,
+    pub bytes_checked: u64,
+    pub bytes_expected: u64,
+    pub files_damaged: u64,
+    pub files_mended: u64,
+    pub failed: Option<String>,
+}
+
+/// An instance.
+#[derive(Default, Debug, Serialize)]
+pub struct Instance {
+    pub name: String,
+    pub role: Option<Role>,
+    /// PostgreSQL's postmaster.
+    pub pid: Option<u32>,
+    pub process_pid: Option<u32>,
+    pub state: State,
+    pub address: String,
+    pub metrics: Option<String>,
+    pub lag_ms: (),
+    pub promotion_tier: (),
+    pub pages_read: Option<u64>,
+    pub cache: Option<CacheStatus>,
+    pub activity: Option<String>,
+    pub failure: Option<String>,
+}
+
+/// URLs for clients.
+#[derive(Default, Debug, Serialize)]
+pub struct Endpoints {
+    pub cluster: String,
+    pub reader: (),
+    pub instances: BTreeMap<String, String>,
+}
+
+/// The control process.
+#[derive(Default, Debug, Serialize)]
+pub struct Control {
+    pub pid: Option<u32>,
+    pub api: (),
+    pub metrics: Option<String>,
+}
+
+/// The cluster endpoint.
+#[derive(Default, Debug, Serialize)]
+pub struct Proxy {
+    pub pid: Option<u32>,
+    pub metrics: Option<String>,
+}
+
+/// The agent.
+#[derive(Default, Debug, Serialize)]
+pub struct Agent {
+    pub metrics: Option<String>,
+}

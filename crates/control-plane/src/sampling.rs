@@ -1,0 +1,32 @@
+//! The metrics that are read from the store and the registry when they are asked for.
+
+use telemetry::metrics::Scrape;
+
+use crate::metrics;
+use crate::registry::Registry;
+use crate::store::Store;
+
+/// What stands in the store just now.
+pub(crate) fn look_up(store: &Store, registry: &Registry, scrape: &mut Scrape) {
+    let mut by_state = [("alive", 0), ("silent", 0), ("overdue", 0)];
+    for node in registry.fleet().nodes {
+        let at = match (node.is_alive, node.is_overdue) {
+            (true, _) => 0,
+            (false, false) => 1,
+            (false, true) => 2,
+        };
+        by_state[at].1 += 1;
+    }
+    for (state, count) in by_state {
+        scrape.set(&metrics::STORAGE_NODES, &[state], count);
+    }
+    match store.read() {
+        Ok(volume) => {
+            let record_bytes = volume.record.map_or(0, |record| record.len());
+            scrape.set(&metrics::RECORD_BYTES, &[], record_bytes as u64);
+            scrape.set(&metrics::REVISION, &[], volume.revision);
+            scrape.set(&metrics::EPOCH, &[], volume.epoch);
+        }
+        Err(error) => tracing::warn!(%error, "metrics.look_up"),
+    }
+}

@@ -1,0 +1,67 @@
+//! How far a segment's log may be folded, collected and recycled.
+
+use timeline::Path;
+use units::{Lsn, Position};
+
+use crate::journal_files::Held;
+use crate::key::Version;
+use crate::layer::Layer;
+
+/// How far a segment's log may be folded, collected and recycled.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Horizon {
+    /// The path of timelines that reads go along from now on.
+    pub path: Path,
+    /// The announced durable position: nothing above is folded.
+    pub durable: Position,
+    /// The granted floor: versions that only older reads need may go.
+    pub floor: Position,
+    /// Batches up to here are no longer wanted by anyone: their journal may go once they are in layers. The segment holds
+    /// everything that the path sees up to here, synced; nothing above is folded either, since an image made over a hole
+    /// would swallow the record that fills it.
+    pub recycle_through: Position,
+    /// Of a tail, which keeps log only: nobody wants anything at or below this any more. What lies above stays as it came,
+    /// and nothing is folded. `None`: it is a full segment.
+    pub let_go: Option<Position>,
+}
+
+impl Horizon {
+    /// Up to where records may be folded into images.
+    pub(crate) fn fold_point(&self) -> Lsn {
+        self.floor.lsn.min(self.settled_point())
+    }
+
+    /// Up to where no record comes any more: all that the path sees is here, and stays. Of a tail nothing is folded.
+    pub(crate) fn settled_point(&self) -> Lsn {
+        if self.let_go.is_some() {
+            return Lsn::ZERO;
+        }
+        self.durable.lsn.min(self.recycle_through.lsn)
+    }
+}
+
+impl Horizon {
+    /// Whether nobody wants what ends here any more.
+    pub(crate) fn has_let_go(&self, position: Position) -> bool {
+        let through = self.let_go.filter(|_| self.path.sees(position));
+        through.is_some_and(|through| position.lsn <= through.lsn)
+    }
+
+    /// Of versions of one key those that somebody wants. For a full segment all.
+    pub(crate) fn keep_wanted(&self, versions: &mut Vec<Version>) {
+        versions.retain(|version| !self.has_let_go(version.position));
+    }
+
+    /// Whether the journal may lose what it holds of the segment in one file, although no layer has it. A record that came in
+    /// pieces may end above what was let go: its pieces stay until they are in a layer.
+    pub(crate) fn needs_no_journal(&self, held: &Held) -> bool {
+        let is_let_go = self.let_go.is_some_and(|through| held.highest_lsn <= through.lsn);
+        is_let_go && !held.has_pieces
+    }
+
+    /// Whether nothing of a layer is wanted.
+    pub(crate) fn needs_no_layer(&self, layer: &Layer) -> bool {
+        // Along one path positions rise with their LSNs, and what the path does not see of these reigns is over.
+        self.let_go.is_some_and(|through| layer.extent.newest() <= through)
+    }
+}

@@ -1,0 +1,349 @@
+//! Writing a layer.
+//!
+//! Invariant: nobody knows of the file before it is whole and durable; one that is given up is removed.
+
+use std::io as std_io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use io::Disk;
+use wire_format::codec::Writer;
+use wire_format::versions::{Extent, Run, Versions};
+
+use crate::config::StoreConfig;
+use crate::error::ReadError;
+use crate::key::{Key, Version};
+use crate::layer::{BlockEntry, FOLDER, IndexCache, Layer, MAGIC, ScannedBlock, file_name, pack};
+use crate::settled::{SettledBlocks, Settling};
+
+/// Runs in one answer, at most: each has a layer being written. Merging keeps them far fewer.
+const RUNS_MAX: usize = 1024;
+
+/// Bytes that go to the file at once.
+const GATHERED_BYTES_MAX: usize = 256 << 10;
+
+/// Blocks that a peer gave: they have their checksums, and their first keys rise. Offsets are from the first block on.
+pub(crate) struct CheckedRun {
+    pub(crate) blocks: Vec<BlockEntry>,
+    pub(crate) last_key: Key,
+    pub(crate) extent: Extent,
+}
+
+impl CheckedRun {
+    /// `run` if that is what `content` holds.
+    pub(crate) fn of(run: &Run, content: &[u8]) -> Result<CheckedRun, ReadError> {
+        let malformed = |what: &str| ReadError::Malformed(what.to_owned());
+        // A copy of its own: a key must not keep the whole message in memory.
+        let key = |bytes: &Bytes| {
+            let key = Key::decode(Bytes::copy_from_slice(bytes));
+            key.map_err(|error| malformed(&error.to_string()))
+        };
+        let last_key = key(&run.last_key)?;
+        let mut blocks: Vec<BlockEntry> = Vec::with_capacity(run.blocks.len());
+        let mut offset = 0;
+        for name in &run.blocks {
+            let block = BlockEntry {
+                first_key: key(&name.first_key)?,
+                offset: offset as u64,
+                bytes: name.bytes,
+                checksum: name.checksum,
+            };
+            let end = offset + name.bytes as usize;
+            if name.bytes == 0 || !content.get(offset..end).is_some_and(|packed| block.is_of(packed)) {
+                return Err(malformed("a block has another checksum"));
+            }
+            let is_behind = blocks.last().is_none_or(|last| last.first_key <= block.first_key);
+            if !is_behind || last_key < block.first_key {
+                return Err(malformed("keys do not rise"));
+            }
+            offset = end;
+            blocks.push(block);
+        }
+        let extent = run.extent.clone();
+        Ok(CheckedRun {
+            blocks,
+            last_key,
+            extent,
+        })
+    }
+}
+
+/// The runs of an answer, each with the bytes of its blocks.
+pub(crate) fn checked_runs(versions: &Versions) -> Result<Vec<(CheckedRun, &[u8])>, ReadError> {
+    if RUNS_MAX < versions.runs.len() {
+        return Err(ReadError::Malformed("too many runs at once".to_owned()));
+    }
+    let mut rest = &versions.content[..];
+    let mut runs = Vec::with_capacity(versions.runs.len());
+    for run in &versions.runs {
+        let bytes: u64 = run.blocks.iter().map(|block| u64::from(block.bytes)).sum();
+        let split = usize::try_from(bytes)
+            .ok()
+            .and_then(|bytes| rest.split_at_checked(bytes));
+        let (content, behind) = split.ok_or_else(|| ReadError::Malformed("a run is cut".to_owned()))?;
+        rest = behind;
+        runs.push((CheckedRun::of(run, content)?, content));
+    }
+    Ok(runs)
+}
+
+/// Writes a layer, of versions or of runs. Versions must come sorted by key, then position.
+pub(crate) struct LayerWriter {
+    disk: Arc<dyn Disk>,
+    /// For the layer that it becomes.
+    indexes: Arc<IndexCache>,
+    number: u64,
+    /// Bytes of versions in a block before it is closed: twice as many if one key has them.
+    block_bytes: usize,
+    block: Writer,
+    block_first_key: Option<Key>,
+    last_key: Option<Key>,
+    /// Blocks that were not looked into may have keys up to here.
+    last_key_max: Option<Key>,
+    extent: Extent,
+    blocks: Vec<BlockEntry>,
+    settling: Settling,
+    /// Where the settled ones begin in the file.
+    settled: Vec<u64>,
+    /// First and last key of each run.
+    ranges: Vec<(Key, Key)>,
+    /// The last of what was written so far: on its way to the file.
+    gathered: Vec<u8>,
+    written: u64,
+    synced: u64,
+    finished: bool,
+}
+
+impl Drop for LayerWriter {
+    /// A file that nobody will finish goes at once: a full disk must not be filled with them.
+    fn drop(&mut self) {
+        if !self.finished
+            && let Err(error) = self.disk.remove(&file_name(self.number))
+        {
+            tracing::warn!(layer = self.number, %error, "layer.remove: the unfinished file stays until the next start");
+        }
+    }
+}
+
+impl LayerWriter {
+    pub(crate) fn new(disk: Arc<dyn Disk>, indexes: Arc<IndexCache>, number: u64, config: &StoreConfig) -> LayerWriter {
+        LayerWriter {
+            disk,
+            indexes,
+            number,
+            block_bytes: config.block_bytes,
+            block: Writer::with_capacity(2 * config.block_bytes),
+            block_first_key: None,
+            last_key: None,
+            last_key_max: None,
+            extent: Extent::default(),
+            blocks: Vec::new(),
+            settling: Settling::new(config),
+            settled: Vec::new(),
+            ranges: Vec::new(),
+            gathered: Vec::new(),
+            written: 0,
+            synced: 0,
+            finished: false,
+        }
+    }
+
+    pub(crate) fn push(&mut self, key: &Key, version: &Version) -> std_io::Result<()> {
+        assert!(
+            self.last_key.as_ref().is_none_or(|last| last <= key),
+            "keys of a layer rise"
+        );
+        // Where keys end as long as that is near: a block that ends with a key can go over to another layer as it is.
+        let is_new = self.last_key.as_ref() != Some(key);
+        let bytes_max = if is_new { self.block_bytes } else { 2 * self.block_bytes };
+        if bytes_max <= self.block.written().len() {
+            self.close_block(!is_new)?;
+        }
+        if self.block_first_key.is_none() {
+            self.block_first_key = Some(key.clone());
+        }
+        key.write(&mut self.block);
+        version.write(&mut self.block);
+        self.settling.add(key, version, is_new);
+        if is_new {
+            self.last_key = Some(key.clone());
+        }
+        self.extent.add(version.position);
+        Ok(())
+    }
+
+    /// `goes_on`: the next block begins with the key that this one ends with.
+    fn close_block(&mut self, goes_on: bool) -> std_io::Result<()> {
+        let Some(first_key) = self.block_first_key.take() else {
+            return Ok(());
+        };
+        if self.settling.end_block(goes_on) {
+            self.settled.push(self.written);
+        }
+        let packed = pack(self.block.written());
+        self.block = Writer::with_capacity(2 * self.block_bytes);
+        let checksum = crc32c::crc32c(&packed);
+        self.write_block(first_key, checksum, &packed)
+    }
+
+    /// Whether so many bytes of versions may be a block of their own.
+    pub(crate) fn is_worth_a_block(&self, bytes: usize) -> bool {
+        self.block_bytes / 2 <= bytes
+    }
+
+    /// A block of another layer as it is, which has these versions.
+    pub(crate) fn push_block(&mut self, block: &ScannedBlock, versions: &[(Key, Vec<Version>)]) -> std_io::Result<()> {
+        self.close_block(false)?;
+        for (key, versions) in versions {
+            for (at, version) in versions.iter().enumerate() {
+                self.settling.add(key, version, at == 0);
+                self.extent.add(version.position);
+            }
+        }
+        if self.settling.end_block(false) {
+            self.settled.push(self.written);
+        }
+        self.pass_on(block)?;
+        self.last_key = versions.last().map(|(key, _)| key.clone());
+        Ok(())
+    }
+
+    /// A settled block of another layer, which was not looked into: its keys are below `behind`, or that, and its positions in `extent`.
+    pub(crate) fn push_settled(&mut self, block: &ScannedBlock, behind: &Key, extent: &Extent) -> std_io::Result<()> {
+        self.close_block(false)?;
+        self.settled.push(self.written);
+        self.pass_on(block)?;
+        self.last_key = Some(block.entry.first_key.clone());
+        self.last_key_max = self.last_key_max.take().max(Some(behind.clone()));
+        self.extent.add_all(extent);
+        Ok(())
+    }
+
+    fn pass_on(&mut self, block: &ScannedBlock) -> std_io::Result<()> {
+        assert!(
+            self.last_key.as_ref().is_none_or(|last| *last < block.entry.first_key),
+            "keys of a layer rise"
+        );
+        self.write_block(block.entry.first_key.clone(), block.entry.checksum, &block.packed)
+    }
+
+    /// Blocks are short: many go to the file at once.
+    fn write(&mut self, bytes: &[u8]) -> std_io::Result<()> {
+        self.gathered.extend_from_slice(bytes);
+        self.written += bytes.len() as u64;
+        if GATHERED_BYTES_MAX <= self.gathered.len() {
+            self.write_gathered()?;
+        }
+        Ok(())
+    }
+
+    fn write_gathered(&mut self) -> std_io::Result<()> {
+        if !self.gathered.is_empty() {
+            let at = self.written - self.gathered.len() as u64;
+            self.disk.write_at(&file_name(self.number), at, &self.gathered)?;
+            self.gathered.clear();
+        }
+        Ok(())
+    }
+
+    /// Blocks as a peer's layer has them, and all of their bytes. Runs may come in any order, if no two of them are of the same
+    /// range of keys; runs of one key come in the order of their versions. [`LayerWriter::finish`] looks whether it is so.
+    pub(crate) fn push_run(&mut self, run: CheckedRun, content: &[u8]) -> Result<(), ReadError> {
+        let name = file_name(self.number);
+        let begin = self.written;
+        let written = self
+            .write_gathered()
+            .and_then(|()| self.disk.write_at(&name, begin, content));
+        written.map_err(|error| ReadError::io(&name, &error))?;
+        self.written += content.len() as u64;
+        let Some(first) = run.blocks.first() else {
+            return Ok(());
+        };
+        self.ranges.push((first.first_key.clone(), run.last_key.clone()));
+        self.last_key = self.last_key.take().max(Some(run.last_key));
+        self.blocks.extend(run.blocks.into_iter().map(|mut block| {
+            block.offset += begin;
+            block
+        }));
+        self.extent.add_all(&run.extent);
+        Ok(())
+    }
+
+    /// Runs become the blocks of one layer: in the order of their keys.
+    fn sort_runs(&mut self) -> Result<(), ReadError> {
+        self.ranges.sort();
+        if self.ranges.windows(2).any(|two| two[1].0 < two[0].1) {
+            return Err(ReadError::Malformed("runs of the same range of keys".to_owned()));
+        }
+        // Stable: the versions of one key stay in their order.
+        self.blocks.sort_by(|one, other| one.first_key.cmp(&other.first_key));
+        Ok(())
+    }
+
+    /// Bytes written so far.
+    pub(crate) fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Makes what is written so far durable once it is so much, so that the end does not have to make everything durable at
+    /// once.
+    pub(crate) fn sync_beyond(&mut self, unsynced_bytes_max: u64) -> Result<(), ReadError> {
+        if self.synced + unsynced_bytes_max <= self.written {
+            let name = file_name(self.number);
+            let synced = self.write_gathered().and_then(|()| self.disk.sync(&name));
+            synced.map_err(|error| ReadError::io(&name, &error))?;
+            self.synced = self.written;
+        }
+        Ok(())
+    }
+
+    fn write_block(&mut self, first_key: Key, checksum: u32, packed: &[u8]) -> std_io::Result<()> {
+        self.blocks.push(BlockEntry {
+            first_key,
+            offset: self.written,
+            bytes: packed.len() as u32,
+            checksum,
+        });
+        self.write(packed)
+    }
+
+    /// Writes the index, makes the file durable and opens it; `None`: nothing was pushed.
+    pub(crate) fn finish(mut self) -> Result<Option<Layer>, ReadError> {
+        let name = file_name(self.number);
+        let io = |error: std_io::Error| ReadError::io(&name, &error);
+        self.close_block(false).map_err(io)?;
+        self.sort_runs()?;
+        let Some(last_key) = self.last_key.as_ref().max(self.last_key_max.as_ref()) else {
+            return Ok(None);
+        };
+        let mut index = Writer::with_capacity(64 * self.blocks.len());
+        index.varint(self.number);
+        index.count(self.blocks.len());
+        for block in &self.blocks {
+            block.first_key.write(&mut index);
+            index.varint(block.offset);
+            index.varint(u64::from(block.bytes));
+            index.varint(u64::from(block.checksum));
+        }
+        last_key.write(&mut index);
+        self.extent.write(&mut index);
+        let index = index.finish();
+        let index_at = self.written;
+        let footer = [
+            &index_at.to_le_bytes()[..],
+            &(index.len() as u64).to_le_bytes(),
+            &crc32c::crc32c(&index).to_le_bytes(),
+            MAGIC,
+        ];
+        self.write(&index).map_err(io)?;
+        self.write(&footer.concat()).map_err(io)?;
+        self.write_gathered().map_err(io)?;
+        self.disk.sync(&name).map_err(io)?;
+        self.disk.sync_names(FOLDER).map_err(io)?;
+        let mut layer = Layer::open(self.disk.clone(), self.indexes.clone(), self.number)?;
+        let is_settled = |at: usize| self.settled.binary_search(&self.blocks[at].offset).is_ok();
+        layer.settled = SettledBlocks::of(self.blocks.len(), is_settled);
+        self.finished = true;
+        Ok(Some(layer))
+    }
+}

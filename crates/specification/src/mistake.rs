@@ -1,0 +1,42 @@
+//! The rules that can be broken on purpose.
+
+/// One broken rule. The numbers are those of the holes in the notes on the protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mistake {
+    /// Step 5 changes the record without looking whether it still says what was read (hole 1).
+    NoCheckOfRecord,
+    /// An opener is content with one promise fewer.
+    OnePromiseFewer,
+    /// A batch links to the LSN before it, whatever epoch's (hole 2a).
+    LinksByLsnAlone,
+    /// An opener takes a flush of any epoch for the next one of the chain that it follows (hole 2b).
+    CandidateOfAnyEpoch,
+    /// An opener starts from the highest durable LSN announced in any epoch (hole 2c).
+    DurableLsnOfAnyEpoch,
+    /// The flush header does not say which groups have a part (hole 3).
+    NoListOfParts,
+    /// An opener looks at what a segment holds before the segment promises (hole 6).
+    LookBeforeFencing,
+    /// Step 4 is skipped.
+    SkippedCopying,
+    /// A promise is not journaled before it is given (hole 4).
+    ForgottenPromise,
+    /// A batch is acknowledged before it is synced (hole 28).
+    AcknowledgeBeforeSync,
+    /// A segment that lost its disk goes on under its old name (hole 5).
+    EmptyDiskUnderItsOldName,
+    /// While two lists count, promises of either are enough: the Aurora paper's rule for reads (hole 7c).
+    OrFence,
+    /// The control plane changes the membership, and the writer counts by what it knows (hole 7a).
+    ControlDrivenMembership,
+    /// A writer's change of the membership is not bound to its epoch: the membership is an entry of its own (hole 7b).
+    UnboundMembershipChange,
+    /// The new member counts alone before it is complete (hole 7).
+    LastStepTooEarly,
+    /// A writer that undid a change and begins it again believes what it knew of the new member.
+    CompletenessKeptOverUndo,
+    /// A group that no recovered flush names is used without being fenced first: nobody knows its last batch (step 6).
+    NoLateFence,
+    /// A tail lets go what is durable, whoever has it (hole 29).
+    LetGoTooEarly,
+}

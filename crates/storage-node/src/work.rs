@@ -1,0 +1,77 @@
+//! What waits for the journal thread, and the way back for answers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use segment::{MendStep, PartId, Taken};
+use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
+use units::SegmentId;
+use wire_format::frame::encode_response;
+use wire_format::message::{Request, Response};
+
+/// The answers of one connection.
+pub(crate) struct Answers {
+    pub(crate) queue: mpsc::Sender<[Bytes; 2]>,
+    /// Told when an answer could not be queued: a caller that waits for it would wait for ever.
+    pub(crate) stuck: Notify,
+}
+
+/// Where the answer to one request goes.
+#[derive(Clone)]
+pub(crate) struct ReplyTo {
+    pub(crate) connection: u64,
+    pub(crate) number: u64,
+    pub(crate) answers: Arc<Answers>,
+}
+
+impl ReplyTo {
+    pub(crate) fn connection(&self) -> u64 {
+        self.connection
+    }
+
+    /// Whether the caller matches answers by what they say, not by number.
+    pub(crate) fn is_posted(&self) -> bool {
+        self.number == 0
+    }
+
+    pub(crate) fn send(&self, response: &Response) {
+        let answer = encode_response(self.number, response);
+        if let Err(mpsc::error::TrySendError::Full(_)) = self.answers.queue.try_send(answer) {
+            self.answers.stuck.notify_one();
+        }
+    }
+}
+
+/// What the journal thread is asked.
+pub(crate) enum Work {
+    Request {
+        reply: ReplyTo,
+        request: Request,
+        /// What it takes of the memory for log that waits, until the turn that takes it has ended.
+        room: OwnedSemaphorePermit,
+    },
+    /// A peer answered a segment's question; `None`: it did not.
+    Fetched {
+        segment: SegmentId,
+        response: Option<Response>,
+    },
+    /// What became of a segment's question for versions.
+    Taken {
+        segment: SegmentId,
+        part: PartId,
+        taken: Taken,
+    },
+    /// A copy that lost something is being mended.
+    Mending {
+        segment: SegmentId,
+        step: MendStep,
+        /// Told once the step is synced, and not refused.
+        done: oneshot::Sender<bool>,
+    },
+    Tick,
+    /// The node ends: what all copies have is let go, and no more turns are taken.
+    End {
+        /// Told once that is synced.
+        done: oneshot::Sender<()>,
+    },
+}
