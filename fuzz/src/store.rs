@@ -54,7 +54,7 @@ fn open(disk: &MemoryDisk) -> Option<Opened> {
     let opened = PageStore::open(Arc::new(disk.clone()), config(), Arc::new(PostgreSql)).ok()?;
     let path = path();
     let store = &opened.store;
-    store.settle();
+    store.index_arrivals();
     ask(store, &path);
     let top = Position::new(path.epoch(), Lsn::from_raw(1 << 40));
     store.set_horizon(
@@ -64,7 +64,7 @@ fn open(disk: &MemoryDisk) -> Option<Opened> {
             durable: top,
             floor: top,
             recycle_through: top,
-            let_go: None,
+            discarded: None,
         },
     );
     // Tables become layers, folded; what was read must read again.

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
 use segment::SegmentState;
-use volume::record::VolumeRecord;
+use volume::descriptor::VolumeDescriptor;
 use wire_format::broker::{ANSWER_HEADER_BYTES, AnswerHeader, BrokerRequest, FORK_SIZE_BYTES, ForkSize, REQUEST_BYTES};
 use wire_format::frame::{self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX};
 use wire_format::{Batch, CatalogKey, CodecError};
@@ -128,8 +128,8 @@ pub(crate) fn volume_record(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;
     };
-    if let Ok(record) = VolumeRecord::parse(text) {
+    if let Ok(record) = VolumeDescriptor::parse(text) {
         let _ = (record.path(), record.last());
-        assert_eq!(VolumeRecord::parse(&record.to_text()).as_ref(), Ok(&record));
+        assert_eq!(VolumeDescriptor::parse(&record.to_text()).as_ref(), Ok(&record));
     }
 }

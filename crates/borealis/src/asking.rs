@@ -12,7 +12,7 @@ use control_plane::Client;
 use node_link::{Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
 use wire_format::message::NodeStatus;
 use wire_format::{Request, Response};
 
@@ -71,17 +71,17 @@ pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -
     }
 }
 
-/// The volume's record; `None` before there is a volume.
-pub async fn record(control: &Client) -> Result<Option<VolumeRecord>> {
-    let stored = control.read().await.context("read the volume's record")?;
-    let text = stored.record.as_deref();
-    let record = text.map(VolumeRecord::parse).transpose();
-    record.context("the volume's record")
+/// The volume's descriptor; `None` before there is a volume.
+pub async fn descriptor(control: &Client) -> Result<Option<VolumeDescriptor>> {
+    let stored = control.read().await.context("read the volume's descriptor")?;
+    let text = stored.descriptor.as_deref();
+    let descriptor = text.map(VolumeDescriptor::parse).transpose();
+    descriptor.context("the volume's descriptor")
 }
 
 /// The copies on a node, of every list, by their identities.
-pub fn copies_on(record: &VolumeRecord, name: &str) -> BTreeSet<String> {
-    let members = record.groups.iter().flat_map(|group| group.all_members());
+pub fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
+    let members = descriptor.groups.iter().flat_map(|group| group.all_members());
     let on_node = members.filter(|member| member.node == name);
     on_node.map(|member| member.segment.to_string()).collect()
 }

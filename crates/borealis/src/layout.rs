@@ -323,7 +323,7 @@ mod tests {
             FORMAT_VERSION,
             storage_node::FORMAT_VERSION,
             storage_node::STORE_VERSION,
-            volume::record::RECORD_VERSION,
+            volume::descriptor::DESCRIPTOR_VERSION,
             u32::from(wire_format::BATCH_VERSION),
         ];
         assert_eq!(formats, [3, 1, 5, 1, 1], "raise the directory's version, too");

@@ -70,7 +70,7 @@ impl Database for PostgreSql {
 
     async fn restore(&self, mut end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
         let (config, opened) = (&*self.config, end.opened);
-        let (volume, epoch) = (opened.record.volume, opened.path.epoch());
+        let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
         import::clear_scratch(config).map_err(|error| broken("remove what the volume was made from", &error))?;
         postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
             .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
@@ -156,7 +156,7 @@ fn checkpoint_flush(skeleton: &Skeleton, marks: &mut Marks) -> Result<FlushParts
     Ok(FlushParts {
         end,
         boundary: end,
-        first: Share::of(vec![Item::Record { end, bytes }]),
+        lead: Share::of(vec![Item::Record { end, bytes }]),
         marks: encoded.into(),
         written_at_us: now_us().unsigned_abs(),
         ..FlushParts::default()

@@ -41,7 +41,7 @@ pub(crate) struct FlushBuilder {
     marks: Marks,
     catalog: Rc<RefCell<Catalog>>,
     flush_bytes_max: usize,
-    first: Share,
+    lead: Share,
     others: BTreeMap<GroupId, Share>,
     entries: Vec<CatalogEntry>,
     flags: Vec<(Lsn, u16)>,
@@ -75,7 +75,7 @@ impl FlushBuilder {
             marks,
             catalog,
             flush_bytes_max,
-            first: Share::default(),
+            lead: Share::default(),
             others: BTreeMap::new(),
             entries: Vec::new(),
             flags: Vec::new(),
@@ -172,7 +172,7 @@ impl FlushBuilder {
         }
         if is_one_group {
             apply_all(&mut catalog, &changes, record.end, &mut self.entries);
-            return Ok(Route::First);
+            return Ok(Route::Lead);
         }
         let mut groups = BTreeSet::new();
         catalog.groups_that_lose(&self.touches, &mut groups);
@@ -189,12 +189,12 @@ impl FlushBuilder {
     /// Puts a record, or a piece of one, where it goes.
     fn keep(&mut self, end: Lsn, item: Item, route: &Route) {
         let Route::Groups(groups) = route else {
-            self.first.items.push(item);
+            self.lead.items.push(item);
             return;
         };
         for (group, elsewhere) in groups {
-            let share = if *group == GroupId::FIRST {
-                &mut self.first
+            let share = if *group == GroupId::LEAD {
+                &mut self.lead
             } else {
                 self.others.entry(*group).or_default()
             };
@@ -217,7 +217,7 @@ impl FlushBuilder {
         FlushParts {
             end,
             boundary: self.marks.end,
-            first: std::mem::take(&mut self.first),
+            lead: std::mem::take(&mut self.lead),
             others: std::mem::take(&mut self.others).into_iter().collect(),
             marks: marks.into(),
             catalog: std::mem::take(&mut self.entries),
@@ -300,7 +300,7 @@ mod tests {
         let mut pieces = 0;
         while flushes.end() < first_end {
             let flush = flushes.next(0).expect("sound log").expect("a piece");
-            assert!(matches!(flush.first.items[..], [Item::Fragment { .. }]));
+            assert!(matches!(flush.lead.items[..], [Item::Fragment { .. }]));
             assert_eq!(flush.boundary, flushes.end());
             pieces += 1;
         }
@@ -354,7 +354,7 @@ mod tests {
 
     fn routed(route: Route) -> Vec<(u32, Vec<u32>)> {
         match route {
-            Route::First => Vec::new(),
+            Route::Lead => Vec::new(),
             Route::Groups(groups) => groups.into_iter().map(|(group, at)| (group.raw(), at)).collect(),
         }
     }
@@ -419,7 +419,7 @@ mod tests {
             if_exists: false,
         };
         apply_all(&mut catalog, &[extended], Lsn::from_raw(300), &mut Vec::new());
-        assert_eq!(catalog.stripes.group_of(init.page(0)), GroupId::FIRST);
+        assert_eq!(catalog.stripes.group_of(init.page(0)), GroupId::LEAD);
         assert_eq!(catalog.stripes.group_of(fork.page(13)).raw(), 1);
     }
 

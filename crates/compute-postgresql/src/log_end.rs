@@ -48,7 +48,7 @@ pub(crate) async fn last_page(
 async fn collect(log: &mut LogReader, page: &mut LastPage, end: Lsn) -> Result<(), LogError> {
     let start = Lsn::from_raw(end.raw() - end.raw() % WAL_PAGE_BYTES);
     let mut records = BTreeMap::new();
-    let flushes = share(log, GroupId::FIRST, start, end, &mut records).await?;
+    let flushes = share(log, GroupId::LEAD, start, end, &mut records).await?;
     flushes.iter().for_each(|flush| page.flags(&flush.page_flags));
     for (group, through) in parts_of_others(&flushes) {
         let mut more = BTreeMap::new();

@@ -16,8 +16,8 @@ use node_link::Caller;
 use skeleton::{ControlFile, blob};
 use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position};
-use volume::VolumeRecord;
-use volume::record::RecordError;
+use volume::VolumeDescriptor;
+use volume::descriptor::DescriptorError;
 use wal::Marks;
 use wire_format::message::Standing;
 use wire_format::{CatalogKey, Request, Response};
@@ -26,7 +26,7 @@ use crate::last_page::LogFacts;
 use crate::state::StateError;
 use chain::Chain;
 pub use chain::ChainError;
-use compute::log::{LogError, LogReader, Records, Share, parts_of_others};
+use compute::log::{LogError, LogReader, ReadShare, Records, parts_of_others};
 use compute::state::said;
 pub use files::FilesError;
 use files::WalFiles;
@@ -45,9 +45,9 @@ const ENTRIES_AT_ONCE: u32 = 16;
 pub enum ExportError {
     /// The record's timelines are no tree.
     #[error(transparent)]
-    Record(#[from] RecordError),
+    Record(#[from] DescriptorError),
     /// The nodes know another history than the record.
-    #[error("the storage nodes know another history than the volume's record: a writer is just opening it")]
+    #[error("the storage nodes know another history than the volume's descriptor: a writer is just opening it")]
     AnotherHistory,
     /// It begins too early.
     #[error("log is kept from {floor} on, not from {from}")]
@@ -114,7 +114,7 @@ pub struct Exported {
 /// Makes the WAL files in `folder`, which must be empty, of everything that ends above `from` (the floor) and at or below `to`
 /// (the durable end). `progress` hears how far it is, and between where and where.
 pub async fn export(
-    record: &VolumeRecord,
+    record: &VolumeDescriptor,
     caller: &Caller,
     (from, to): (Option<Lsn>, Option<Lsn>),
     folder: &FilePath,
@@ -148,7 +148,7 @@ pub async fn export(
 
 /// From where to where there is log: the highest floor and the highest durable position that a copy of group 0 knows.
 async fn bounds(log: &mut LogReader, path: &Path) -> Result<(Lsn, Lsn), ExportError> {
-    let standings: Vec<Standing> = log.standings(GroupId::FIRST, STANDING_LIMIT).await?;
+    let standings: Vec<Standing> = log.standings(GroupId::LEAD, STANDING_LIMIT).await?;
     let known: Vec<&Standing> = standings.iter().filter(|one| one.path == *path).collect();
     if known.is_empty() {
         return Err(ExportError::AnotherHistory);
@@ -162,7 +162,7 @@ async fn bounds(log: &mut LogReader, path: &Path) -> Result<(Lsn, Lsn), ExportEr
 
 /// What every page has in common.
 async fn facts(log: &mut LogReader, epoch: Epoch, end: Lsn) -> Result<LogFacts, ExportError> {
-    let group = log.group(GroupId::FIRST)?;
+    let group = log.group(GroupId::LEAD)?;
     // The name before it, most likely.
     let before = &blob::CONTROL_FILE[..blob::CONTROL_FILE.len() - 1];
     let control = group
@@ -226,7 +226,7 @@ struct Export {
 
 impl Export {
     async fn run(&mut self, from: Lsn, to: Lsn, progress: &mut dyn FnMut(Lsn, Lsn, Lsn)) -> Result<(), ExportError> {
-        let mut first = Share::new(GroupId::FIRST, from);
+        let mut first = ReadShare::new(GroupId::LEAD, from);
         let mut done = from;
         while done < to {
             // The last flush that is here whole: of no group a batch goes on behind it.
@@ -238,7 +238,7 @@ impl Export {
                 if self.end <= first.at {
                     break;
                 }
-                let part = self.log.part(GroupId::FIRST, first.next(), self.end, BYTES_AT_ONCE);
+                let part = self.log.part(GroupId::LEAD, first.next(), self.end, BYTES_AT_ONCE);
                 first.add(part.await?)?;
                 continue;
             };

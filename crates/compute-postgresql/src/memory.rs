@@ -72,7 +72,7 @@ impl Room {
             available: kibibytes("MemAvailable:")?,
         };
         let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-        for group in groups.lines().flat_map(Group::around) {
+        for group in groups.lines().flat_map(Cgroup::around) {
             let number = |name: &str| read(&group.folder.join(name))?.trim().parse::<u64>().ok();
             // "max", where there is no limit, is no number.
             let Some(limit) = number(group.names.limit) else {
@@ -129,14 +129,14 @@ static SECOND_VERSION: Names = Names {
 };
 
 /// A cgroup that may limit memory.
-struct Group {
+struct Cgroup {
     folder: PathBuf,
     names: &'static Names,
 }
 
-impl Group {
+impl Cgroup {
     /// A group and those around it, from its line in `/proc/self/cgroup`: `0::/a/b`, or `7:memory:/a/b` in the first version.
-    fn around(line: &str) -> Vec<Group> {
+    fn around(line: &str) -> Vec<Cgroup> {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else {
             return Vec::new();
@@ -149,7 +149,7 @@ impl Group {
         let groups = Path::new(path.trim_start_matches('/')).ancestors();
         let folder = |group: &Path| Path::new(root).join(group);
         groups
-            .map(|group| Group {
+            .map(|group| Cgroup {
                 folder: folder(group),
                 names,
             })

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use node_link::{Caller, LinkEvent, NodeLink};
 use tokio::sync::mpsc;
 use units::{GroupId, Position, SegmentId, SegmentKind, Zone};
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
 use wire_format::frame::encode_request;
 use wire_format::{Member, Request};
 
-use crate::pages::Copy;
+use crate::pages::ReadCopy;
 
 /// Something happened on a log connection.
 pub(crate) struct LogEvent {
@@ -23,7 +23,7 @@ pub(crate) struct LogEvent {
 pub(crate) struct Copies {
     caller: Caller,
     log: BTreeMap<SegmentId, NodeLink>,
-    pub(crate) reads: Vec<Rc<Copy>>,
+    pub(crate) reads: Vec<Rc<ReadCopy>>,
     /// How often copies were added or removed.
     pub(crate) changes: u64,
     sender: mpsc::UnboundedSender<LogEvent>,
@@ -45,7 +45,7 @@ impl Copies {
             events,
             bytes_sent: Rc::default(),
         };
-        copies.add(GroupId::FIRST, members);
+        copies.add(GroupId::LEAD, members);
         copies
     }
 
@@ -70,7 +70,7 @@ impl Copies {
             let link = NodeLink::start(&self.caller, node, address, self.bytes_sent.clone(), heard);
             self.log.insert(segment, link);
             let read = NodeLink::start(&self.caller, node, address, Rc::default(), |_| ());
-            self.reads.push(Rc::new(Copy {
+            self.reads.push(Rc::new(ReadCopy {
                 group,
                 segment,
                 kind: member.kind,
@@ -83,11 +83,11 @@ impl Copies {
     }
 
     /// The copies of group 0 that have pages.
-    pub(crate) fn of_first_group(&self) -> Vec<Rc<Copy>> {
+    pub(crate) fn of_lead_group(&self) -> Vec<Rc<ReadCopy>> {
         let reads = self
             .reads
             .iter()
-            .filter(|copy| copy.group == GroupId::FIRST && copy.kind == SegmentKind::Full);
+            .filter(|copy| copy.group == GroupId::LEAD && copy.kind == SegmentKind::Full);
         reads.cloned().collect()
     }
 
@@ -98,9 +98,9 @@ impl Copies {
         self.reads.retain(|copy| !gone.contains(&copy.segment));
     }
 
-    /// Closes the connections to copies that the record does not name.
-    pub(crate) fn keep_members(&mut self, record: &VolumeRecord) {
-        let members: BTreeSet<SegmentId> = record.listed().map(|member| member.segment).collect();
+    /// Closes the connections to copies that the descriptor does not name.
+    pub(crate) fn keep_members(&mut self, descriptor: &VolumeDescriptor) {
+        let members: BTreeSet<SegmentId> = descriptor.listed().map(|member| member.segment).collect();
         self.log.retain(|segment, _| members.contains(segment));
         self.reads.retain(|copy| members.contains(&copy.segment));
     }

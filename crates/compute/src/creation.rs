@@ -14,15 +14,15 @@ use control_plane::message::StoredVolume;
 use control_plane::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
 use units::{EngineId, Epoch, Lsn, PageKey, Position, SegmentId, VolumeId};
-use volume::record::MemberRecord;
-use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeRecord, creation};
+use volume::descriptor::MemberDescriptor;
+use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeDescriptor, creation};
 use wire_format::{Item, Request, Response, SentPage};
 
 use crate::config::Instance;
 use crate::copies::Copies;
 use crate::database::{Database, FirstContents};
 use crate::ended::{Ended, broken};
-use crate::pages::Copy;
+use crate::pages::ReadCopy;
 use crate::shipping::Shipping;
 use crate::status::SharedStatus;
 use crate::system::{now_us, random_bytes};
@@ -33,7 +33,7 @@ const PAGES_PER_FLUSH: usize = 128;
 const NODES_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes the cluster, the segments, the first log and the record, in this order. `taken` is the metadata store's entry as it
+/// Makes the cluster, the segments, the first log and the descriptor, in this order. `taken` is the metadata store's entry as it
 /// was when this attempt took its epoch.
 pub(crate) async fn create<D: Database>(
     instance: &Instance,
@@ -49,21 +49,21 @@ pub(crate) async fn create<D: Database>(
     told("creating the volume: making an empty database");
     let contents = database.first_contents()?;
     let plan = match &taken.plan {
-        Some(plan) => VolumeRecord::parse(plan).map_err(|error| Ended::Unusable(error.to_string()))?,
-        None => new_record(instance, D::ENGINE)?,
+        Some(plan) => VolumeDescriptor::parse(plan).map_err(|error| Ended::Unusable(error.to_string()))?,
+        None => new_descriptor(instance, D::ENGINE)?,
     };
-    let record = creation::begun_anew(&plan, Epoch::from_raw(taken.epoch));
+    let descriptor = creation::begun_anew(&plan, Epoch::from_raw(taken.epoch));
     told("creating the volume: waiting for the storage nodes");
-    let copies = Copies::connect(&record.members(), &instance.caller);
+    let copies = Copies::connect(&descriptor.members(), &instance.caller);
     let deadline = Instant::now() + NODES_LIMIT;
-    refuse_other_volumes(&record, &copies, deadline).await?;
+    refuse_other_volumes(&descriptor, &copies, deadline).await?;
     if taken.plan.is_none() {
         keep_plan(control, &plan).await?;
     }
-    create_segments(&record, &copies, deadline).await?;
+    create_segments(&descriptor, &copies, deadline).await?;
     told("creating the volume: importing the first pages");
-    ship(&record, copies, contents, status).await?;
-    match control.create(taken.epoch, record.to_text()).await {
+    ship(&descriptor, copies, contents, status).await?;
+    match control.create(taken.epoch, descriptor.to_text()).await {
         Ok(_) => {}
         Err(ControlError::Refused(_)) => {
             return Err(Ended::Broken("somebody else made the volume meanwhile".to_owned()));
@@ -75,7 +75,7 @@ pub(crate) async fn create<D: Database>(
 }
 
 /// Before anything is made that only the plan names.
-async fn keep_plan(control: &Client, plan: &VolumeRecord) -> Result<(), Ended> {
+async fn keep_plan(control: &Client, plan: &VolumeDescriptor) -> Result<(), Ended> {
     let text = plan.to_text();
     match control.plan(text.clone()).await {
         Ok(volume) if volume.plan.as_ref() == Some(&text) => Ok(()),
@@ -86,10 +86,10 @@ async fn keep_plan(control: &Client, plan: &VolumeRecord) -> Result<(), Ended> {
     }
 }
 
-fn new_record(instance: &Instance, engine: EngineId) -> Result<VolumeRecord, Ended> {
+fn new_descriptor(instance: &Instance, engine: EngineId) -> Result<VolumeDescriptor, Ended> {
     let mut members = Vec::new();
     for node in &instance.storage {
-        members.push(MemberRecord {
+        members.push(MemberDescriptor {
             segment: SegmentId::from_bytes(random_bytes()?),
             node: node.name.clone(),
             address: node.address.clone(),
@@ -101,22 +101,22 @@ fn new_record(instance: &Instance, engine: EngineId) -> Result<VolumeRecord, End
         });
     }
     let page_bytes = engine.page_bytes() as u64;
-    let record = creation::record(VolumeId::from_bytes(random_bytes()?), engine, members);
-    let record = creation::with_segments(record, instance.segments);
-    Ok(VolumeRecord {
+    let descriptor = creation::descriptor(VolumeId::from_bytes(random_bytes()?), engine, members);
+    let descriptor = creation::with_segments(descriptor, instance.segments);
+    Ok(VolumeDescriptor {
         group_blocks: instance
             .group_bytes
-            .map_or(record.group_blocks, |bytes| bytes / page_bytes),
+            .map_or(descriptor.group_blocks, |bytes| bytes / page_bytes),
         stripe_blocks: match instance.stripe_bytes {
             Some(bytes) => (bytes / page_bytes) as u32,
-            None => record.stripe_blocks,
+            None => descriptor.stripe_blocks,
         },
-        ..record
+        ..descriptor
     })
 }
 
 /// One question to one copy, as soon as it is connected.
-async fn ask(copy: &Copy, request: &Request, deadline: Instant) -> Result<Response, Ended> {
+async fn ask(copy: &ReadCopy, request: &Request, deadline: Instant) -> Result<Response, Ended> {
     loop {
         match timeout_at(deadline, copy.link.call(request.clone())).await {
             Ok(Ok(Response::Refused(refusal))) => return Err(broken(&copy.node, &refusal)),
@@ -128,17 +128,20 @@ async fn ask(copy: &Copy, request: &Request, deadline: Instant) -> Result<Respon
     }
 }
 
-fn other_answer(copy: &Copy) -> Ended {
+fn other_answer(copy: &ReadCopy) -> Ended {
     Ended::Broken(format!("{}: an answer to another question", copy.node))
 }
 
 /// No volume is made where there is one.
-async fn refuse_other_volumes(record: &VolumeRecord, copies: &Copies, deadline: Instant) -> Result<(), Ended> {
+async fn refuse_other_volumes(descriptor: &VolumeDescriptor, copies: &Copies, deadline: Instant) -> Result<(), Ended> {
     for copy in &copies.reads {
         let Response::Status(status) = ask(copy, &Request::Status, deadline).await? else {
             return Err(other_answer(copy));
         };
-        let other = status.segments.iter().find(|segment| segment.volume != record.volume);
+        let other = status
+            .segments
+            .iter()
+            .find(|segment| segment.volume != descriptor.volume);
         if let Some(other) = other {
             return Err(Ended::Unusable(format!(
                 "{} holds volume {}, but the metadata store knows nothing of it: the store (control/metadata.redb) was lost or \
@@ -151,10 +154,10 @@ async fn refuse_other_volumes(record: &VolumeRecord, copies: &Copies, deadline: 
 }
 
 /// Makes those of the planned segments that an earlier attempt has not made.
-async fn create_segments(record: &VolumeRecord, copies: &Copies, deadline: Instant) -> Result<(), Ended> {
+async fn create_segments(descriptor: &VolumeDescriptor, copies: &Copies, deadline: Instant) -> Result<(), Ended> {
     for copy in &copies.reads {
         let request =
-            creation::create_segment(record, copy.segment).map_err(|error| broken("the new volume", &error))?;
+            creation::create_segment(descriptor, copy.segment).map_err(|error| broken("the new volume", &error))?;
         match ask(copy, &request, deadline).await? {
             Response::SegmentCreated => {}
             _ => return Err(other_answer(copy)),
@@ -166,19 +169,26 @@ async fn create_segments(record: &VolumeRecord, copies: &Copies, deadline: Insta
 /// The pages as flushes at the lowest LSNs, far below where the engine's log begins; the last one stands at its end and
 /// carries the catalog and the marks.
 async fn ship(
-    record: &VolumeRecord,
+    descriptor: &VolumeDescriptor,
     copies: Copies,
     contents: FirstContents,
     status: &SharedStatus,
 ) -> Result<(), Ended> {
-    let path = record.path().map_err(|error| broken("the new volume", &error))?;
+    let path = descriptor.path().map_err(|error| broken("the new volume", &error))?;
     let limits = ShipperLimits {
         window_bytes_max: 64,
         small_flushes_max: usize::MAX,
         full_lag_max: Duration::ZERO,
         retained_bytes_max: 256 << 20,
     };
-    let shipper = Shipper::new(record.volume, path, record.members(), Position::ZERO, Lsn::ZERO, limits);
+    let shipper = Shipper::new(
+        descriptor.volume,
+        path,
+        descriptor.members(),
+        Position::ZERO,
+        Lsn::ZERO,
+        limits,
+    );
     let mut shipping = Shipping::new(shipper, copies)?;
     let flushes = contents.pages.chunks(PAGES_PER_FLUSH).count();
     let mut parts: Vec<FlushParts> = Vec::with_capacity(flushes + 1);
@@ -192,7 +202,7 @@ async fn ship(
         parts.push(FlushParts {
             end,
             boundary: end,
-            first: Share::of(pages.iter().map(image).collect()),
+            lead: Share::of(pages.iter().map(image).collect()),
             marks: contents.marks.clone(),
             written_at_us: now_us().unsigned_abs(),
             ..FlushParts::default()

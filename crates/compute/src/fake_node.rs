@@ -11,7 +11,7 @@ use units::{ClusterId, ForkKey, GroupId, Lsn, Page, Position, SegmentId};
 use wire_format::frame::encode_response;
 use wire_format::{CatalogEntry, CatalogKey, Refusal, Request, Response};
 
-use crate::pages::Copy;
+use crate::pages::ReadCopy;
 
 const SEGMENT: SegmentId = SegmentId::from_bytes([3; 16]);
 
@@ -64,7 +64,7 @@ pub(crate) fn on_one_thread(test: impl Future<Output = ()>) {
 }
 
 /// A connected copy on a new node.
-pub(crate) async fn copy(name: &str, node: Node) -> Rc<Copy> {
+pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound").to_string();
     tokio::task::spawn_local(serve(listener, node));
@@ -76,8 +76,8 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<Copy> {
     };
     let link = NodeLink::start(&caller, name, &address, Rc::default(), move |_| notify.notify_one());
     connected.notified().await;
-    Rc::new(Copy {
-        group: GroupId::FIRST,
+    Rc::new(ReadCopy {
+        group: GroupId::LEAD,
         segment: SEGMENT,
         kind: units::SegmentKind::Full,
         node: name.to_owned(),

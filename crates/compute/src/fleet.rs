@@ -134,7 +134,7 @@ impl FleetWatch {
     }
 
     /// Keeps a connection to every node, wherever it listens now.
-    fn heard(&self, told: message::Fleet) {
+    fn heard(&self, told: message::Roster) {
         let (mut watched, mut fleet) = (self.watched.borrow_mut(), self.fleet.borrow_mut());
         watched.retain(|name, node| {
             told.nodes

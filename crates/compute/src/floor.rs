@@ -3,7 +3,7 @@
 //! Invariants:
 //! - The floor is at most what any read under way needs, what was durable a retention window ago, and the log that the engine
 //!   needs for its next start.
-//! - Another window is in the volume's record before it counts, so that the next reign keeps no less.
+//! - Another window is in the volume's descriptor before it counts, so that the next reign keeps no less.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use units::Lsn;
 use volume::retention::{self, Retention};
-use volume::{FlushParts, VolumeRecord};
+use volume::{FlushParts, VolumeDescriptor};
 use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::system::now_us;
@@ -24,8 +24,8 @@ pub(crate) struct Floor {
 
 impl Floor {
     /// Of a reign that begins at `branch`, with the times that its catalog has.
-    pub(crate) fn new(record: &VolumeRecord, saved: Option<&Bytes>, branch: Lsn) -> Floor {
-        let window = Duration::from_secs(record.retention_seconds);
+    pub(crate) fn new(descriptor: &VolumeDescriptor, saved: Option<&Bytes>, branch: Lsn) -> Floor {
+        let window = Duration::from_secs(descriptor.retention_seconds);
         let marks = saved.map(|saved| retention::decode_marks(saved));
         if marks == Some(None) {
             tracing::warn!(
@@ -40,8 +40,8 @@ impl Floor {
     }
 
     /// Where the floor is now. Reads under way and the engine need what lies above `needed`.
-    pub(crate) fn tick(&mut self, record: &VolumeRecord, durable: Lsn, needed: Lsn) -> Lsn {
-        let window = Duration::from_secs(record.retention_seconds);
+    pub(crate) fn tick(&mut self, descriptor: &VolumeDescriptor, durable: Lsn, needed: Lsn) -> Lsn {
+        let window = Duration::from_secs(descriptor.retention_seconds);
         if window != self.retention.window() {
             tracing::info!(?window, "retention.change");
             self.retention.set_window(window);

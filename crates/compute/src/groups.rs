@@ -24,7 +24,7 @@ impl Groups {
     /// that was written long ago has all of it with its last batch (protocol.md, hole 20). `None` while the group sleeps: it
     /// is woken.
     pub(crate) fn needed(&self, group: GroupId, needed: Lsn) -> Option<Lsn> {
-        if group == GroupId::FIRST {
+        if group == GroupId::LEAD {
             return Some(needed);
         }
         let durable = self.durable.borrow().get(&group).copied();

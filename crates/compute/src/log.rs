@@ -13,13 +13,13 @@ use node_link::{Caller, NodeLink};
 use timeline::Path;
 use tokio::time::{Instant, timeout_at};
 use units::{GroupId, Lsn, Position, SegmentKind};
-use volume::VolumeRecord;
-use volume::record::MemberRecord;
+use volume::VolumeDescriptor;
+use volume::descriptor::MemberDescriptor;
 use wire_format::log::{LogAsked, LogPart, LoggedFlush};
 use wire_format::message::Standing;
 use wire_format::{Item, Member, Refusal, Request, Response};
 
-use crate::pages::Copy;
+use crate::pages::ReadCopy;
 use crate::state::{StateReader, Unreachable, said};
 
 /// Bytes asked for at once.
@@ -69,9 +69,9 @@ pub struct LogReader {
 
 impl LogReader {
     /// For the history at the end of `path`. `limit`: how long one question may take, with all copies tried.
-    pub fn new(record: &VolumeRecord, path: Path, caller: &Caller, limit: Duration) -> LogReader {
-        let members = record.groups.iter().map(|group| {
-            let members = group.all_members().iter().map(MemberRecord::member).collect();
+    pub fn new(descriptor: &VolumeDescriptor, path: Path, caller: &Caller, limit: Duration) -> LogReader {
+        let members = descriptor.groups.iter().map(|group| {
+            let members = group.all_members().iter().map(MemberDescriptor::member).collect();
             (GroupId::from_raw(group.group), members)
         });
         LogReader {
@@ -84,12 +84,12 @@ impl LogReader {
     }
 
     /// These copies of a group are connected to already.
-    pub(crate) fn know(&mut self, group: GroupId, copies: Vec<Rc<Copy>>) {
+    pub(crate) fn know(&mut self, group: GroupId, copies: Vec<Rc<ReadCopy>>) {
         let reader = self.reader(copies);
         self.groups.insert(group, reader);
     }
 
-    fn reader(&self, copies: Vec<Rc<Copy>>) -> StateReader {
+    fn reader(&self, copies: Vec<Rc<ReadCopy>>) -> StateReader {
         StateReader {
             copies,
             epoch: self.path.epoch(),
@@ -110,9 +110,9 @@ impl LogReader {
         self.groups.get(&group).ok_or(LogError::UnknownGroup(group))
     }
 
-    fn copy(&self, group: GroupId, member: &Member) -> Rc<Copy> {
+    fn copy(&self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
         let link = NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ());
-        Rc::new(Copy {
+        Rc::new(ReadCopy {
             group,
             segment: member.segment,
             kind: member.kind,
@@ -125,7 +125,7 @@ impl LogReader {
     /// How the copies of a group stand, as many as tell within `limit` after the first.
     pub async fn standings(&mut self, group: GroupId, limit: Duration) -> Result<Vec<Standing>, LogError> {
         let reader = self.group(group)?;
-        let request = |copy: &Copy| Request::TellStanding { segment: copy.segment };
+        let request = |copy: &ReadCopy| Request::TellStanding { segment: copy.segment };
         let first = reader.ask("how far the log goes", request, |response| match response {
             Response::Standing(standing) => Ok(standing),
             other => Err(said(other)),
@@ -151,7 +151,7 @@ impl LogReader {
         bytes_max: u32,
     ) -> Result<LogPart, LogError> {
         let path = self.path.clone();
-        let request = |copy: &Copy| Request::ReadLog {
+        let request = |copy: &ReadCopy| Request::ReadLog {
             segment: copy.segment,
             asked: LogAsked {
                 path: path.clone(),
@@ -181,7 +181,7 @@ impl LogReader {
         after: Lsn,
         through: Lsn,
     ) -> Result<(Records, Vec<LoggedFlush>), LogError> {
-        let mut share = Share::new(group, after);
+        let mut share = ReadShare::new(group, after);
         while share.at < through {
             let part = self.part(group, share.next(), through, BYTES_AT_ONCE).await?;
             share.add(part)?;
@@ -191,7 +191,7 @@ impl LogReader {
 }
 
 /// What was given of a group's log so far.
-pub struct Share {
+pub struct ReadShare {
     group: GroupId,
     /// Everything is here up to this position.
     pub at: Lsn,
@@ -203,10 +203,10 @@ pub struct Share {
     begun: BytesMut,
 }
 
-impl Share {
+impl ReadShare {
     /// Nothing yet.
-    pub fn new(group: GroupId, after: Lsn) -> Share {
-        Share {
+    pub fn new(group: GroupId, after: Lsn) -> ReadShare {
+        ReadShare {
             group,
             at: after,
             records: Records::new(),
@@ -253,7 +253,7 @@ impl Share {
 pub fn parts_of_others(flushes: &[LoggedFlush]) -> BTreeMap<GroupId, Lsn> {
     let mut parts = BTreeMap::new();
     for flush in flushes {
-        let others = flush.groups.iter().filter(|group| **group != GroupId::FIRST);
+        let others = flush.groups.iter().filter(|group| **group != GroupId::LEAD);
         parts.extend(others.map(|group| (*group, flush.end)));
     }
     parts

@@ -1,16 +1,16 @@
-//! The metadata store, as the holder of an epoch changes the volume's record in it.
+//! The metadata store, as the holder of an epoch changes the volume's descriptor in it.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use control_plane::{Client, ControlError};
 use units::Epoch;
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
 
 /// How soon a store that did not say what became of a swap is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One reign's hold on the volume's record. The opening and the holder ask for one swap at a time.
+/// One reign's hold on the volume's descriptor. The opening and the holder ask for one swap at a time.
 pub(crate) struct Metadata {
     control: Client,
     epoch: Epoch,
@@ -27,14 +27,14 @@ impl Metadata {
         }
     }
 
-    /// Makes `next` the record. `false`: another instance has taken an epoch, and nothing was changed. Waits for a store that is away.
-    pub(crate) async fn swap(&self, next: &VolumeRecord) -> bool {
+    /// Makes `next` the descriptor. `false`: another instance has taken an epoch, and nothing was changed. Waits for a store that is away.
+    pub(crate) async fn swap(&self, next: &VolumeDescriptor) -> bool {
         let revision = self.revision_after(next).await;
         revision.inspect(|revision| self.revision.set(*revision)).is_some()
     }
 
-    /// The record's revision after the change. If the store does not say, it is read again before anything else happens.
-    async fn revision_after(&self, next: &VolumeRecord) -> Option<u64> {
+    /// The descriptor's revision after the change. If the store does not say, it is read again before anything else happens.
+    async fn revision_after(&self, next: &VolumeDescriptor) -> Option<u64> {
         let (epoch, revision, text) = (self.epoch.raw(), self.revision.get(), next.to_text());
         let ask = async || self.control.compare_and_swap(epoch, revision, text.clone()).await;
         match ask().await {
@@ -44,13 +44,13 @@ impl Metadata {
         }
         loop {
             match self.control.read().await {
-                Ok(volume) if volume.epoch == epoch && volume.record.as_deref() == Some(&text) => {
+                Ok(volume) if volume.epoch == epoch && volume.descriptor.as_deref() == Some(&text) => {
                     return Some(volume.revision);
                 }
                 Ok(volume) if volume.epoch != epoch || volume.revision != revision => return None,
                 Ok(_) => match ask().await {
                     Ok(volume) => return Some(volume.revision),
-                    // Perhaps by what was asked for before: the record tells.
+                    // Perhaps by what was asked for before: the descriptor tells.
                     Err(ControlError::Refused(_)) => {}
                     Err(error) => tracing::debug!(%error, "record.swap"),
                 },

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use units::Epoch;
 use volume::fleet::{Identities, Pace};
 use volume::rescue::Rescue;
-use volume::{BeingMade, Opened, Opening, OpeningEffect, OpeningError, VolumeRecord};
+use volume::{BeingMade, Opened, Opening, OpeningEffect, OpeningError, VolumeDescriptor};
 
 use crate::copies::{Copies, LogEvent};
 use crate::ended::Ended;
@@ -21,10 +21,10 @@ use crate::system::random_bytes;
 const SILENT_AFTER_MS: u64 = 4_000;
 const TICK: Duration = Duration::from_millis(5);
 
-/// Opens the volume in the taken epoch. `record` is as it was read with the epoch.
+/// Opens the volume in the taken epoch. `descriptor` is as it was read with the epoch.
 pub(crate) async fn open(
     epoch: Epoch,
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     metadata: &Metadata,
     copies: &mut Copies,
     watch: &FleetWatch,
@@ -32,10 +32,10 @@ pub(crate) async fn open(
     status: &SharedStatus,
 ) -> Result<Opened, Ended> {
     let began = Instant::now();
-    let mut opening = Opening::new(epoch, record.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
+    let mut opening = Opening::new(epoch, descriptor.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
     let mut rescue = Rescue::new(
         watch.now(),
-        record,
+        descriptor,
         Pace::default(),
         Identities::from_seed(random_bytes()?),
     );
@@ -70,7 +70,7 @@ pub(crate) async fn open(
                     opening.recorded(swapped, &mut effects).map_err(ended)?;
                 }
                 OpeningEffect::Opened(opened) => {
-                    copies.keep_members(&opened.record);
+                    copies.keep_members(&opened.descriptor);
                     return Ok(*opened);
                 }
             }
@@ -108,7 +108,7 @@ pub(crate) async fn open(
 fn ended(error: OpeningError) -> Ended {
     match error {
         OpeningError::Superseded { .. } | OpeningError::Conflict => Ended::Broken(error.to_string()),
-        OpeningError::RecordOutdated { .. } | OpeningError::Record(_) | OpeningError::Groups { .. } => {
+        OpeningError::DescriptorOutdated { .. } | OpeningError::Descriptor(_) | OpeningError::Groups { .. } => {
             Ended::Unusable(error.to_string())
         }
     }

@@ -61,7 +61,7 @@ pub enum ReadPagesError {
 }
 
 /// A copy that pages are read from.
-pub struct Copy {
+pub struct ReadCopy {
     /// Its group.
     pub group: GroupId,
     /// Its segment.
@@ -79,7 +79,7 @@ pub struct Copy {
 /// Reads pages at the durable position.
 pub struct PageSource {
     epoch: Epoch,
-    copies: RefCell<BTreeMap<GroupId, Vec<Rc<Copy>>>>,
+    copies: RefCell<BTreeMap<GroupId, Vec<Rc<ReadCopy>>>>,
     /// Which group has which page.
     catalog: Rc<RefCell<Catalog>>,
     groups: Rc<Groups>,
@@ -96,7 +96,7 @@ impl PageSource {
     /// Reads from `copies` on the timeline of `epoch`, up to `durable`.
     pub(crate) fn new(
         epoch: Epoch,
-        copies: Vec<Rc<Copy>>,
+        copies: Vec<Rc<ReadCopy>>,
         (catalog, groups): (Rc<RefCell<Catalog>>, Rc<Groups>),
         durable: watch::Receiver<Lsn>,
         read_limit: Duration,
@@ -119,8 +119,8 @@ impl PageSource {
     }
 
     /// From now on these are asked, in the place of those before them. Reads under way go on with whom they have.
-    pub fn set_copies(&self, copies: Vec<Rc<Copy>>) {
-        let mut by_group: BTreeMap<GroupId, Vec<Rc<Copy>>> = BTreeMap::new();
+    pub fn set_copies(&self, copies: Vec<Rc<ReadCopy>>) {
+        let mut by_group: BTreeMap<GroupId, Vec<Rc<ReadCopy>>> = BTreeMap::new();
         for copy in copies.into_iter().filter(|copy| copy.kind == SegmentKind::Full) {
             by_group.entry(copy.group).or_default().push(copy);
         }
@@ -299,13 +299,13 @@ impl PageSource {
     }
 
     /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`.
-    fn candidates(&self, round: &Round) -> Vec<Rc<Copy>> {
+    fn candidates(&self, round: &Round) -> Vec<Rc<ReadCopy>> {
         let (first, needed) = (round.first, round.needed);
         let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
         let copies = self.copies.borrow();
         let copies = copies.get(&round.group).map_or(&[][..], Vec::as_slice);
         let count = copies.len();
-        let mut connected: Vec<Rc<Copy>> = (0..count)
+        let mut connected: Vec<Rc<ReadCopy>> = (0..count)
             .map(|offset| copies[(start + offset) % count].clone())
             .filter(|copy| copy.link.is_connected())
             .collect();
@@ -313,7 +313,7 @@ impl PageSource {
         connected
     }
 
-    async fn ask(&self, copy: Rc<Copy>, round: &Round) -> Result<Vec<SentPage>, Failure> {
+    async fn ask(&self, copy: Rc<ReadCopy>, round: &Round) -> Result<Vec<SentPage>, Failure> {
         let count = round.count;
         let request = Request::ReadPages {
             segment: copy.segment,
@@ -388,7 +388,7 @@ impl Drop for UnderWay<'_> {
 
 /// Copies that were asked and have not answered.
 struct Asked<F> {
-    waiting: Vec<(Rc<Copy>, Pin<Box<F>>)>,
+    waiting: Vec<(Rc<ReadCopy>, Pin<Box<F>>)>,
 }
 
 impl<F> Default for Asked<F> {
@@ -398,7 +398,7 @@ impl<F> Default for Asked<F> {
 }
 
 impl<F: Future> Asked<F> {
-    fn add(&mut self, copy: Rc<Copy>, answer: F) {
+    fn add(&mut self, copy: Rc<ReadCopy>, answer: F) {
         self.waiting.push((copy, Box::pin(answer)));
     }
 
@@ -411,7 +411,7 @@ impl<F: Future> Asked<F> {
     }
 
     /// The next answer of any of them; never, if there are none. Cancel-safe.
-    async fn answer(&mut self) -> (Rc<Copy>, F::Output) {
+    async fn answer(&mut self) -> (Rc<ReadCopy>, F::Output) {
         poll_fn(|context| {
             let polled = self.waiting.iter_mut().enumerate();
             let ready = polled

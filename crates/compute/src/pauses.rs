@@ -22,7 +22,7 @@ const KILLED_MAX: u32 = 20;
 pub(crate) enum Stage {
     /// The volume was not opened. No other limit but the copies' and the metadata store's patience.
     Opening,
-    /// The volume's record has its timeline, but the server was never available.
+    /// The volume's descriptor has its timeline, but the server was never available.
     Opened,
     /// The server was available.
     Available,

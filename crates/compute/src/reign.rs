@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use units::{Epoch, GroupId, Position};
 use volume::fleet::{Identities, Pace};
 use volume::holder::Holder;
-use volume::{Opened, Shipper, ShipperLimits, VolumeRecord};
+use volume::{Opened, Shipper, ShipperLimits, VolumeDescriptor};
 
 use crate::catalog::Catalog;
 use crate::config::Instance;
@@ -102,33 +102,33 @@ impl<D: Database> Process<D> {
         epoch::claim(instance, control, status).await?;
         self.database.check_settings()?;
         let mut taken = epoch::take(instance, control, status).await?;
-        if taken.record.is_none() {
+        if taken.descriptor.is_none() {
             creation::create(instance, &self.database, control, status, &taken).await?;
             taken = epoch::take(instance, control, status).await?;
         }
         let epoch = Epoch::from_raw(taken.epoch);
         let text = taken
-            .record
-            .ok_or_else(|| Ended::Broken("the volume's record is gone".to_owned()))?;
-        let record = VolumeRecord::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
-        if record.engine != D::ENGINE {
+            .descriptor
+            .ok_or_else(|| Ended::Broken("the volume's descriptor is gone".to_owned()))?;
+        let descriptor = VolumeDescriptor::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
+        if descriptor.engine != D::ENGINE {
             let why = format!(
                 "the volume has the log of {}, and this instance runs {}",
-                record.engine,
+                descriptor.engine,
                 D::ENGINE
             );
             return Err(Ended::Unusable(why));
         }
-        tracing::info!(volume = %record.volume, %epoch, "volume.open");
-        let mut copies = Copies::connect(&record.members(), &instance.caller);
+        tracing::info!(volume = %descriptor.volume, %epoch, "volume.open");
+        let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
         let metadata = Metadata::new(control, epoch, taken.revision);
         let limit = Duration::from_millis(instance.limits.opening_ms_max);
-        let opened = open::open(epoch, record, &metadata, &mut copies, watch, limit, status).await?;
+        let opened = open::open(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
         self.stage.set(Stage::Opened);
         OPEN_SECONDS.observe_duration(began.elapsed());
         tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
         let identities = Identities::from_seed(random_bytes()?);
-        let holder = Holder::new(epoch, opened.record.clone(), Pace::default(), identities);
+        let holder = Holder::new(epoch, opened.descriptor.clone(), Pace::default(), identities);
         Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
     }
 
@@ -136,18 +136,18 @@ impl<D: Database> Process<D> {
     async fn begin(&self) -> Result<Reign<'_, D>, Ended> {
         let (opened, copies, holding) = self.open().await?;
         self.status.borrow_mut().activity = "making the data directory".to_owned();
-        let (epoch, record, limits) = (opened.path.epoch(), &opened.record, &self.instance.limits);
+        let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
         let limit = Duration::from_millis(limits.opening_ms_max);
         let reader = StateReader {
-            copies: copies.of_first_group(),
+            copies: copies.of_lead_group(),
             epoch,
             at: opened.branch,
             limit,
         };
-        let catalog = reader.catalog(record.geometry(), record.groups.len()).await;
+        let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
         let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
-        let mut log = LogReader::new(record, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
-        log.know(GroupId::FIRST, copies.of_first_group());
+        let mut log = LogReader::new(descriptor, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
+        log.know(GroupId::LEAD, copies.of_lead_group());
         let end = VolumeEnd {
             opened: &opened,
             catalog: &catalog,
@@ -156,7 +156,7 @@ impl<D: Database> Process<D> {
         };
         let (restored, flush) = self.database.restore(end).await?;
 
-        let floor = Floor::new(record, catalog.durable_times.as_ref(), opened.branch);
+        let floor = Floor::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
         let shipper_limits = ShipperLimits {
             window_bytes_max: limits.window_bytes_max,
             small_flushes_max: limits.small_flushes_max,
@@ -268,7 +268,7 @@ impl<D: Database> Reign<'_, D> {
             .source
             .lowest_read_point()
             .min(self.server.log_needed_from(durable));
-        let floor = self.floor.tick(self.holding.holder.record(), durable, needed);
+        let floor = self.floor.tick(self.holding.holder.descriptor(), durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
         self.holding

@@ -10,7 +10,7 @@ use crate::catalog::Catalog;
 /// Where a record goes.
 pub enum Route {
     /// To group 0, which has everything that it changes.
-    First,
+    Lead,
     /// To these groups, whole; with the touches that are not for the group.
     Groups(Vec<(GroupId, Vec<u32>)>),
 }
@@ -24,8 +24,8 @@ pub fn route(touches: &[Touch], mut groups: BTreeSet<GroupId>, catalog: &Catalog
     let of_pages: Vec<Option<GroupId>> = touches.iter().map(group_of).collect();
     groups.extend(of_pages.iter().flatten());
     // A record without pages goes to group 0.
-    if groups.iter().all(|group| *group == GroupId::FIRST) {
-        return Route::First;
+    if groups.iter().all(|group| *group == GroupId::LEAD) {
+        return Route::Lead;
     }
     let elsewhere = |group: GroupId| {
         let others = of_pages

@@ -9,7 +9,7 @@ use volume::stripes::Geometry;
 use wire_format::{CatalogKey, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
-use crate::pages::Copy;
+use crate::pages::ReadCopy;
 
 /// Pages asked for at once.
 const PAGES_AT_ONCE: u32 = 64;
@@ -30,7 +30,7 @@ pub struct Unreachable {
 
 /// Reads as of one position, from whichever copy is complete enough.
 pub struct StateReader {
-    pub(crate) copies: Vec<Rc<Copy>>,
+    pub(crate) copies: Vec<Rc<ReadCopy>>,
     pub(crate) epoch: Epoch,
     pub(crate) at: Lsn,
     pub(crate) limit: Duration,
@@ -41,7 +41,7 @@ impl StateReader {
     pub async fn ask<T>(
         &self,
         what: &'static str,
-        request: impl Fn(&Copy) -> Request,
+        request: impl Fn(&ReadCopy) -> Request,
         useful: impl Fn(Response) -> Result<T, String>,
     ) -> Result<T, Unreachable> {
         let deadline = Instant::now() + self.limit;
@@ -49,7 +49,7 @@ impl StateReader {
         let mut why = "no copy is connected".to_owned();
         while Instant::now() < deadline {
             let connected = self.copies.iter().filter(|copy| copy.link.is_connected());
-            let mut connected: Vec<&Rc<Copy>> = connected.collect();
+            let mut connected: Vec<&Rc<ReadCopy>> = connected.collect();
             // A copy that left a question open comes last.
             connected.sort_by_key(|copy| copy.link.in_flight());
             for copy in connected {
@@ -75,7 +75,7 @@ impl StateReader {
         let mut catalog = Catalog::new(geometry, groups_count);
         let mut after: Option<CatalogKey> = None;
         loop {
-            let request = |copy: &Copy| Request::ScanCatalog {
+            let request = |copy: &ReadCopy| Request::ScanCatalog {
                 segment: copy.segment,
                 epoch: self.epoch,
                 read_point: self.at,
@@ -107,7 +107,7 @@ impl StateReader {
             let done = pages.len() as u32;
             let wanted = (count - done).min(PAGES_AT_ONCE);
             let first = first.fork.page(first.block + done);
-            let request = |copy: &Copy| Request::ReadPages {
+            let request = |copy: &ReadCopy| Request::ReadPages {
                 segment: copy.segment,
                 epoch: self.epoch,
                 read_point: self.at,
@@ -150,7 +150,7 @@ mod tests {
         .fork(fork::MAIN)
     }
 
-    fn reader(copies: Vec<Rc<Copy>>, limit: Duration) -> StateReader {
+    fn reader(copies: Vec<Rc<ReadCopy>>, limit: Duration) -> StateReader {
         let at = Lsn::from_raw(5000);
         StateReader {
             copies,

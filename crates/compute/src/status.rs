@@ -11,8 +11,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixListener;
 use units::{GroupId, Lsn};
 use volume::CopyStanding;
+use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
-use volume::record::MemberRecord;
 
 /// Pause after nobody could be let in, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -172,7 +172,7 @@ pub struct ChangeStatus {
 
 impl ChangeStatus {
     /// How far a new copy is.
-    pub(crate) fn of(group: GroupId, joining: &MemberRecord, activity: &str, fleet: &Fleet) -> ChangeStatus {
+    pub(crate) fn of(group: GroupId, joining: &MemberDescriptor, activity: &str, fleet: &Fleet) -> ChangeStatus {
         let report = fleet.report_of(joining);
         ChangeStatus {
             group: group.raw(),

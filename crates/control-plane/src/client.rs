@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::message::{ControlAnswer, ControlRequest, Fleet, Heartbeat, StorageWish, StoredVolume, Writer};
+use crate::message::{ControlAnswer, ControlRequest, Heartbeat, Roster, StorageWish, StoredVolume, Writer};
 
 /// How long one answer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ pub enum ControlError {
     /// It says that it could not.
     #[error("the control process: {0}")]
     Failed(String),
-    /// The record was changed meanwhile, or a later epoch was taken.
+    /// The descriptor was changed meanwhile, or a later epoch was taken.
     #[error("the volume is at epoch {} and revision {} now", .0.epoch, .0.revision)]
     Refused(StoredVolume),
 }
@@ -94,8 +94,8 @@ impl Client {
 
     /// Makes the volume; [`ControlError::Refused`] if there is one, or if a later epoch was taken. An unreachable process may
     /// have done it.
-    pub async fn create(&self, epoch: u64, record: String) -> Result<StoredVolume, ControlError> {
-        self.volume(&ControlRequest::Create { epoch, record }).await
+    pub async fn create(&self, epoch: u64, descriptor: String) -> Result<StoredVolume, ControlError> {
+        self.volume(&ControlRequest::Create { epoch, descriptor }).await
     }
 
     /// Takes the next epoch.
@@ -103,17 +103,17 @@ impl Client {
         self.volume(&ControlRequest::TakeEpoch).await
     }
 
-    /// Replaces the record. An unreachable process may have done it: read before the next step.
+    /// Replaces the descriptor. An unreachable process may have done it: read before the next step.
     pub async fn compare_and_swap(
         &self,
         epoch: u64,
         revision: u64,
-        record: String,
+        descriptor: String,
     ) -> Result<StoredVolume, ControlError> {
         self.volume(&ControlRequest::CompareAndSwap {
             epoch,
             revision,
-            record,
+            descriptor,
         })
         .await
     }
@@ -139,7 +139,7 @@ impl Client {
     }
 
     /// How the storage nodes are.
-    pub async fn storage(&self) -> Result<Fleet, ControlError> {
+    pub async fn storage(&self) -> Result<Roster, ControlError> {
         match self.ask(&ControlRequest::Storage).await? {
             ControlAnswer::Storage(fleet) => Ok(fleet),
             other => Err(ControlError::Failed(format!(

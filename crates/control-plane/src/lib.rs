@@ -1,6 +1,6 @@
-//! The metadata store: the volume's record under compare-and-swap, epochs, who is the writer, and which storage nodes there are.
+//! The metadata store: the volume's descriptor under compare-and-swap, epochs, who is the writer, and which storage nodes there are.
 //!
-//! Small and rarely asked: data flows without it. Everything it answers to have done is synced. The record is text that
+//! Small and rarely asked: data flows without it. Everything it answers to have done is synced. The descriptor is text that
 //! only the volume's crates understand.
 //!
 //! | module | job |

@@ -11,7 +11,7 @@ pub enum ControlRequest {
     /// Keep the plan of a volume that is to be made, unless there is a plan, or the volume. Whoever makes it, in however many
     /// attempts, goes by the one plan, so that no attempt leaves anything behind that the next one does not find.
     Plan {
-        /// The volume's record as it is to be.
+        /// The volume's descriptor as it is to be.
         plan: String,
     },
     /// Make the volume, unless there is one: its first content is there. Only the holder of the taken epoch may.
@@ -19,18 +19,20 @@ pub enum ControlRequest {
         /// The reign that made it.
         epoch: u64,
         /// Its record.
-        record: String,
+        #[serde(rename = "record")]
+        descriptor: String,
     },
-    /// Take the next epoch: from now on only its holder changes the record.
+    /// Take the next epoch: from now on only its holder changes the descriptor.
     TakeEpoch,
-    /// Replace the record, if it is still at this revision and this epoch is the taken one.
+    /// Replace the descriptor, if it is still at this revision and this epoch is the taken one.
     CompareAndSwap {
         /// Whose change it is.
         epoch: u64,
         /// What the change is based on.
         revision: u64,
         /// The new record.
-        record: String,
+        #[serde(rename = "record")]
+        descriptor: String,
     },
     /// Name the instance that is to be the writer.
     SetWriter {
@@ -45,7 +47,7 @@ pub enum ControlRequest {
     Heartbeat(Heartbeat),
     /// How are the storage nodes?
     Storage,
-    /// For how long old versions are to be kept from now on. The instance that holds the epoch puts it into the record.
+    /// For how long old versions are to be kept from now on. The instance that holds the epoch puts it into the descriptor.
     SetRetention {
         /// The window.
         seconds: u64,
@@ -129,7 +131,7 @@ pub struct StorageNode {
 
 /// All storage nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Fleet {
+pub struct Roster {
     /// The nodes, by name.
     pub nodes: Vec<StorageNode>,
     /// After how long a silence copies are replaced by themselves; `None`: never.
@@ -137,7 +139,7 @@ pub struct Fleet {
     /// When copies move away from full and slow disks by themselves; `None`: never.
     #[serde(default)]
     pub heat: Option<HeatSettings>,
-    /// For how long old versions are to be kept; `None`: nobody has asked for anything else than what the record says.
+    /// For how long old versions are to be kept; `None`: nobody has asked for anything else than what the descriptor says.
     #[serde(default)]
     pub retention_seconds: Option<u64>,
 }
@@ -175,8 +177,9 @@ pub struct StoredVolume {
     pub revision: u64,
     /// The taken epoch.
     pub epoch: u64,
-    /// The record; `None` before the volume is made.
-    pub record: Option<String>,
+    /// The descriptor; `None` before the volume is made.
+    #[serde(rename = "record")]
+    pub descriptor: Option<String>,
     /// What the volume is to be, while it is being made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
@@ -197,12 +200,12 @@ pub struct Writer {
 pub enum ControlAnswer {
     /// The volume, after the change if one was asked for.
     Volume(StoredVolume),
-    /// The record was changed meanwhile, or another epoch was taken: nothing was done.
+    /// The descriptor was changed meanwhile, or another epoch was taken: nothing was done.
     Refused(StoredVolume),
     /// The writer, if one was named.
     Writer(Option<Writer>),
     /// The storage nodes.
-    Storage(Fleet),
+    Storage(Roster),
     /// Done.
     Done,
     /// It could not be done.

@@ -12,7 +12,7 @@ telemetry::metrics! {
         "read", "plan", "create", "take_epoch", "compare_and_swap", "set_writer", "writer", "heartbeat", "storage",
         "wish", "forget_storage", "set_retention"
     ]);
-    /// Changes that were not made, since the record was changed meanwhile or another epoch is taken: plans, creations and
+    /// Changes that were not made, since the descriptor was changed meanwhile or another epoch is taken: plans, creations and
     /// compare-and-swaps that came too late.
     pub(crate) CONFLICTS: Counter = Counter::new("control_conflicts_total");
     /// Requests that failed, since the store cannot be read or written, or since they could not be understood.
@@ -21,9 +21,9 @@ telemetry::metrics! {
     pub(crate) SYNC_SECONDS: Histogram<16> = Histogram::seconds("control_store_sync_seconds");
     /// Connections that are open.
     pub(crate) CONNECTIONS: Gauge = Gauge::new("control_connections");
-    /// Bytes of the volume's record; 0 before there is a volume.
+    /// Bytes of the volume's descriptor; 0 before there is a volume.
     pub(crate) RECORD_BYTES: Sampled = Sampled::gauge("control_record_bytes", &[]);
-    /// Changes of the volume's record and epoch so far, also those before the process was started.
+    /// Changes of the volume's descriptor and epoch so far, also those before the process was started.
     pub(crate) REVISION: Sampled = Sampled::gauge("control_record_revision", &[]);
     /// The epoch that is taken: the number of the reign.
     pub(crate) EPOCH: Sampled = Sampled::gauge("control_epoch", &[]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::config::ControlConfig;
-use crate::message::{Fleet, Heartbeat, StorageNode, StorageWish};
+use crate::message::{Heartbeat, Roster, StorageNode, StorageWish};
 use crate::store::{Store, StoreError};
 
 /// A node that was heard of so lately is there. Heartbeats come every second.
@@ -137,7 +137,7 @@ impl Registry {
     }
 
     /// How all of them are.
-    pub(crate) fn fleet(&self) -> Fleet {
+    pub(crate) fn fleet(&self) -> Roster {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let replace_after = self.config.replace_after();
         let one = |(name, node): (&String, &Node)| StorageNode {
@@ -153,7 +153,7 @@ impl Registry {
             held_bytes: node.load.held_bytes,
             sync_us: node.load.sync_us,
         };
-        Fleet {
+        Roster {
             nodes: self.nodes.iter().map(one).collect(),
             replace_after_ms: replace_after.map(millis),
             heat: self.config.heat.clone(),

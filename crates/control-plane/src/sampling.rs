@@ -22,7 +22,7 @@ pub(crate) fn look_up(store: &Store, registry: &Registry, scrape: &mut Scrape) {
     }
     match store.read() {
         Ok(volume) => {
-            let record_bytes = volume.record.map_or(0, |record| record.len());
+            let record_bytes = volume.descriptor.map_or(0, |descriptor| descriptor.len());
             scrape.set(&metrics::RECORD_BYTES, &[], record_bytes as u64);
             scrape.set(&metrics::REVISION, &[], volume.revision);
             scrape.set(&metrics::EPOCH, &[], volume.epoch);

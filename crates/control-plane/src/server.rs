@@ -187,7 +187,7 @@ fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, Store
     match request {
         ControlRequest::Read => outcome(true),
         ControlRequest::Plan { plan } => outcome(store.plan(&plan)?),
-        ControlRequest::Create { epoch, record } => outcome(store.create(epoch, &record)?),
+        ControlRequest::Create { epoch, descriptor } => outcome(store.create(epoch, &descriptor)?),
         ControlRequest::TakeEpoch => {
             store.take_epoch()?;
             let answer = outcome(true)?;
@@ -199,8 +199,8 @@ fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, Store
         ControlRequest::CompareAndSwap {
             epoch,
             revision,
-            record,
-        } => outcome(store.compare_and_swap(epoch, revision, &record)?),
+            descriptor,
+        } => outcome(store.compare_and_swap(epoch, revision, &descriptor)?),
         ControlRequest::SetWriter { name, address } => {
             store.set_writer(&name, &address)?;
             tracing::info!(%name, %address, "writer.set");

@@ -18,7 +18,7 @@ const STORAGE: TableDefinition<'_, &str, &str> = TableDefinition::new("storage")
 const VERSION: &str = "format_version";
 const REVISION: &str = "revision";
 const EPOCH: &str = "epoch";
-const RECORD: &str = "record";
+const DESCRIPTOR: &str = "record";
 const PLAN: &str = "plan";
 const WRITER_NAME: &str = "writer_name";
 const WRITER_ADDRESS: &str = "writer_address";
@@ -157,7 +157,7 @@ impl Store {
         Ok(StoredVolume {
             revision: self.number(REVISION)?.unwrap_or(0),
             epoch: self.number(EPOCH)?.unwrap_or(0),
-            record: self.text(RECORD)?,
+            descriptor: self.text(DESCRIPTOR)?,
             plan: self.text(PLAN)?,
         })
     }
@@ -165,7 +165,7 @@ impl Store {
     /// `false`: there is a volume already. A plan that is there stays.
     pub(crate) fn plan(&self, plan: &str) -> Result<bool, StoreError> {
         self.change(|_, texts| {
-            if texts.get(RECORD).map_err(database)?.is_some() {
+            if texts.get(DESCRIPTOR).map_err(database)?.is_some() {
                 return Ok(false);
             }
             if texts.get(PLAN).map_err(database)?.is_none() {
@@ -176,13 +176,13 @@ impl Store {
     }
 
     /// `false`: there is a volume already, or another epoch is taken.
-    pub(crate) fn create(&self, epoch: u64, record: &str) -> Result<bool, StoreError> {
+    pub(crate) fn create(&self, epoch: u64, descriptor: &str) -> Result<bool, StoreError> {
         self.change(|numbers, texts| {
             let taken = numbers.get(EPOCH).map_err(database)?.map_or(0, |value| value.value());
-            if texts.get(RECORD).map_err(database)?.is_some() || taken != epoch {
+            if texts.get(DESCRIPTOR).map_err(database)?.is_some() || taken != epoch {
                 return Ok(false);
             }
-            texts.insert(RECORD, record).map_err(database)?;
+            texts.insert(DESCRIPTOR, descriptor).map_err(database)?;
             texts.remove(PLAN).map_err(database)?;
             let revision = numbers
                 .get(REVISION)
@@ -204,7 +204,7 @@ impl Store {
     }
 
     /// `false`: it is not at this revision any more, or another epoch is taken.
-    pub(crate) fn compare_and_swap(&self, epoch: u64, revision: u64, record: &str) -> Result<bool, StoreError> {
+    pub(crate) fn compare_and_swap(&self, epoch: u64, revision: u64, descriptor: &str) -> Result<bool, StoreError> {
         self.change(|numbers, texts| {
             let is = |name: &'static str| -> Result<u64, StoreError> {
                 Ok(numbers.get(name).map_err(database)?.map_or(0, |value| value.value()))
@@ -212,7 +212,7 @@ impl Store {
             if is(EPOCH)? != epoch || is(REVISION)? != revision {
                 return Ok(false);
             }
-            texts.insert(RECORD, record).map_err(database)?;
+            texts.insert(DESCRIPTOR, descriptor).map_err(database)?;
             numbers.insert(REVISION, revision + 1).map_err(database)?;
             Ok(true)
         })

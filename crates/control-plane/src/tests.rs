@@ -47,15 +47,15 @@ fn folder(name: &str) -> Folder {
     Folder(path)
 }
 
-/// A volume with the record `first`, made in epoch 1.
+/// A volume with the descriptor `first`, made in epoch 1.
 async fn make_volume(client: &Client) {
     assert_eq!(client.take_epoch().await.expect("an epoch").epoch, 1);
     client.create(1, "first".to_owned()).await.expect("a new volume");
 }
 
-/// protocol.md, hole 1: whoever takes the next epoch freezes the record for everybody else.
+/// protocol.md, hole 1: whoever takes the next epoch freezes the descriptor for everybody else.
 #[tokio::test]
-async fn only_the_holder_of_the_taken_epoch_changes_the_record() {
+async fn only_the_holder_of_the_taken_epoch_changes_the_descriptor() {
     let folder = folder("epochs");
     with_server(&folder, async |client: Client| {
         make_volume(&client).await;
@@ -72,7 +72,7 @@ async fn only_the_holder_of_the_taken_epoch_changes_the_record() {
             .compare_and_swap(3, three.revision, "three".to_owned())
             .await
             .expect("the holder");
-        assert_eq!(swapped.record.as_deref(), Some("three"));
+        assert_eq!(swapped.descriptor.as_deref(), Some("three"));
         let stale = client.compare_and_swap(3, three.revision, "four".to_owned()).await;
         assert!(matches!(stale, Err(ControlError::Refused(_))), "the revision moved on");
     })
@@ -93,7 +93,7 @@ async fn what_it_answered_is_there_after_a_restart() {
     .await;
     with_server(&folder, async |client: Client| {
         let volume = client.read().await.expect("the volume");
-        assert_eq!((volume.epoch, volume.record.as_deref()), (2, Some("first")));
+        assert_eq!((volume.epoch, volume.descriptor.as_deref()), (2, Some("first")));
         assert_eq!(
             client.writer().await.expect("an answer").expect("a writer").name,
             "instance-1"
@@ -108,7 +108,7 @@ async fn a_volume_is_made_by_one_plan_and_by_the_holder_of_the_taken_epoch() {
     with_server(&folder, async |client: Client| {
         client.take_epoch().await.expect("an epoch");
         let planned = client.plan("one".to_owned()).await.expect("a plan");
-        assert_eq!((planned.plan.as_deref(), planned.record), (Some("one"), None));
+        assert_eq!((planned.plan.as_deref(), planned.descriptor), (Some("one"), None));
     })
     .await;
     with_server(&folder, async |client: Client| {
@@ -120,9 +120,9 @@ async fn a_volume_is_made_by_one_plan_and_by_the_holder_of_the_taken_epoch() {
         );
         client.take_epoch().await.expect("the next attempt's epoch");
         let late = client.create(1, "by the first attempt".to_owned()).await;
-        assert!(matches!(late, Err(ControlError::Refused(volume)) if volume.record.is_none()));
+        assert!(matches!(late, Err(ControlError::Refused(volume)) if volume.descriptor.is_none()));
         let made = client.create(2, "by the second".to_owned()).await.expect("the holder");
-        assert_eq!((made.record.as_deref(), made.plan), (Some("by the second"), None));
+        assert_eq!((made.descriptor.as_deref(), made.plan), (Some("by the second"), None));
         let over = client.plan("three".to_owned()).await;
         assert!(
             matches!(over, Err(ControlError::Refused(_))),

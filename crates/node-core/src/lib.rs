@@ -14,5 +14,5 @@ mod segments;
 mod turn;
 
 pub use engines::Engines;
-pub use segments::{NotMended, Segments, Standing};
+pub use segments::{NotMended, Segments, StoreNotice};
 pub use turn::{Question, Turn};

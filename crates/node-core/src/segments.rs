@@ -22,7 +22,7 @@ pub struct Segments {
 
 /// How far a segment is, for the store: what may be folded, and what of the journal may go.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct StoreNotice {
     /// Whose.
     pub segment: SegmentId,
     /// What may be folded and recycled.
@@ -31,11 +31,11 @@ pub struct Standing {
     pub journal_unneeded_through: Position,
 }
 
-impl Standing {
+impl StoreNotice {
     /// Tells the store.
     pub fn tell(self, store: &PageStore) {
         store.set_horizon(self.segment, self.horizon);
-        store.let_journal_go(self.segment, self.journal_unneeded_through);
+        store.release_journal(self.segment, self.journal_unneeded_through);
     }
 }
 
@@ -175,9 +175,9 @@ impl Segments {
         now: Duration,
         forgets: Option<Forgets>,
         crowded: bool,
-    ) -> Vec<Standing> {
+    ) -> Vec<StoreNotice> {
         self.slots.assign(now, &mut self.all);
-        let mut standings = Vec::new();
+        let mut notices = Vec::new();
         for (id, segment) in &mut self.all {
             if turn.removed.contains(id) {
                 continue;
@@ -188,21 +188,21 @@ impl Segments {
                 let horizon = segment.horizon();
                 segment.set_crowded(crowded);
                 let recycle_through = segment.forget_due(due, &mut effects);
-                standings.push(Standing {
+                notices.push(StoreNotice {
                     segment: *id,
                     horizon: Horizon {
                         path: horizon.path,
                         durable: horizon.durable,
                         floor: horizon.floor,
                         recycle_through,
-                        let_go: horizon.let_go,
+                        discarded: horizon.discarded,
                     },
                     journal_unneeded_through: segment.journal_unneeded_through(),
                 });
             }
             turn.take(*id, effects, None);
         }
-        standings
+        notices
     }
 
     /// The journal has synced the turn.

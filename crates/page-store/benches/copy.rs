@@ -116,12 +116,12 @@ fn fill(store: &PageStore, bytes: u64) -> Position {
         };
         let batch = EncodedBatch::new(Batch {
             volume: VolumeId::from_bytes([1; 16]),
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             epoch: EPOCH,
             end: end.lsn,
             previous,
             header: Some(FlushHeader {
-                groups: vec![GroupId::FIRST],
+                groups: vec![GroupId::LEAD],
                 boundary: end.lsn,
                 written_at_us: 0,
                 marks: Bytes::new(),
@@ -148,7 +148,7 @@ fn fill(store: &PageStore, bytes: u64) -> Position {
                 durable: end,
                 floor: end,
                 recycle_through: end,
-                let_go: None,
+                discarded: None,
             },
         );
         while store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}

@@ -87,12 +87,12 @@ impl Chain {
         };
         EncodedBatch::new(Batch {
             volume: VolumeId::from_bytes([1; 16]),
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             epoch: EPOCH,
             end: self.end().lsn,
             previous: Position::ZERO,
             header: Some(FlushHeader {
-                groups: vec![GroupId::FIRST],
+                groups: vec![GroupId::LEAD],
                 boundary: self.end().lsn,
                 written_at_us: 0,
                 marks: Bytes::new(),
@@ -145,7 +145,7 @@ fn bench(criterion: &mut Criterion) {
             ("layer-in-file", 0, true),
         ] {
             let store = chain.store(cache_bytes_max);
-            store.settle();
+            store.index_arrivals();
             if writes_layer {
                 store.write_tables().expect("a good disk");
             }

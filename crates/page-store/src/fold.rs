@@ -68,7 +68,7 @@ impl<'a> Folder<'a> {
             Key::Catalog(_) => drop(versions.drain(..old.saturating_sub(1))),
             // The log has the others.
             Key::FlushHeader => {
-                let settled = versions.partition_point(up_to(self.horizon.settled_point()));
+                let settled = versions.partition_point(up_to(self.horizon.gapless_point()));
                 drop(versions.drain(..settled.saturating_sub(1)));
             }
             // Those of what lies above are whole: no delta above the fold point goes.
@@ -89,7 +89,7 @@ impl<'a> Folder<'a> {
         let (Key::Page(first), Key::Page(last)) = (first, last) else {
             return false;
         };
-        if first.fork != last.fork || self.horizon.let_go.is_some() {
+        if first.fork != last.fork || self.horizon.discarded.is_some() {
             return false;
         }
         // What cannot be told now is told when the block's versions are folded.

@@ -22,18 +22,18 @@ pub struct Horizon {
     pub recycle_through: Position,
     /// Of a tail, which keeps log only: nobody wants anything at or below this any more. What lies above stays as it came,
     /// and nothing is folded. `None`: it is a full segment.
-    pub let_go: Option<Position>,
+    pub discarded: Option<Position>,
 }
 
 impl Horizon {
     /// Up to where records may be folded into images.
     pub(crate) fn fold_point(&self) -> Lsn {
-        self.floor.lsn.min(self.settled_point())
+        self.floor.lsn.min(self.gapless_point())
     }
 
     /// Up to where no record comes any more: all that the path sees is here, and stays. Of a tail nothing is folded.
-    pub(crate) fn settled_point(&self) -> Lsn {
-        if self.let_go.is_some() {
+    pub(crate) fn gapless_point(&self) -> Lsn {
+        if self.discarded.is_some() {
             return Lsn::ZERO;
         }
         self.durable.lsn.min(self.recycle_through.lsn)
@@ -42,26 +42,26 @@ impl Horizon {
 
 impl Horizon {
     /// Whether nobody wants what ends here any more.
-    pub(crate) fn has_let_go(&self, position: Position) -> bool {
-        let through = self.let_go.filter(|_| self.path.sees(position));
+    pub(crate) fn has_discarded(&self, position: Position) -> bool {
+        let through = self.discarded.filter(|_| self.path.sees(position));
         through.is_some_and(|through| position.lsn <= through.lsn)
     }
 
     /// Of versions of one key those that somebody wants. For a full segment all.
     pub(crate) fn keep_wanted(&self, versions: &mut Vec<Version>) {
-        versions.retain(|version| !self.has_let_go(version.position));
+        versions.retain(|version| !self.has_discarded(version.position));
     }
 
     /// Whether the journal may lose what it holds of the segment in one file, although no layer has it. A record that came in
     /// pieces may end above what was let go: its pieces stay until they are in a layer.
     pub(crate) fn needs_no_journal(&self, held: &Held) -> bool {
-        let is_let_go = self.let_go.is_some_and(|through| held.highest_lsn <= through.lsn);
-        is_let_go && !held.has_pieces
+        let is_discarded = self.discarded.is_some_and(|through| held.highest_lsn <= through.lsn);
+        is_discarded && !held.has_pieces
     }
 
     /// Whether nothing of a layer is wanted.
     pub(crate) fn needs_no_layer(&self, layer: &Layer) -> bool {
         // Along one path positions rise with their LSNs, and what the path does not see of these reigns is over.
-        self.let_go.is_some_and(|through| layer.extent.newest() <= through)
+        self.discarded.is_some_and(|through| layer.extent.newest() <= through)
     }
 }

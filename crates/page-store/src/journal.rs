@@ -50,7 +50,7 @@ pub(crate) type Appended = (SegmentId, u64, Arc<Batch>);
 
 /// Where a journal goes on.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Tail {
+pub(crate) struct JournalEnd {
     /// Start of the last file; it is not written to any more.
     pub(crate) start: u64,
     /// Where it ends: everything below is durable. Zero: there is no file.
@@ -90,7 +90,7 @@ impl Journal {
         file_bytes: u64,
         reserve: Arc<Reserve>,
         files: Arc<Ranked<JournalFiles>>,
-        tail: Tail,
+        tail: JournalEnd,
         states: BTreeMap<SegmentId, Bytes>,
     ) -> Journal {
         Journal {

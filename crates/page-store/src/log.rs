@@ -39,7 +39,7 @@ impl PageStore {
     /// A part of the segment's log: what is visible along the path and ends above `after`. Permitted by the segment, which knows
     /// that it has all of it.
     pub fn log(&self, segment: SegmentId, asked: &LogAsked) -> Result<LogPart, ReadError> {
-        let segment = self.settled(segment)?;
+        let segment = self.indexed_segment(segment)?;
         let reading = LogReading {
             segment: &segment,
             path: &asked.path,

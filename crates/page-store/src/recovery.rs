@@ -6,7 +6,7 @@ use bytes::Bytes;
 use io::Disk;
 use units::{Position, SegmentId};
 
-use crate::journal::Tail;
+use crate::journal::JournalEnd;
 use crate::journal_files::{JournalFile, JournalFiles, Location, file_name};
 use crate::journal_scan::{Content, FoundEntry, FoundFile, RecoveredBatch, Scan};
 use crate::manifest::Manifest;
@@ -86,7 +86,7 @@ pub(crate) struct Recovered {
     pub(crate) states: BTreeMap<SegmentId, Bytes>,
     /// In the order in which they came.
     pub(crate) batches: Vec<(SegmentId, Location, RecoveredBatch)>,
-    pub(crate) tail: Tail,
+    pub(crate) tail: JournalEnd,
     /// Everything below was durable before the last entry was written.
     synced: u64,
     /// Something below a synced offset is damaged.
@@ -160,7 +160,7 @@ impl Recovered {
     /// never synced is written again, in its place: that needs no room. Every file but the last was synced before the one
     /// after it was begun.
     pub(crate) fn secure(&self, disk: &dyn Disk) -> Result<(), OpenError> {
-        let Tail { start, end, .. } = self.tail;
+        let JournalEnd { start, end, .. } = self.tail;
         if self.files.is_empty() {
             return Ok(());
         }

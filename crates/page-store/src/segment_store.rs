@@ -189,8 +189,8 @@ impl SegmentStore {
     }
 
     /// Indexes what has arrived. `end` is the journal offset below which everything was handed over. Not for a tail, which has
-    /// [`PageStore::settle_tail`](crate::PageStore::settle_tail).
-    pub(crate) fn settle(&self, end: u64) {
+    /// [`PageStore::index_whole_tail`](crate::PageStore::settle_tail).
+    pub(crate) fn index_arrivals(&self, end: u64) {
         let mut indexed = self.indexed();
         if self.is_tail() {
             // What came before it was known to be one.

@@ -189,22 +189,22 @@ impl PageStore {
 
     /// Indexes what was synced since the last time. Reads do it by themselves; doing it when there is time spares them. Most of what
     /// a tail has is never looked into.
-    pub fn settle(&self) {
+    pub fn index_arrivals(&self) {
         let end = self.handed_over.load(Ordering::Acquire);
         for segment in self.all_segments() {
-            segment.settle(end);
+            segment.index_arrivals(end);
         }
     }
 
-    pub(crate) fn settled(&self, segment: SegmentId) -> Result<Arc<SegmentStore>, ReadError> {
+    pub(crate) fn indexed_segment(&self, segment: SegmentId) -> Result<Arc<SegmentStore>, ReadError> {
         let end = self.handed_over.load(Ordering::Acquire);
         let segment = self.segment(segment)?;
         if segment.is_damaged() {
             return Err(ReadError::Lost(segment.id));
         }
-        segment.settle(end);
+        segment.index_arrivals(end);
         if segment.is_tail() {
-            self.settle_tail(&segment)?;
+            self.index_whole_tail(&segment)?;
         }
         Ok(segment)
     }
@@ -278,7 +278,7 @@ impl PageStore {
         first: PageKey,
         count: u32,
     ) -> Result<Vec<SentPage>, ReadError> {
-        let segment = self.settled(segment)?;
+        let segment = self.indexed_segment(segment)?;
         let reading = self.reading(path);
         let pages = match count {
             1 => reading.page(&segment, first, read_point).map(|page| vec![page]),
@@ -306,14 +306,14 @@ impl PageStore {
         after: Option<&CatalogKey>,
         most: usize,
     ) -> Result<Vec<CatalogEntry>, ReadError> {
-        let segment = self.settled(segment)?;
+        let segment = self.indexed_segment(segment)?;
         let scanned = catalog::scan(&segment, path, read_point, after, most);
         self.noting_loss(&segment, scanned)
     }
 
     /// The header of the last flush that ends at or below `at`.
     pub fn flush_header(&self, segment: SegmentId, path: &Path, at: Lsn) -> Result<FlushedHeader, ReadError> {
-        let segment = self.settled(segment)?;
+        let segment = self.indexed_segment(segment)?;
         let found = self.newest_flush_header(&segment, path, at);
         self.noting_loss(&segment, found)
     }
@@ -378,7 +378,7 @@ impl PageStore {
 
     /// Batches up to here need not stay in the journal, although the horizon does not cover them: the segment will take them from
     /// peers again.
-    pub fn let_journal_go(&self, segment: SegmentId, through: Position) {
+    pub fn release_journal(&self, segment: SegmentId, through: Position) {
         if let Ok(segment) = self.segment(segment) {
             segment.set_unneeded(through.lsn);
         }

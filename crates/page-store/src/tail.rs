@@ -19,7 +19,7 @@ use crate::store::{PageStore, TABLES_OVERRUN};
 impl SegmentStore {
     /// Whether it keeps log only.
     pub(crate) fn is_tail(&self) -> bool {
-        self.with_horizon(|horizon| horizon.is_some_and(|horizon| horizon.let_go.is_some()))
+        self.with_horizon(|horizon| horizon.is_some_and(|horizon| horizon.discarded.is_some()))
     }
 }
 
@@ -33,7 +33,7 @@ struct Journaled {
 
 impl PageStore {
     /// Indexes all that a tail has in the journal alone. No more of it is in memory at once than of tables that wait to be written.
-    pub(crate) fn settle_tail(&self, tail: &SegmentStore) -> Result<(), ReadError> {
+    pub(crate) fn index_whole_tail(&self, tail: &SegmentStore) -> Result<(), ReadError> {
         let end = self.handed_over.load(Ordering::Acquire);
         while !self.index_tail(tail, end, TABLES_OVERRUN * self.config.table_bytes_max)? {
             let _alone = self.writing.lock();
@@ -57,8 +57,8 @@ impl PageStore {
                 through = journaled.offset;
                 break;
             }
-            let is_let_go = horizon.has_let_go(journaled.position);
-            if is_let_go && !journaled.may_have_pieces {
+            let is_discarded = horizon.has_discarded(journaled.position);
+            if is_discarded && !journaled.may_have_pieces {
                 continue;
             }
             if bytes_max <= tail.table_bytes() {
@@ -68,7 +68,7 @@ impl PageStore {
             let Some(batch) = self.read_batch(tail.id, journaled.position)? else {
                 continue;
             };
-            if !is_let_go || has_pieces(batch.batch()) {
+            if !is_discarded || has_pieces(batch.batch()) {
                 let arrived = (journaled.offset, batch.batch().clone());
                 tail.index(&mut indexed, &[arrived], journaled.offset + 1, None);
             }
@@ -100,7 +100,7 @@ impl PageStore {
     }
 
     /// Removes layers of a tail of which nothing is wanted.
-    pub(crate) fn let_layers_go(&self, segment: &SegmentStore) -> Result<bool, ReadError> {
+    pub(crate) fn discard_layers(&self, segment: &SegmentStore) -> Result<bool, ReadError> {
         let Some(horizon) = segment.horizon() else {
             return Ok(false);
         };

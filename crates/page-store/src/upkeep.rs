@@ -85,7 +85,7 @@ impl PageStore {
             Err(error) => failed = Some(ReadError::io(journal_files::FOLDER, &error)),
         }
         for segment in &segments {
-            match self.let_layers_go(segment) {
+            match self.discard_layers(segment) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
@@ -107,7 +107,7 @@ impl PageStore {
     /// that is too long.
     pub(crate) fn write_due_table(&self, pace: &dyn Fn()) -> Result<bool, ReadError> {
         let _alone = self.writing.lock();
-        self.settle();
+        self.index_arrivals();
         let segments = self.all_segments();
         let due = match self.segment_that_pins_the_journal(&segments) {
             Some(pinning) => segments.iter().find(|segment| segment.id == pinning),
@@ -163,10 +163,10 @@ impl PageStore {
     pub fn write_tables(&self) -> Result<(), ReadError> {
         let segments = self.all_segments();
         for tail in segments.iter().filter(|segment| segment.is_tail()) {
-            self.settle_tail(tail)?;
+            self.index_whole_tail(tail)?;
         }
         let _alone = self.writing.lock();
-        self.settle();
+        self.index_arrivals();
         for segment in &segments {
             self.write_table(segment, &|| ())?;
         }
@@ -212,14 +212,14 @@ impl PageStore {
     }
 
     /// The horizon, once every record that it covers is indexed: a fold must not miss one that is still to be.
-    fn settled_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
+    fn indexed_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
         let horizon = segment.horizon();
-        segment.settle(self.handed_over.load(Ordering::Acquire));
+        segment.index_arrivals(self.handed_over.load(Ordering::Acquire));
         horizon
     }
 
     pub(crate) fn write_table(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let horizon = self.settled_horizon(segment);
+        let horizon = self.indexed_horizon(segment);
         let layered_through = self.manifest.lock().through_offset(segment.id);
         let Some(table) = segment.freeze(layered_through) else {
             return Ok(false);
@@ -235,7 +235,7 @@ impl PageStore {
     }
 
     fn merge_layers(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let Some(horizon) = self.settled_horizon(segment) else {
+        let Some(horizon) = self.indexed_horizon(segment) else {
             return Ok(false);
         };
         let Some(chosen) = merge::choose(&segment.layers(), self.config.merge_layers) else {

@@ -36,7 +36,7 @@ const DIVIDED_BYTES_MIN: u64 = 32 << 20;
 impl PageStore {
     /// A part of the versions that are asked for.
     pub fn versions(&self, segment: SegmentId, asked: &VersionsAsked) -> Result<Versions, ReadError> {
-        let segment = self.settled(segment)?;
+        let segment = self.indexed_segment(segment)?;
         // Once everything that the segment is complete up to is indexed, and before anything is looked at.
         let through = segment.whole_through(&asked.path, asked.through);
         let key = |bytes: &Bytes| {

@@ -146,8 +146,8 @@ fn what_tails_let_go_is_on_a_full_copy_of_every_fence() {
                         Lsn::ZERO
                     }
                 };
-                let let_go = membership.on_every_full(has) == Lsn::from_raw(1);
-                let left = |segment: &&SegmentId| membership.is_full(**segment) || !let_go;
+                let discarded = membership.on_every_full(has) == Lsn::from_raw(1);
+                let left = |segment: &&SegmentId| membership.is_full(**segment) || !discarded;
                 let left: BTreeSet<SegmentId> = holders.iter().filter(left).copied().collect();
                 let mut fences = subsets(all).filter(|promised| membership.fenced(promised));
                 assert!(

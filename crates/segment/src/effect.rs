@@ -86,7 +86,7 @@ pub enum Read {
 
 /// Where a segment stands on its timeline: what the page store may fold, collect and recycle.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Horizon {
+pub struct Reach {
     /// The installed path of timelines.
     pub path: Path,
     /// Announced as durable: nothing above is folded.
@@ -96,7 +96,7 @@ pub struct Horizon {
     /// Every copy is complete up to here: no peer asks for batches below.
     pub all_complete: Position,
     /// Of a tail: what lies at or below is to be dropped, and everything above is kept as it came.
-    pub let_go: Option<Position>,
+    pub discarded: Option<Position>,
 }
 
 /// A part of a pass, as the shell names it when it writes what came.

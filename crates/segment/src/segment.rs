@@ -19,7 +19,7 @@ use wire_format::message::{Member, Promised, Refusal, Request, Response};
 use crate::catch_up;
 use crate::catch_up::{Answer, CatchUp};
 use crate::chain::{Chain, Link};
-use crate::effect::{Effect, Horizon};
+use crate::effect::{Effect, Reach};
 use crate::segment::copying::Copying;
 use crate::segment::gossip::Gossip;
 use crate::state::SegmentState;
@@ -40,12 +40,12 @@ pub struct Segment {
     /// The floor that a synced state remembers: what is folded under it is not read below it after a restart either.
     floor_synced: Position,
     /// What a synced state says to be let go.
-    let_go_synced: Position,
+    discarded_synced: Position,
     vouches: bool,
     /// The shell has no room for log that nobody will ever acknowledge or read.
     crowded: bool,
     /// What the journal lost, and nobody needs: to be forgotten once everything that is held is synced.
-    let_go_by_peers: Option<Position>,
+    forgone: Option<Position>,
     catch_up: CatchUp,
     copying: Copying,
     gossip: Gossip,
@@ -91,7 +91,7 @@ impl Segment {
             floor: Position::ZERO,
             all_complete: Position::ZERO,
             on_every_full: Position::ZERO,
-            let_go: Position::ZERO,
+            discarded: Position::ZERO,
             copying: copies,
             copy_from: copy_from.clone(),
             reads_from: Position::ZERO,
@@ -110,9 +110,9 @@ impl Segment {
             recyclable: state.complete,
             floor_kept: state.floor,
             floor_synced: state.floor,
-            let_go_synced: state.let_go,
+            discarded_synced: state.discarded,
             crowded: false,
-            let_go_by_peers: None,
+            forgone: None,
             chain: Chain::starting_at(state.complete),
             catch_up: CatchUp::default(),
             copying: Copying::default(),
@@ -123,7 +123,7 @@ impl Segment {
         for link in held {
             segment.chain.insert(link);
         }
-        segment.settle();
+        segment.find_complete();
         segment.readable = segment.complete;
         segment
     }
@@ -164,13 +164,13 @@ impl Segment {
     }
 
     /// What the page store needs to know.
-    pub fn horizon(&self) -> Horizon {
-        Horizon {
+    pub fn horizon(&self) -> Reach {
+        Reach {
             path: self.state.path.clone(),
             durable: self.durable_here(),
             floor: self.state.path.reach(self.floor_synced),
             all_complete: self.state.path.reach(self.state.all_complete),
-            let_go: self.let_go_synced(),
+            discarded: self.discarded_synced(),
         }
     }
 
@@ -261,7 +261,7 @@ impl Segment {
         let slept = self.state.path.epoch() < path.epoch();
         if slept {
             self.state.path = path.clone();
-            self.settle();
+            self.find_complete();
         }
         if slept || self.state.promised < epoch {
             self.state.promised = epoch;
@@ -308,7 +308,7 @@ impl Segment {
             self.state.promised = epoch;
             self.state.path = path.clone();
             self.state.members = members.to_vec();
-            self.settle();
+            self.find_complete();
             self.keep_state(effects);
         } else {
             // The sender is about to send what it was refused before.
@@ -373,7 +373,7 @@ impl Segment {
         }
         self.chain.insert(link);
         effects.push(Effect::KeepBatch(batch.clone()));
-        self.settle();
+        self.find_complete();
         Ok(())
     }
 
@@ -393,7 +393,7 @@ impl Segment {
     }
 
     /// The complete position along the installed path: back to what the path sees, then forward over what is held.
-    fn settle(&mut self) {
+    fn find_complete(&mut self) {
         let path = &self.state.path;
         // What was taken from the layers of peers is complete without the batches.
         let known = path.reach(self.state.complete);

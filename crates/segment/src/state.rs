@@ -47,7 +47,7 @@ pub struct SegmentState {
     /// Where all full copies were.
     pub on_every_full: Position,
     /// It holds nothing at or below this: a tail lets go of log that every full copy has.
-    pub let_go: Position,
+    pub discarded: Position,
     /// It was born as a copy of others and is not whole yet: it neither votes nor acknowledges.
     pub copying: bool,
     /// Whom it copies, while it does: its group's other members, unless it was told otherwise.
@@ -76,7 +76,7 @@ impl SegmentState {
             self.floor,
             self.all_complete,
             self.on_every_full,
-            self.let_go,
+            self.discarded,
         ] {
             out.position(position);
         }
@@ -113,7 +113,7 @@ impl SegmentState {
             floor: input.position("floor")?,
             all_complete: input.position("complete position")?,
             on_every_full: input.position("complete position")?,
-            let_go: input.position("end of what is gone")?,
+            discarded: input.position("end of what is gone")?,
             copying: input.bool("copying")?,
             copy_from: input.members()?,
             reads_from: input.position("first read point")?,

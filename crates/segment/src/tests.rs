@@ -63,12 +63,12 @@ fn members() -> Vec<Member> {
 fn batch(epoch: u64, end: u64, previous: Position) -> EncodedBatch {
     EncodedBatch::new(Batch {
         volume: VOLUME,
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         epoch: Epoch::from_raw(epoch),
         end: lsn(end),
         previous,
         header: Some(FlushHeader {
-            groups: vec![GroupId::FIRST],
+            groups: vec![GroupId::LEAD],
             boundary: lsn(end),
             written_at_us: 0,
             marks: Bytes::new(),
@@ -100,7 +100,7 @@ impl Copy {
         let request = Request::CreateSegment {
             volume: VOLUME,
             engine: EngineId::POSTGRESQL_15,
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             segment: id(1),
             kind,
             epoch: Epoch::from_raw(1),

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use segment::Segment;
 use units::{Lsn, Position, SegmentId};
-use volume::{Opening, OpeningEffect, Shipper, VolumeRecord};
+use volume::{Opening, OpeningEffect, Shipper, VolumeDescriptor};
 use wire_format::message::{Promised, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
@@ -154,20 +154,20 @@ pub(crate) fn told_by_one(shipper: &Shipper, response: &Response) -> Vec<(Segmen
     copies.into_iter().map(forged).collect()
 }
 
-/// The record as an opener reads it that knows of two lists only the new one.
-pub(crate) fn new_lists_only(mut record: VolumeRecord) -> VolumeRecord {
-    for group in &mut record.groups {
+/// The descriptor as an opener reads it that knows of two lists only the new one.
+pub(crate) fn new_lists_only(mut descriptor: VolumeDescriptor) -> VolumeDescriptor {
+    for group in &mut descriptor.groups {
         if let Some(joining) = group.joining.take() {
             group.members = joining;
         }
     }
-    record
+    descriptor
 }
 
-/// The record that it makes, with the groups as they are.
-pub(crate) fn with_groups_of(mut record: VolumeRecord, groups_of: &VolumeRecord) -> VolumeRecord {
-    record.groups.clone_from(&groups_of.groups);
-    record
+/// The descriptor that it makes, with the groups as they are.
+pub(crate) fn with_groups_of(mut descriptor: VolumeDescriptor, groups_of: &VolumeDescriptor) -> VolumeDescriptor {
+    descriptor.groups.clone_from(&groups_of.groups);
+    descriptor
 }
 
 /// What a writer sends. Announced too early, everything that it has sent is said to be durable.
@@ -212,12 +212,12 @@ pub(crate) fn of_any_reign(promised: &mut Promised) {
     promised.complete = highest.unwrap_or(promised.complete).max(promised.complete);
 }
 
-/// The record of an opener that takes the flush before the last for the last.
-pub(crate) fn branched_too_low(mut record: VolumeRecord) -> VolumeRecord {
-    if let Some(last) = record.timelines.last_mut() {
+/// The descriptor of an opener that takes the flush before the last for the last.
+pub(crate) fn branched_too_low(mut descriptor: VolumeDescriptor) -> VolumeDescriptor {
+    if let Some(last) = descriptor.timelines.last_mut() {
         last.branch = Lsn::from_raw(last.branch.raw().saturating_sub(FLUSH_BYTES));
     }
-    record
+    descriptor
 }
 
 /// The end of the log as an opener found it, once it begins to copy it.

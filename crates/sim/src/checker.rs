@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorum::WRITE_QUORUM;
 use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind};
-use volume::VolumeRecord;
-use volume::record::MemberRecord;
+use volume::VolumeDescriptor;
+use volume::descriptor::MemberDescriptor;
 use wire_format::CatalogEntry;
 
 use crate::disk::Disk;
@@ -63,7 +63,7 @@ pub(crate) struct Checker {
     acknowledged_by: BTreeMap<Epoch, usize>,
     /// Up to where readers were shown what each reign wrote.
     shown: BTreeMap<Epoch, Lsn>,
-    /// Timelines in the volume's record: from that moment on they are history.
+    /// Timelines in the volume's descriptor: from that moment on they are history.
     recorded: BTreeMap<Epoch, Path>,
     opened: BTreeMap<Epoch, Path>,
     /// The last flush that the last opened timeline took over.
@@ -127,12 +127,12 @@ impl Checker {
     /// The record says which copies count. Whatever was acknowledged is on a write quorum of every list that counts alone.
     pub(crate) fn grouped(
         &mut self,
-        record: &VolumeRecord,
+        record: &VolumeDescriptor,
         wiped: &BTreeSet<SegmentId>,
         disks: &[&Disk],
     ) -> Result<(), Violation> {
-        let list = |members: &Vec<MemberRecord>| -> List {
-            let seat = |member: &MemberRecord| Seat {
+        let list = |members: &Vec<MemberDescriptor>| -> List {
+            let seat = |member: &MemberDescriptor| Seat {
                 segment: member.segment,
                 node: node_named(&member.node),
                 is_full: member.kind == SegmentKind::Full,

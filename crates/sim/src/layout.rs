@@ -144,7 +144,7 @@ impl Layout {
         };
         let of_pages: Vec<Option<GroupId>> = touches.iter().map(of_page).collect();
         groups.extend(of_pages.iter().flatten());
-        if groups.iter().all(|group| *group == GroupId::FIRST) {
+        if groups.iter().all(|group| *group == GroupId::LEAD) {
             return Route::new();
         }
         let elsewhere = |group: GroupId| {

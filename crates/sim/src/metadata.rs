@@ -1,7 +1,7 @@
-//! The metadata store: a taken epoch and the volume's record under compare-and-swap.
+//! The metadata store: a taken epoch and the volume's descriptor under compare-and-swap.
 
 use units::Epoch;
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
 
 use crate::random::Random;
 
@@ -10,7 +10,7 @@ use crate::random::Random;
 struct Content {
     epoch: Epoch,
     revision: u64,
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
 }
 
 /// The store. Every change is atomic and durable, as the rules expect of the real one, until somebody puts an old copy in its
@@ -18,7 +18,7 @@ struct Content {
 #[derive(Debug)]
 pub(crate) struct Metadata {
     content: Content,
-    /// Copies that were taken before each change of the record, oldest first.
+    /// Copies that were taken before each change of the descriptor, oldest first.
     copies: Vec<Content>,
     /// The true content, while an old copy is in its place.
     newest: Option<Content>,
@@ -29,12 +29,12 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    pub(crate) fn new(record: VolumeRecord, epoch: Epoch, loose: bool) -> Metadata {
+    pub(crate) fn new(descriptor: VolumeDescriptor, epoch: Epoch, loose: bool) -> Metadata {
         Metadata {
             content: Content {
                 epoch,
                 revision: 1,
-                record,
+                descriptor,
             },
             copies: Vec::new(),
             newest: None,
@@ -43,23 +43,24 @@ impl Metadata {
         }
     }
 
-    /// Takes the next epoch: the epoch, the revision and the record as of that moment.
-    pub(crate) fn take_epoch(&mut self) -> (Epoch, u64, VolumeRecord) {
+    /// Takes the next epoch: the epoch, the revision and the descriptor as of that moment.
+    pub(crate) fn take_epoch(&mut self) -> (Epoch, u64, VolumeDescriptor) {
         let content = &mut self.content;
         content.epoch = content.epoch.next();
         content.revision += 1;
-        (content.epoch, content.revision, content.record.clone())
+        (content.epoch, content.revision, content.descriptor.clone())
     }
 
-    /// Replaces the record, if nothing was changed and no epoch was taken since `revision`.
-    pub(crate) fn compare_and_swap(&mut self, epoch: Epoch, revision: u64, record: &VolumeRecord) -> bool {
+    /// Replaces the descriptor, if nothing was changed and no epoch was taken since `revision`.
+    pub(crate) fn compare_and_swap(&mut self, epoch: Epoch, revision: u64, descriptor: &VolumeDescriptor) -> bool {
         if !self.loose && (epoch != self.content.epoch || revision != self.content.revision) {
             return false;
         }
         self.copies.push(self.content.clone());
         self.content.revision += 1;
         // What is stored is text, as in the real store.
-        self.content.record = VolumeRecord::parse(&record.to_text()).expect("a record reads back as it was written");
+        self.content.descriptor =
+            VolumeDescriptor::parse(&descriptor.to_text()).expect("a record reads back as it was written");
         true
     }
 
@@ -73,14 +74,14 @@ impl Metadata {
         epoch == self.content.epoch && revision == self.content.revision
     }
 
-    /// The newest record, whatever the store says now.
-    pub(crate) fn newest(&self) -> &VolumeRecord {
-        &self.newest.as_ref().unwrap_or(&self.content).record
+    /// The newest descriptor, whatever the store says now.
+    pub(crate) fn newest(&self) -> &VolumeDescriptor {
+        &self.newest.as_ref().unwrap_or(&self.content).descriptor
     }
 
     /// What an opener finds that does not know how its swap ended and reads again.
-    pub(crate) fn holds(&self, epoch: Epoch, record: &VolumeRecord) -> bool {
-        epoch == self.content.epoch && *record == self.content.record
+    pub(crate) fn holds(&self, epoch: Epoch, descriptor: &VolumeDescriptor) -> bool {
+        epoch == self.content.epoch && *descriptor == self.content.descriptor
     }
 
     /// The last timeline that was ever opened, whatever the store says now.
@@ -89,11 +90,11 @@ impl Metadata {
     }
 
     /// Puts some old copy in the place of the store, one that lacks a timeline. `false`: there is none, or it is one already.
-    /// Copies tell an opener of timelines that the record lacks; that members have changed since, nobody tells it: after that
+    /// Copies tell an opener of timelines that the descriptor lacks; that members have changed since, nobody tells it: after that
     /// no copy of the store from before may be used.
     pub(crate) fn go_back(&mut self, random: &mut Random) -> bool {
-        let now = &self.content.record;
-        let may_be_used = |old: &&Content| old.record.groups == now.groups && old.record.last() != now.last();
+        let now = &self.content.descriptor;
+        let may_be_used = |old: &&Content| old.descriptor.groups == now.groups && old.descriptor.last() != now.last();
         let copies: Vec<&Content> = self.copies.iter().filter(may_be_used).collect();
         if self.newest.is_some() || copies.is_empty() {
             return false;

@@ -17,7 +17,7 @@ pub enum Promise {
     FlushesAreWhole,
     /// The durable LSN only goes forward within a timeline.
     DurableNeverGoesBack,
-    /// No copy ever knows a timeline that the volume's record does not have.
+    /// No copy ever knows a timeline that the volume's descriptor does not have.
     RecordLeads,
     /// A page shows exactly the visible records up to an LSN: at least those that are needed, none above the read point, none
     /// from an abandoned branch.

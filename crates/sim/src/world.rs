@@ -18,10 +18,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorum::COPIES_COUNT;
 use units::{Epoch, GroupId, SegmentId, SegmentKind, Zone};
+use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::fleet::Fleet;
 use volume::placement::Wish;
-use volume::record::{GroupRecord, MemberRecord};
-use volume::{Opening, VolumeRecord};
+use volume::{Opening, VolumeDescriptor};
 
 use crate::checker::{Checker, Violation};
 use crate::metadata::Metadata;
@@ -120,10 +120,10 @@ impl World {
     }
 
     /// A new copy of a group on a node.
-    pub(crate) fn member(&mut self, node: usize, group: GroupId, kind: SegmentKind) -> MemberRecord {
+    pub(crate) fn member(&mut self, node: usize, group: GroupId, kind: SegmentKind) -> MemberDescriptor {
         let segment = self.new_identity();
         self.place_segment(segment, node, group);
-        MemberRecord {
+        MemberDescriptor {
             segment,
             node: node_name(node),
             address: String::new(),
@@ -141,16 +141,16 @@ impl World {
         is_new
     }
 
-    pub(crate) fn place_group(&mut self, group: &GroupRecord) {
+    pub(crate) fn place_group(&mut self, group: &GroupDescriptor) {
         for member in &group.members {
             self.place_segment(member.segment, node_named(&member.node), GroupId::from_raw(group.group));
         }
     }
 
-    /// The checker hears what the record says.
-    pub(crate) fn grouped(&mut self, record: &VolumeRecord) -> Result<(), Violation> {
+    /// The checker hears what the descriptor says.
+    pub(crate) fn grouped(&mut self, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
         let disks: Vec<_> = self.nodes.iter().map(|node| &node.disk).collect();
-        self.checker.grouped(record, &self.wiped, &disks)
+        self.checker.grouped(descriptor, &self.wiped, &disks)
     }
 
     /// Whether what a copy has can no longer be counted on.
@@ -195,30 +195,30 @@ impl World {
 
     /// An instance takes the next epoch and begins to open the volume.
     pub(crate) fn new_writer(&mut self) {
-        let (epoch, revision, record) = self.metadata.take_epoch();
+        let (epoch, revision, descriptor) = self.metadata.take_epoch();
         if self.strikes(Fault::MetadataLate, 100) {
             self.note(Fault::MetadataLate, None);
             let pause = self.random.millis(1, 600);
-            let record = Box::new(record);
+            let descriptor = Box::new(descriptor);
             let begin = Event::BeginOpening {
                 life: self.metadata.life,
                 epoch,
                 revision,
-                record,
+                descriptor,
             };
             self.schedule(self.now + pause, begin);
         } else {
-            self.begin_opening(epoch, revision, record);
+            self.begin_opening(epoch, revision, descriptor);
         }
     }
 
-    fn begin_opening(&mut self, epoch: Epoch, revision: u64, record: VolumeRecord) {
-        let record = match self.broken {
-            Some(Broken::NewListFenced) => broken::new_lists_only(record),
-            _ => record,
+    fn begin_opening(&mut self, epoch: Epoch, revision: u64, descriptor: VolumeDescriptor) {
+        let descriptor = match self.broken {
+            Some(Broken::NewListFenced) => broken::new_lists_only(descriptor),
+            _ => descriptor,
         };
-        let mut opening = Opening::new(epoch, record.clone()).expect("the record holds a path");
-        let rescue = self.new_rescue(&mut opening, record);
+        let mut opening = Opening::new(epoch, descriptor.clone()).expect("the record holds a path");
+        let rescue = self.new_rescue(&mut opening, descriptor);
         let at = self.writers.len();
         let mut writer = Writer::new(epoch, revision, Stage::Opening(Box::new(opening)));
         writer.metadata_life = self.metadata.life;
@@ -378,18 +378,18 @@ impl World {
                 }
             }
             Event::Wake { writer } => self.wake(writer)?,
-            Event::Swap { writer, record } => self.swap(writer, &record)?,
-            Event::ReadAgain { writer, record } => self.read_again(writer, &record)?,
+            Event::Swap { writer, descriptor } => self.swap(writer, &descriptor)?,
+            Event::ReadAgain { writer, descriptor } => self.read_again(writer, &descriptor)?,
             Event::KillOpener { writer } => self.interrupt(writer, Fault::OpenerKilled),
             Event::Duel { writer } => self.interrupt(writer, Fault::OpenerDuelled),
             Event::BeginOpening {
                 life,
                 epoch,
                 revision,
-                record,
+                descriptor,
             } => {
                 if life == self.metadata.life {
-                    self.begin_opening(epoch, revision, *record);
+                    self.begin_opening(epoch, revision, *descriptor);
                 }
             }
             Event::Thaw { node } => {

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use crate::descriptor::Membership;
 use crate::names::{Epoch, Flush, Lsn, Seat};
-use crate::record::Membership;
 
 /// One step of somebody.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,7 +12,7 @@ use crate::record::Membership;
     reason = "the fields say who and what, and stand in the traces by their names"
 )]
 pub enum Action {
-    /// An opener takes the next epoch and reads the record.
+    /// An opener takes the next epoch and reads the descriptor.
     Take,
     /// A segment promises the epoch and answers with what it holds.
     Promise { epoch: Epoch, seat: Seat },
@@ -43,7 +43,7 @@ pub enum Action {
     /// A writer acknowledges its next flush.
     Acknowledge { epoch: Epoch },
     /// A tail lets go what a writer says to be on every full copy.
-    LetGo { epoch: Epoch, seat: Seat },
+    Discard { epoch: Epoch, seat: Seat },
     /// A writer makes the new member and counts by both lists.
     CountJointly { epoch: Epoch },
     /// A writer records both lists.
@@ -99,7 +99,7 @@ impl fmt::Display for Action {
             Action::Restart { seat } => write!(f, "{seat:?} restarts"),
             Action::Wipe { seat } => write!(f, "{seat:?} comes back with an empty disk"),
             Action::Acknowledge { epoch } => write!(f, "writer {epoch:?} acknowledges its next flush"),
-            Action::LetGo { epoch, seat } => {
+            Action::Discard { epoch, seat } => {
                 write!(
                     f,
                     "{seat:?} lets go what writer {epoch:?} says that every full copy has"

@@ -1,15 +1,15 @@
 //! Replacing one member of group 0 while the volume is open (`docs/protocol.md`).
 //!
-//! Only the holder of the epoch changes the membership. It counts by both lists **before** the record says so, and until
-//! **after** the record has stopped saying so. The last step waits until the new member was found complete up to the durable
+//! Only the holder of the epoch changes the membership. It counts by both lists **before** the descriptor says so, and until
+//! **after** the descriptor has stopped saying so. The last step waits until the new member was found complete up to the durable
 //! LSN of some moment since then. A change that was undone and begun again begins with nothing.
 
 use crate::action::Action;
+use crate::descriptor::Membership;
 use crate::mistake::Mistake;
 use crate::model::segment::Segment;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Seats};
-use crate::record::Membership;
 
 impl Model {
     /// Everything that can happen to the membership in this state.
@@ -20,17 +20,18 @@ impl Model {
         if self.mistake == Some(Mistake::ControlDrivenMembership) {
             return self.control_actions(state, old, new, actions);
         }
-        for (epoch, _) in state.record.opened() {
+        for (epoch, _) in state.descriptor.opened() {
             let writer = state.writer(epoch);
             let counts = writer.counts.expect("an open reign counts by some list");
             let recorded = writer.recorded.expect("an open reign knows what it recorded");
-            // Bound to the epoch: once somebody took the next one, the record is frozen for everybody else.
-            let may_change = (state.record.taken == epoch || self.mistake == Some(Mistake::UnboundMembershipChange))
-                && state.record.membership == recorded;
-            if counts == Membership::settled(old) && recorded == counts {
+            // Bound to the epoch: once somebody took the next one, the descriptor is frozen for everybody else.
+            let may_change = (state.descriptor.taken == epoch
+                || self.mistake == Some(Mistake::UnboundMembershipChange))
+                && state.descriptor.membership == recorded;
+            if counts == Membership::with_one_list(old) && recorded == counts {
                 actions.push(Action::CountJointly { epoch });
             }
-            if counts.joining.is_some() && recorded == Membership::settled(old) && may_change {
+            if counts.joining.is_some() && recorded == Membership::with_one_list(old) && may_change {
                 actions.push(Action::RecordJoint { epoch });
             }
             if recorded.joining.is_some() && !writer.new_member_complete && self.is_new_member_complete(state, epoch) {
@@ -72,8 +73,8 @@ impl Model {
     }
 
     /// A compare-and-swap of the membership by a writer.
-    pub(crate) fn record_membership(&self, state: &mut State, epoch: Epoch, membership: Membership) {
-        state.record.membership = membership;
+    pub(crate) fn descriptor_membership(&self, state: &mut State, epoch: Epoch, membership: Membership) {
+        state.descriptor.membership = membership;
         state.writer_mut(epoch).recorded = Some(membership);
     }
 
@@ -97,16 +98,21 @@ impl Model {
     /// The mistake: the control plane changes the list by itself, and writers keep counting by what they know (hole 7a). It
     /// even waits until the new member has what was acknowledged by then.
     fn control_actions(&self, state: &State, old: Seats, new: Seats, actions: &mut Vec<Action>) {
-        let membership = state.record.membership;
-        if membership == Membership::settled(old) {
+        let membership = state.descriptor.membership;
+        if membership == Membership::with_one_list(old) {
             let membership = self.joint();
             actions.push(Action::ControlRecords { membership });
         }
         let (_, coming) = self.configuration.joining_seats();
-        let last = state.record.last_opened();
+        let last = state.descriptor.last_opened();
         let through = state.writer(last).acknowledged;
-        if membership.joining.is_some() && state.segment(coming).held.includes(state.record.history(last, through)) {
-            let membership = Membership::settled(new);
+        if membership.joining.is_some()
+            && state
+                .segment(coming)
+                .held
+                .includes(state.descriptor.history(last, through))
+        {
+            let membership = Membership::with_one_list(new);
             actions.push(Action::ControlRecords { membership });
         }
     }
@@ -114,8 +120,8 @@ impl Model {
     pub(crate) fn control_records(&self, state: &mut State, membership: Membership) {
         let (_, coming) = self.configuration.joining_seats();
         if state.segment(coming).promise == Epoch::NONE {
-            *state.segment_mut(coming) = Segment::born(state.record.taken);
+            *state.segment_mut(coming) = Segment::born(state.descriptor.taken);
         }
-        state.record.membership = membership;
+        state.descriptor.membership = membership;
     }
 }

@@ -3,7 +3,7 @@
 /// One broken rule. The numbers are those of the holes in the notes on the protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
-    /// Step 5 changes the record without looking whether it still says what was read (hole 1).
+    /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).
     NoCheckOfRecord,
     /// An opener is content with one promise fewer.
     OnePromiseFewer,
@@ -38,5 +38,5 @@ pub enum Mistake {
     /// A group that no recovered flush names is used without being fenced first: nobody knows its last batch (step 6).
     NoLateFence,
     /// A tail lets go what is durable, whoever has it (hole 29).
-    LetGoTooEarly,
+    DiscardTooEarly,
 }

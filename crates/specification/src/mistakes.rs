@@ -26,10 +26,10 @@ impl Mistake {
         Mistake::LastStepTooEarly,
         Mistake::CompletenessKeptOverUndo,
         Mistake::NoLateFence,
-        Mistake::LetGoTooEarly,
+        Mistake::DiscardTooEarly,
     ];
 
-    /// As it is called on the command line: `NoCheckOfRecord` is `no-check-of-record`.
+    /// As it is called on the command line: `NoCheckOfRecord` is `no-check-of-descriptor`.
     pub fn name(self) -> String {
         let mut name = String::new();
         for letter in format!("{self:?}").chars() {
@@ -85,7 +85,7 @@ impl Mistake {
                 flushes: [2, 1, 0, 0],
                 ..PLAIN
             },
-            Mistake::LetGoTooEarly => Configuration {
+            Mistake::DiscardTooEarly => Configuration {
                 tails: 2,
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
@@ -120,7 +120,7 @@ impl Mistake {
             | Mistake::NoListOfParts
             | Mistake::SkippedCopying => HISTORY_IS_WHOLE,
             Mistake::NoLateFence => LATE_FENCE_SEES_THE_LAST_BATCH,
-            Mistake::LetGoTooEarly => EVERY_FENCE_CAN_GIVE,
+            Mistake::DiscardTooEarly => EVERY_FENCE_CAN_GIVE,
             _ => ACKNOWLEDGED_STAYS,
         }
     }

@@ -11,12 +11,12 @@ use std::hash::Hash;
 
 use crate::action::Action;
 use crate::configuration::Configuration;
+use crate::descriptor::{Descriptor, Membership};
 use crate::mistake::Mistake;
 use crate::model::opener::{Opener, Phase};
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;
 use crate::names::{EPOCHS_MAX, Epoch, FlushSet, Lsn, Seat, Seats};
-use crate::record::{Membership, Record};
 
 /// What is explored: a configuration, and perhaps one rule that is broken.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct Model {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct State {
     /// The metadata store.
-    pub record: Record,
+    pub descriptor: Descriptor,
     /// By epoch; the first epoch's never does anything.
     pub openers: [Opener; EPOCHS_MAX],
     /// By epoch.
@@ -92,14 +92,17 @@ impl State {
         match self.opener(epoch).phase {
             Phase::Copying { candidate, .. } => Some((self.opener(epoch).parent, candidate)),
             Phase::Fencing => None,
-            Phase::Idle => self.record.timeline(epoch).map(|_| (epoch, self.writer(epoch).sent)),
+            Phase::Idle => self
+                .descriptor
+                .timeline(epoch)
+                .map(|_| (epoch, self.writer(epoch).sent)),
         }
     }
 
     /// Where the last flush with a part in group 1 ends, in a timeline's history up to an LSN.
     pub fn last_wide(&self, timeline: Epoch, through: Lsn) -> Lsn {
         let mut lsns = Lsn::ZERO.up_to(through).rev();
-        let is_wide = |lsn: &Lsn| self.wide.contains(self.record.flush_at(timeline, *lsn));
+        let is_wide = |lsn: &Lsn| self.wide.contains(self.descriptor.flush_at(timeline, *lsn));
         lsns.find(is_wide).unwrap_or_default()
     }
 }
@@ -124,15 +127,16 @@ impl Model {
     /// A new volume, open in its first epoch.
     pub fn initial(&self) -> State {
         let members = self.configuration.group_0();
-        let record = Record::new(members);
+        let descriptor = Descriptor::new(members);
         let mut segments = vec![Segment::default(); self.configuration.every_seat().iter().count()];
         for seat in members.union(self.configuration.group_1()).iter() {
             segments[seat.index()] = Segment::born(Epoch::FIRST);
         }
         let mut writers = [Writer::default(); EPOCHS_MAX];
-        writers[Epoch::FIRST.index()] = Writer::begin(&self.configuration, Epoch::FIRST, Lsn::ZERO, record.membership);
+        writers[Epoch::FIRST.index()] =
+            Writer::begin(&self.configuration, Epoch::FIRST, Lsn::ZERO, descriptor.membership);
         State {
-            record,
+            descriptor,
             openers: [Opener::default(); EPOCHS_MAX],
             writers,
             segments,
@@ -185,17 +189,17 @@ impl Model {
                 state.wipes_left -= 1;
             }
             Action::Acknowledge { epoch } => self.acknowledge(state, epoch),
-            Action::LetGo { epoch, seat } => self.let_go(state, epoch, seat),
+            Action::Discard { epoch, seat } => self.discard(state, epoch, seat),
             Action::CountJointly { epoch } => self.count_jointly(state, epoch),
-            Action::RecordJoint { epoch } => self.record_membership(state, epoch, self.joint()),
+            Action::RecordJoint { epoch } => self.descriptor_membership(state, epoch, self.joint()),
             Action::FindComplete { epoch } => state.writer_mut(epoch).new_member_complete = true,
             Action::RecordLast { epoch } => {
                 let new = self.joint().joining.expect("both lists are there");
-                self.record_membership(state, epoch, Membership::settled(new));
+                self.descriptor_membership(state, epoch, Membership::with_one_list(new));
             }
             Action::Undo { epoch } => {
                 let old = self.joint().current;
-                self.record_membership(state, epoch, Membership::settled(old));
+                self.descriptor_membership(state, epoch, Membership::with_one_list(old));
             }
             Action::CountRecorded { epoch } => self.count_recorded(state, epoch),
             Action::ControlRecords { membership } => self.control_records(state, membership),

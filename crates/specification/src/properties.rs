@@ -74,15 +74,15 @@ pub const PROPERTIES: [Property; 7] = [
 fn acknowledged_stays(_: &Model, state: &State) -> bool {
     let kept = |earlier: Epoch, later: Epoch| {
         let acknowledged = Lsn::ZERO.up_to(state.writer(earlier).acknowledged);
-        let mut flushes = acknowledged.map(|lsn| (state.record.flush_at(earlier, lsn), lsn));
-        flushes.all(|(flush, lsn)| state.record.flush_at(later, lsn) == flush)
+        let mut flushes = acknowledged.map(|lsn| (state.descriptor.flush_at(earlier, lsn), lsn));
+        flushes.all(|(flush, lsn)| state.descriptor.flush_at(later, lsn) == flush)
     };
-    let mut later = state.record.opened();
+    let mut later = state.descriptor.opened();
     // Backwards from each timeline, until one that somebody wanted to be shorter.
     later.all(|(later, timeline)| {
         let mut wanted_shorter = timeline.backtracks;
         later.below().rev().all(|earlier| {
-            let Some(opened) = state.record.timeline(earlier) else {
+            let Some(opened) = state.descriptor.timeline(earlier) else {
                 return true;
             };
             let fine = wanted_shorter || kept(earlier, later);
@@ -94,13 +94,13 @@ fn acknowledged_stays(_: &Model, state: &State) -> bool {
 
 fn history_is_whole(model: &Model, state: &State) -> bool {
     let configuration = &model.configuration;
-    state.record.opened().all(|(epoch, timeline)| {
-        let history = state.record.history(epoch, timeline.branch);
+    state.descriptor.opened().all(|(epoch, timeline)| {
+        let history = state.descriptor.history(epoch, timeline.branch);
         let written = history.iter().all(|flush| flush.lsn <= state.writer(flush.epoch).sent);
         let parts: FlushSet = history.intersection(state.wide);
         let group_0 = state.seats_where(|segment| segment.held.includes(history));
         let group_1 = state.seats_where(|segment| segment.held.includes(parts));
-        let members = state.record.membership.current;
+        let members = state.descriptor.membership.current;
         written
             && configuration.is_durable(members, group_0)
             && (configuration.groups == 1 || configuration.write <= configuration.group_1().count_among(group_1))
@@ -109,12 +109,12 @@ fn history_is_whole(model: &Model, state: &State) -> bool {
 
 fn seal_covers_acknowledged(_: &Model, state: &State) -> bool {
     let covers = |end: Lsn, epoch: Epoch| state.writer(epoch).acknowledged <= end;
-    let mut opened = state.record.opened();
+    let mut opened = state.descriptor.opened();
     opened.all(|(epoch, timeline)| timeline.end.is_none_or(|end| covers(end, epoch)))
 }
 
 fn one_writer_an_lsn(_: &Model, state: &State) -> bool {
-    state.record.opened().all(|(epoch, timeline)| {
+    state.descriptor.opened().all(|(epoch, timeline)| {
         if timeline.parent == Epoch::NONE || timeline.backtracks {
             return true;
         }
@@ -131,17 +131,17 @@ fn promises_stay(_: &Model, state: &State) -> bool {
 }
 
 fn late_fence_sees_the_last_batch(_: &Model, state: &State) -> bool {
-    state.record.opened().all(|(epoch, _)| !state.writer(epoch).misled)
+    state.descriptor.opened().all(|(epoch, _)| !state.writer(epoch).misled)
 }
 
 fn every_fence_can_give(model: &Model, state: &State) -> bool {
     let configuration = &model.configuration;
-    let last = state.record.last_opened();
-    let acknowledged = state.record.history(last, state.writer(last).acknowledged);
+    let last = state.descriptor.last_opened();
+    let acknowledged = state.descriptor.history(last, state.writer(last).acknowledged);
     let everybody = configuration.every_seat();
     acknowledged.iter().all(|flush| {
         let without = everybody.without(state.seats_where(|segment| segment.gives(flush)));
         let opens = |list| configuration.is_fence(list, without, configuration.fence);
-        !state.record.membership.each(opens)
+        !state.descriptor.membership.each(opens)
     })
 }

@@ -1,10 +1,10 @@
 //! What has to be seen on the way: properties hold easily in a model in which nothing happens.
 
 use crate::configuration::Configuration;
+use crate::descriptor::Membership;
 use crate::model::opener::Phase;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, FlushSet, Lsn};
-use crate::record::Membership;
 
 /// Something that happens in some state.
 #[derive(Clone, Copy)]
@@ -37,8 +37,8 @@ pub const SIGHTS: [Sight; 12] = [
         name: "the last epoch acknowledges a flush of its own",
         expected: |_| true,
         shows: |model, state| {
-            let last = state.record.taken;
-            let opened = state.record.timeline(last);
+            let last = state.descriptor.taken;
+            let opened = state.descriptor.timeline(last);
             let is_last = last.index() + 1 == usize::from(model.configuration.epochs);
             is_last && opened.is_some_and(|timeline| timeline.branch < state.writer(last).acknowledged)
         },
@@ -49,7 +49,7 @@ pub const SIGHTS: [Sight; 12] = [
         shows: |_, state| {
             let found = |(epoch, end): (Epoch, Lsn)| {
                 let acknowledged = state.writer(epoch).acknowledged;
-                state.record.branch(epoch) < acknowledged && acknowledged <= end
+                state.descriptor.branch(epoch) < acknowledged && acknowledged <= end
             };
             sealed(state).any(found)
         },
@@ -77,7 +77,7 @@ pub const SIGHTS: [Sight; 12] = [
         expected: |configuration| 2 < configuration.epochs,
         shows: |_, state| {
             let copying = |epoch: Epoch| matches!(state.opener(epoch).phase, Phase::Copying { .. });
-            state.record.taken.below().any(copying)
+            state.descriptor.taken.below().any(copying)
         },
     },
     Sight {
@@ -93,7 +93,7 @@ pub const SIGHTS: [Sight; 12] = [
                 let opener = state.opener(epoch);
                 opener.phase != Phase::Idle && state.opener_membership(epoch).joining.is_some()
             };
-            Epoch::up_to(state.record.taken).any(recovers)
+            Epoch::up_to(state.descriptor.taken).any(recovers)
         },
     },
     Sight {
@@ -101,7 +101,7 @@ pub const SIGHTS: [Sight; 12] = [
         expected: |configuration| configuration.joint,
         shows: |model, state| {
             let change = model.configuration.change();
-            change.is_some_and(|(_, new)| state.record.membership == Membership::settled(new))
+            change.is_some_and(|(_, new)| state.descriptor.membership == Membership::with_one_list(new))
         },
     },
     Sight {
@@ -109,20 +109,20 @@ pub const SIGHTS: [Sight; 12] = [
         expected: |configuration| configuration.replacements,
         shows: |model, state| {
             let members = model.configuration.group_0();
-            !model.configuration.joint && state.record.membership != Membership::settled(members)
+            !model.configuration.joint && state.descriptor.membership != Membership::with_one_list(members)
         },
     },
     Sight {
         name: "somebody goes back",
         expected: |configuration| configuration.backtrack,
-        shows: |_, state| state.record.opened().any(|(_, timeline)| timeline.backtracks),
+        shows: |_, state| state.descriptor.opened().any(|(_, timeline)| timeline.backtracks),
     },
 ];
 
 /// The timelines that were left, with their ends.
 fn sealed(state: &State) -> impl Iterator<Item = (Epoch, Lsn)> {
     state
-        .record
+        .descriptor
         .opened()
         .filter_map(|(epoch, timeline)| timeline.end.map(|end| (epoch, end)))
 }

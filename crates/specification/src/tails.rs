@@ -11,12 +11,12 @@ use crate::names::{Epoch, FlushSet, Lsn, Seat};
 impl Model {
     /// What tails can do in this state.
     pub(crate) fn tail_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for (epoch, _) in state.record.opened() {
+        for (epoch, _) in state.descriptor.opened() {
             for seat in self.configuration.tails().iter() {
                 let segment = state.segment(seat);
                 let goes = self.unwanted(state, epoch, seat);
                 if segment.promise == epoch && !segment.gone.includes(goes) {
-                    actions.push(Action::LetGo { epoch, seat });
+                    actions.push(Action::Discard { epoch, seat });
                 }
             }
         }
@@ -28,14 +28,14 @@ impl Model {
         let full = self.configuration.group_0().without(self.configuration.tails());
         let complete = full.iter().map(|seat| state.segment(seat).told(epoch).complete);
         let on_every_full = match self.mistake {
-            Some(Mistake::LetGoTooEarly) => durable,
+            Some(Mistake::DiscardTooEarly) => durable,
             _ => complete.min().unwrap_or(Lsn::ZERO),
         };
-        let history = state.record.history(epoch, durable.min(on_every_full));
+        let history = state.descriptor.history(epoch, durable.min(on_every_full));
         history.intersection(state.segment(seat).held)
     }
 
-    pub(crate) fn let_go(&self, state: &mut State, epoch: Epoch, seat: Seat) {
+    pub(crate) fn discard(&self, state: &mut State, epoch: Epoch, seat: Seat) {
         let goes = self.unwanted(state, epoch, seat);
         let segment = state.segment_mut(seat);
         segment.gone = segment.gone.union(goes);

@@ -57,7 +57,7 @@ fn every_property_is_violated_by_some_mistake() {
         (ONE_WRITER_AN_LSN, Mistake::OnePromiseFewer),
         (PROMISES_STAY, Mistake::ForgottenPromise),
         (LATE_FENCE_SEES_THE_LAST_BATCH, Mistake::NoLateFence),
-        (EVERY_FENCE_CAN_GIVE, Mistake::LetGoTooEarly),
+        (EVERY_FENCE_CAN_GIVE, Mistake::DiscardTooEarly),
     ];
     assert_eq!(
         violated.map(|(property, _)| property.name),

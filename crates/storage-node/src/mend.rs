@@ -42,7 +42,7 @@ enum MendError {
     #[error("the journal takes nothing, or more was found lost meanwhile")]
     NotKept,
     #[error("peers have let go of what is lost: it is forgotten here, too")]
-    LetGo,
+    Forgone,
     #[error("the segment, or the node, is gone")]
     Ends,
 }
@@ -70,7 +70,7 @@ pub(crate) fn run(mender: Mender, runtime: tokio::runtime::Runtime) {
         for start in files {
             match runtime.block_on(mender.mend_journal(start)) {
                 Ok(()) => continue,
-                Err(error @ MendError::LetGo) => tracing::info!(start, %error, "journal.mend"),
+                Err(error @ MendError::Forgone) => tracing::info!(start, %error, "journal.mend"),
                 Err(error) => {
                     MEND_FAILED.increment();
                     tracing::warn!(start, %error, "journal.mend: it is tried again");
@@ -100,7 +100,7 @@ impl Mender<'_> {
             return Ok(());
         };
         let mut batches = BTreeMap::new();
-        let mut let_go = false;
+        let mut discarded = false;
         // The last ones first: what is forgotten is so with everything before it.
         let lost: Vec<LostBatch> = mend.lost().collect();
         for lost in lost.into_iter().rev() {
@@ -109,16 +109,16 @@ impl Mender<'_> {
             };
             match self.fetch(&sources, lost).await {
                 Ok(batch) => drop(batches.insert(lost, batch)),
-                Err(MendError::LetGo) => {
-                    self.tell(lost.segment, MendStep::LetGo(lost.position)).await?;
-                    let_go = true;
+                Err(MendError::Forgone) => {
+                    self.tell(lost.segment, MendStep::Forgo(lost.position)).await?;
+                    discarded = true;
                 }
                 Err(error) => return Err(error),
             }
         }
-        if let_go {
+        if discarded {
             // Once a synced state says so, nothing of it is wanted.
-            return Err(MendError::LetGo);
+            return Err(MendError::Forgone);
         }
         let count = batches.len();
         store.end_journal_mend(mend, &batches)?;
@@ -130,10 +130,10 @@ impl Mender<'_> {
         Ok(())
     }
 
-    /// One batch, from whichever peer has it. [`MendError::LetGo`]: nobody gives it, and one of them knows that nobody needs it.
+    /// One batch, from whichever peer has it. [`MendError::Forgone`]: nobody gives it, and one of them knows that nobody needs it.
     async fn fetch(&self, sources: &Needs, lost: LostBatch) -> Result<EncodedBatch, MendError> {
         let mut refused = "there is none".to_owned();
-        let mut let_go = false;
+        let mut discarded = false;
         for peer in &sources.peers {
             let request = sources.batch_of(peer, lost.position);
             let asked = peers::ask(&self.caller, None, peer, &request);
@@ -149,7 +149,7 @@ impl Mender<'_> {
                     }
                 }
                 Ok(Ok((_, Response::Refused(refusal)))) => {
-                    let_go |= matches!(refusal, Refusal::LogCollected { .. });
+                    discarded |= matches!(refusal, Refusal::LogCollected { .. });
                     refused = refusal.to_string();
                 }
                 Ok(Ok(_)) => refused = "an answer to another question".to_owned(),
@@ -157,8 +157,8 @@ impl Mender<'_> {
                 Err(_) => refused = "no answer in time".to_owned(),
             }
         }
-        Err(match let_go {
-            true => MendError::LetGo,
+        Err(match discarded {
+            true => MendError::Forgone,
             false => MendError::NoPeer(refused),
         })
     }

@@ -199,7 +199,7 @@ fn create(copy: u8, members: &[Member]) -> Request {
     Request::CreateSegment {
         volume: VolumeId::from_bytes([1; 16]),
         engine: Toy.id(),
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         segment: segment(copy),
         kind: units::SegmentKind::Full,
         epoch: Epoch::from_raw(1),
@@ -216,12 +216,12 @@ fn position(raw: u64) -> Position {
 fn append(copy: u8, end: u64, previous: Position, durable: Position) -> Request {
     let batch = Batch {
         volume: VolumeId::from_bytes([1; 16]),
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         epoch: Epoch::from_raw(1),
         end: Lsn::from_raw(end),
         previous,
         header: Some(FlushHeader {
-            groups: vec![GroupId::FIRST],
+            groups: vec![GroupId::LEAD],
             boundary: Lsn::from_raw(end),
             written_at_us: 0,
             marks: Bytes::from_static(b"marks"),

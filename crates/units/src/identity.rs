@@ -80,7 +80,7 @@ pub struct GroupId(u32);
 
 impl GroupId {
     /// The group whose chain is the volume's chain, and which holds the catalog.
-    pub const FIRST: GroupId = GroupId(0);
+    pub const LEAD: GroupId = GroupId(0);
 
     /// The group with this number.
     #[inline]

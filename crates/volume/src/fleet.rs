@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use units::{SegmentId, VolumeId};
 
+use crate::descriptor::{MemberDescriptor, VolumeDescriptor};
 use crate::heat::HeatLimits;
 use crate::placement::{Lost, StorageNode};
-use crate::record::{MemberRecord, VolumeRecord};
 
 /// An older report of the control process says nothing of how the nodes are now.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
@@ -62,7 +62,7 @@ impl Fleet {
     }
 
     /// What a member's node reports of it.
-    pub fn report_of(&self, member: &MemberRecord) -> Option<&SegmentReport> {
+    pub fn report_of(&self, member: &MemberDescriptor) -> Option<&SegmentReport> {
         self.segments.get(&member.node)?.get(&member.segment)
     }
 
@@ -76,8 +76,8 @@ impl Fleet {
 
     /// The copies that are lost: their node answers and does not have them, or they do not vouch. A node that falls silent
     /// changes nothing of that.
-    pub(crate) fn find_lost(&mut self, now: Duration, record: &VolumeRecord) -> Lost {
-        let since = |member: &MemberRecord| {
+    pub(crate) fn find_lost(&mut self, now: Duration, descriptor: &VolumeDescriptor) -> Lost {
+        let since = |member: &MemberDescriptor| {
             let known = self.lost_since.get(&member.segment).copied();
             let since = match self.report_of(member) {
                 Some(report) if report.vouches => None,
@@ -86,7 +86,7 @@ impl Fleet {
             };
             Some((member.segment, since?))
         };
-        self.lost_since = record.listed().filter_map(since).collect();
+        self.lost_since = descriptor.listed().filter_map(since).collect();
         let replace_after = self.control.as_ref().and_then(|report| report.replace_after);
         let is_overdue = |since: Duration| replace_after.is_some_and(|after| after <= now.saturating_sub(since));
         let overdue = self.lost_since.iter().filter(|(_, since)| is_overdue(**since));

@@ -13,7 +13,7 @@ pub struct FlushParts {
     /// The last record end at or below it. A flush that ends inside a record holds nothing but pieces of that record.
     pub boundary: Lsn,
     /// Group 0's share of the log.
-    pub first: Share,
+    pub lead: Share,
     /// The shares of other groups: none of group 0, each group at most once, none empty.
     pub others: Vec<(GroupId, Share)>,
     /// The engine's marks as of the boundary.

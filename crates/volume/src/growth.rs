@@ -1,7 +1,7 @@
 //! One more group for a volume that fills up (`docs/protocol.md`).
 //!
-//! The order: six segments are made, born with the reign's epoch as their promise; then the record names the group; then its
-//! first stripe is assigned. An opener that reads the record knows every group that anybody could have written.
+//! The order: six segments are made, born with the reign's epoch as their promise; then the descriptor names the group; then its
+//! first stripe is assigned. An opener that reads the descriptor knows every group that anybody could have written.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use timeline::Path;
 use units::{GroupId, SegmentId, SegmentKind, Zone};
 use wire_format::Request;
 
+use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::placement::{StorageNode, copies_of_nodes};
-use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
 
 /// Copies of a group in each zone.
 const COPIES_PER_ZONE: usize = 2;
@@ -36,31 +36,33 @@ fn load(node: &StorageNode, copies: usize, group_bytes: u64) -> (bool, u64, u64)
 /// segments that were made. Otherwise its segments get `fresh` identities: one that was made already must not be asked for
 /// on another node, as another kind, or with other peers.
 pub fn next_group(
-    record: &VolumeRecord,
+    descriptor: &VolumeDescriptor,
     nodes: &[StorageNode],
-    before: Option<&GroupRecord>,
+    before: Option<&GroupDescriptor>,
     fresh: impl FnOnce() -> [SegmentId; quorum::COPIES_COUNT],
-) -> Option<GroupRecord> {
+) -> Option<GroupDescriptor> {
     if let Some(before) = before {
-        let again = group_of(record, nodes, before.members.iter().map(|member| member.segment))?;
+        let again = group_of(descriptor, nodes, before.members.iter().map(|member| member.segment))?;
         if again == *before {
             return Some(again);
         }
     }
-    group_of(record, nodes, fresh())
+    group_of(descriptor, nodes, fresh())
 }
 
 fn group_of(
-    record: &VolumeRecord,
+    descriptor: &VolumeDescriptor,
     nodes: &[StorageNode],
     identities: impl IntoIterator<Item = SegmentId>,
-) -> Option<GroupRecord> {
-    let copies = copies_of_nodes(record);
+) -> Option<GroupDescriptor> {
+    let copies = copies_of_nodes(descriptor);
     let mut full_copies: BTreeMap<&str, usize> = BTreeMap::new();
-    for member in record.listed().filter(|member| member.kind == SegmentKind::Full) {
+    for member in descriptor.listed().filter(|member| member.kind == SegmentKind::Full) {
         *full_copies.entry(&member.node).or_default() += 1;
     }
-    let group_bytes = record.group_blocks.saturating_mul(record.engine.page_bytes() as u64);
+    let group_bytes = descriptor
+        .group_blocks
+        .saturating_mul(descriptor.engine.page_bytes() as u64);
     let mut chosen = Vec::new();
     for zone in Zone::ALL {
         let here = nodes.iter().filter(|node| node.zone == zone && node.takes_copies());
@@ -74,18 +76,18 @@ fn group_of(
         }
         chosen.extend(here.into_iter().take(COPIES_PER_ZONE));
     }
-    let number = record.groups.iter().map(|group| group.group).max()? + 1;
-    let member = |(node, segment): (&StorageNode, SegmentId)| MemberRecord {
+    let number = descriptor.groups.iter().map(|group| group.group).max()? + 1;
+    let member = |(node, segment): (&StorageNode, SegmentId)| MemberDescriptor {
         segment,
         node: node.name.clone(),
         address: node.address.clone(),
         zone: node.zone,
         kind: SegmentKind::Full,
     };
-    let mut members: Vec<MemberRecord> = chosen.into_iter().zip(identities).map(member).collect();
+    let mut members: Vec<MemberDescriptor> = chosen.into_iter().zip(identities).map(member).collect();
     let full_copies = |node: &str| full_copies.get(node).copied().unwrap_or(0);
-    record.segments.assign(&mut members, full_copies);
-    Some(GroupRecord {
+    descriptor.segments.assign(&mut members, full_copies);
+    Some(GroupDescriptor {
         group: number,
         membership_version: 1,
         members,
@@ -94,17 +96,22 @@ fn group_of(
 }
 
 /// The request that makes one of its segments, in the reign at the end of `path`.
-pub fn create_segment(record: &VolumeRecord, path: &Path, group: &GroupRecord, segment: SegmentId) -> Request {
+pub fn create_segment(
+    descriptor: &VolumeDescriptor,
+    path: &Path,
+    group: &GroupDescriptor,
+    segment: SegmentId,
+) -> Request {
     let member = group.members.iter().find(|member| member.segment == segment);
     Request::CreateSegment {
-        volume: record.volume,
-        engine: record.engine.clone(),
+        volume: descriptor.volume,
+        engine: descriptor.engine.clone(),
         group: GroupId::from_raw(group.group),
         segment,
         kind: member.map_or_else(SegmentKind::default, |member| member.kind),
         epoch: path.epoch(),
         path: path.clone(),
-        members: group.members.iter().map(MemberRecord::member).collect(),
+        members: group.members.iter().map(MemberDescriptor::member).collect(),
         copy_from: Vec::new(),
     }
 }
@@ -127,20 +134,20 @@ mod tests {
             .collect()
     }
 
-    fn record(segments: SegmentKinds) -> VolumeRecord {
-        let member = |(node, number): (StorageNode, u8)| MemberRecord {
+    fn descriptor(segments: SegmentKinds) -> VolumeDescriptor {
+        let member = |(node, number): (StorageNode, u8)| MemberDescriptor {
             segment: SegmentId::from_bytes([number; 16]),
             node: node.name,
             address: node.address,
             zone: node.zone,
             kind: SegmentKind::Full,
         };
-        let record = creation::record(
+        let descriptor = creation::descriptor(
             VolumeId::from_bytes([1; 16]),
             EngineId::POSTGRESQL_15,
             six().into_iter().zip(1..).map(member).collect(),
         );
-        creation::with_segments(record, segments)
+        creation::with_segments(descriptor, segments)
     }
 
     fn identities(first: u8) -> [SegmentId; 6] {
@@ -148,9 +155,9 @@ mod tests {
     }
 
     /// The numbers of the nodes that a new group goes to.
-    fn chosen(record: &VolumeRecord, nodes: &[StorageNode]) -> Option<Vec<u8>> {
-        let group = next_group(record, nodes, None, || identities(20))?;
-        let number = |member: &MemberRecord| member.node.strip_prefix("storage-")?.parse().ok();
+    fn chosen(descriptor: &VolumeDescriptor, nodes: &[StorageNode]) -> Option<Vec<u8>> {
+        let group = next_group(descriptor, nodes, None, || identities(20))?;
+        let number = |member: &MemberDescriptor| member.node.strip_prefix("storage-")?.parse().ok();
         group.members.iter().map(number).collect()
     }
 
@@ -159,17 +166,17 @@ mod tests {
         let mut nodes = six();
         nodes.push(node(7, Zone::B));
         assert_eq!(
-            chosen(&record(SegmentKinds::Full), &nodes),
+            chosen(&descriptor(SegmentKinds::Full), &nodes),
             Some(vec![1, 2, 7, 3, 5, 6])
         );
-        let mut record = record(SegmentKinds::Full);
-        record
+        let mut descriptor = descriptor(SegmentKinds::Full);
+        descriptor
             .groups
-            .push(next_group(&record, &nodes, None, || identities(20)).expect("two nodes a zone"));
-        assert_eq!(record.groups[1].group, 1);
-        let next = next_group(&record, &nodes, None, || identities(40)).expect("two nodes a zone");
+            .push(next_group(&descriptor, &nodes, None, || identities(20)).expect("two nodes a zone"));
+        assert_eq!(descriptor.groups[1].group, 1);
+        let next = next_group(&descriptor, &nodes, None, || identities(40)).expect("two nodes a zone");
         assert_eq!(next.group, 2);
-        let next = chosen(&record, &nodes).expect("two nodes a zone");
+        let next = chosen(&descriptor, &nodes).expect("two nodes a zone");
         assert!(next.contains(&4), "{next:?}");
     }
 
@@ -178,22 +185,22 @@ mod tests {
         let mut nodes = six();
         nodes.remove(2);
         assert_eq!(
-            next_group(&record(SegmentKinds::Full), &nodes, None, || identities(20)),
+            next_group(&descriptor(SegmentKinds::Full), &nodes, None, || identities(20)),
             None
         );
     }
 
     #[test]
     fn an_attempt_is_repeated_as_it_was_or_with_other_segments() {
-        let (record, mut nodes) = (record(SegmentKinds::Full), six());
+        let (descriptor, mut nodes) = (descriptor(SegmentKinds::Full), six());
         nodes.push(node(7, Zone::C));
-        let first = next_group(&record, &nodes, None, || identities(20)).expect("two nodes a zone");
-        let again = next_group(&record, &nodes, Some(&first), || identities(40));
+        let first = next_group(&descriptor, &nodes, None, || identities(20)).expect("two nodes a zone");
+        let again = next_group(&descriptor, &nodes, Some(&first), || identities(40));
         assert_eq!(again.as_ref(), Some(&first));
         let taken = first.members.iter().any(|member| member.node == "storage-7");
         assert!(taken, "it has no copy yet");
         nodes.pop();
-        let other = next_group(&record, &nodes, Some(&first), || identities(40)).expect("two nodes a zone");
+        let other = next_group(&descriptor, &nodes, Some(&first), || identities(40)).expect("two nodes a zone");
         let segments: Vec<SegmentId> = other.members.iter().map(|member| member.segment).collect();
         assert_eq!(segments, identities(40), "not one of them is asked for a second time");
     }
@@ -209,10 +216,10 @@ mod tests {
         for spoil in spoilt {
             let mut nodes = six();
             spoil(&mut nodes[0]);
-            assert_eq!(chosen(&record(SegmentKinds::Full), &nodes), None, "{:?}", nodes[0]);
+            assert_eq!(chosen(&descriptor(SegmentKinds::Full), &nodes), None, "{:?}", nodes[0]);
             nodes.push(node(7, Zone::A));
             assert_eq!(
-                chosen(&record(SegmentKinds::Full), &nodes),
+                chosen(&descriptor(SegmentKinds::Full), &nodes),
                 Some(vec![7, 2, 3, 4, 5, 6])
             );
         }
@@ -220,7 +227,7 @@ mod tests {
 
     #[test]
     fn what_a_node_holds_and_has_room_for_decides() {
-        let group_bytes = record(SegmentKinds::Full).group_blocks * PAGE_BYTES as u64;
+        let group_bytes = descriptor(SegmentKinds::Full).group_blocks * PAGE_BYTES as u64;
         let mut nodes = six();
         nodes.extend([node(7, Zone::A), node(8, Zone::A), node(9, Zone::A)]);
         let mut hold = |number: usize, held_bytes: u64, free_bytes: u64| {
@@ -236,7 +243,7 @@ mod tests {
         hold(8, 0, group_bytes - 1);
         hold(9, 0, 100 << 30);
         assert_eq!(
-            chosen(&record(SegmentKinds::Full), &nodes),
+            chosen(&descriptor(SegmentKinds::Full), &nodes),
             Some(vec![9, 2, 3, 4, 5, 6])
         );
     }
@@ -244,27 +251,27 @@ mod tests {
     /// Each group has a full segment and a tail in each zone, and a node that has a tail of one has the full one of the next.
     #[test]
     fn full_segments_and_tails_are_spread() {
-        let mut record = record(SegmentKinds::FullAndTail);
-        record
+        let mut descriptor = descriptor(SegmentKinds::FullAndTail);
+        descriptor
             .groups
-            .push(next_group(&record, &six(), None, || identities(20)).expect("two nodes a zone"));
+            .push(next_group(&descriptor, &six(), None, || identities(20)).expect("two nodes a zone"));
         let full = |group: usize| -> Vec<&str> {
-            let members = record.groups[group].members.iter();
+            let members = descriptor.groups[group].members.iter();
             let full = members.filter(|member| member.kind == SegmentKind::Full);
             full.map(|member| member.node.as_str()).collect()
         };
         assert_eq!(full(0), ["storage-1", "storage-3", "storage-5"]);
         assert_eq!(full(1), ["storage-2", "storage-4", "storage-6"]);
-        let text = record.to_text();
-        assert_eq!(VolumeRecord::parse(&text), Ok(record.clone()));
-        let mut unsound = record.clone();
+        let text = descriptor.to_text();
+        assert_eq!(VolumeDescriptor::parse(&text), Ok(descriptor.clone()));
+        let mut unsound = descriptor.clone();
         unsound.groups[1].members[0].kind = SegmentKind::Tail;
         unsound.groups[1].members[1].kind = SegmentKind::Tail;
-        let refused = VolumeRecord::parse(&unsound.to_text());
+        let refused = VolumeDescriptor::parse(&unsound.to_text());
         assert!(
             matches!(
                 refused,
-                Err(crate::record::RecordError::Copies { full: 2, tails: 4, .. })
+                Err(crate::descriptor::DescriptorError::Copies { full: 2, tails: 4, .. })
             ),
             "{refused:?}"
         );

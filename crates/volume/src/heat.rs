@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use units::{GroupId, SegmentId};
 
+use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::placement::{DISK_FREE_BYTES_MIN, StorageNode};
-use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
 
 /// How many nodes beside the one in question must have synced something, so that their median says what is usual.
 const PEERS_MIN: usize = 3;
@@ -78,14 +78,14 @@ impl Heat {
         &mut self,
         now: Duration,
         limits: &HeatLimits,
-        record: &VolumeRecord,
+        descriptor: &VolumeDescriptor,
         nodes: &[StorageNode],
         copy_bytes: &BTreeMap<SegmentId, u64>,
         lost: &BTreeSet<SegmentId>,
     ) -> Option<HeatMove> {
         self.observe(now, limits, nodes);
         let is_resting = self.moved_at.is_some_and(|at| now < at + limits.pause);
-        if is_resting || record.groups.iter().any(|group| group.joining.is_some()) {
+        if is_resting || descriptor.groups.iter().any(|group| group.joining.is_some()) {
             return None;
         }
         let view = View {
@@ -93,7 +93,7 @@ impl Heat {
             nodes,
             slow_at: &self.slow_at,
             copy_bytes,
-            groups: record
+            groups: descriptor
                 .groups
                 .iter()
                 .filter(|group| is_whole(group, nodes, lost))
@@ -166,14 +166,14 @@ struct View<'a> {
     slow_at: &'a BTreeMap<String, Duration>,
     copy_bytes: &'a BTreeMap<SegmentId, u64>,
     /// Those of which copies may move.
-    groups: Vec<&'a GroupRecord>,
+    groups: Vec<&'a GroupDescriptor>,
 }
 
 impl<'a> View<'a> {
     fn copies_on<'b>(
         &'b self,
         node: &'b StorageNode,
-    ) -> impl Iterator<Item = (&'a GroupRecord, &'a MemberRecord)> + 'b {
+    ) -> impl Iterator<Item = (&'a GroupDescriptor, &'a MemberDescriptor)> + 'b {
         let members = self
             .groups
             .iter()
@@ -181,12 +181,16 @@ impl<'a> View<'a> {
         members.filter(|(_, member)| member.node == node.name)
     }
 
-    fn bytes_of(&self, member: &MemberRecord) -> u64 {
+    fn bytes_of(&self, member: &MemberDescriptor) -> u64 {
         self.copy_bytes.get(&member.segment).copied().unwrap_or(0)
     }
 
     /// Nodes of its zone without a copy of the group, that may get one and were not slow lately.
-    fn targets(&self, group: &'a GroupRecord, leaving: &'a MemberRecord) -> impl Iterator<Item = &'a StorageNode> {
+    fn targets(
+        &self,
+        group: &'a GroupDescriptor,
+        leaving: &'a MemberDescriptor,
+    ) -> impl Iterator<Item = &'a StorageNode> {
         self.nodes.iter().filter(move |node| {
             let has_one = group.members.iter().any(|member| member.node == node.name);
             let is_slow = self.slow_at.contains_key(&node.name);
@@ -243,8 +247,8 @@ impl<'a> View<'a> {
 
     fn chosen(
         &self,
-        group: &GroupRecord,
-        member: &MemberRecord,
+        group: &GroupDescriptor,
+        member: &MemberDescriptor,
         to: &StorageNode,
         reason: HeatReason,
         why: String,
@@ -273,7 +277,7 @@ fn usual_sync_time(node: &StorageNode, nodes: &[StorageNode]) -> Option<Duration
 }
 
 /// Whether all six copies of a group are there.
-fn is_whole(group: &GroupRecord, nodes: &[StorageNode], lost: &BTreeSet<SegmentId>) -> bool {
+fn is_whole(group: &GroupDescriptor, nodes: &[StorageNode], lost: &BTreeSet<SegmentId>) -> bool {
     group.members.iter().all(|member| {
         let is_alive = nodes.iter().any(|node| node.name == member.node && node.is_alive);
         is_alive && !lost.contains(&member.segment)

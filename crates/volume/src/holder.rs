@@ -1,11 +1,11 @@
-//! What the holder of the epoch does beside writing: it replaces copies, adds groups, and alone changes the volume's record
+//! What the holder of the epoch does beside writing: it replaces copies, adds groups, and alone changes the volume's descriptor
 //! (`docs/protocol.md`).
 //!
 //! [`Holder`] is a state machine without I/O. The instance process and the simulator carry out its effects.
 //!
 //! Invariants:
-//! - One swap of the record is under way at most. Each builds on the one before, whose outcome is known.
-//! - Nothing counts that the record does not say yet, but for a joint list: that only asks more of a commit.
+//! - One swap of the descriptor is under way at most. Each builds on the one before, whose outcome is known.
+//! - Nothing counts that the descriptor does not say yet, but for a joint list: that only asks more of a commit.
 //! - The holder has a segment removed only if no list names it, and the reign is not making it.
 
 mod effect;
@@ -18,10 +18,10 @@ use std::time::Duration;
 use units::{Epoch, GroupId, SegmentId};
 use wire_format::Request;
 
+use crate::descriptor::{GroupDescriptor, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
 use crate::heat::Heat;
 use crate::placement;
-use crate::record::{GroupRecord, VolumeRecord};
 use crate::shipper::CopyStanding;
 pub use effect::{Abdication, HolderEffect, Notice};
 use growing::Growth;
@@ -35,25 +35,25 @@ pub struct WriterStanding<'a> {
     pub wants_group: bool,
 }
 
-/// One change of the record.
+/// One change of the descriptor.
 #[derive(Debug)]
 enum Amendment {
-    Members(GroupRecord),
-    NewGroup(GroupRecord),
+    Members(GroupDescriptor),
+    NewGroup(GroupDescriptor),
     Retention { seconds: u64 },
 }
 
 impl Amendment {
-    fn applied_to(&self, record: &VolumeRecord) -> VolumeRecord {
+    fn applied_to(&self, descriptor: &VolumeDescriptor) -> VolumeDescriptor {
         match self {
-            Amendment::Members(group) => record.with_group(group.clone()),
-            Amendment::NewGroup(group) => VolumeRecord {
-                groups: record.groups.iter().chain([group]).cloned().collect(),
-                ..record.clone()
+            Amendment::Members(group) => descriptor.with_group(group.clone()),
+            Amendment::NewGroup(group) => VolumeDescriptor {
+                groups: descriptor.groups.iter().chain([group]).cloned().collect(),
+                ..descriptor.clone()
             },
-            Amendment::Retention { seconds } => VolumeRecord {
+            Amendment::Retention { seconds } => VolumeDescriptor {
                 retention_seconds: *seconds,
-                ..record.clone()
+                ..descriptor.clone()
             },
         }
     }
@@ -66,7 +66,7 @@ pub struct Holder {
     pace: Pace,
     identities: Identities,
     /// As the metadata store has it.
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     /// The oldest is on its way to the metadata store.
     amendments: VecDeque<Amendment>,
     changes: BTreeMap<GroupId, RunningChange>,
@@ -80,13 +80,13 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Of the reign that has just opened the volume, and left this record.
-    pub fn new(epoch: Epoch, record: VolumeRecord, pace: Pace, identities: Identities) -> Holder {
+    /// Of the reign that has just opened the volume, and left this descriptor.
+    pub fn new(epoch: Epoch, descriptor: VolumeDescriptor, pace: Pace, identities: Identities) -> Holder {
         Holder {
             epoch,
             pace,
             identities,
-            record,
+            descriptor,
             amendments: VecDeque::new(),
             changes: BTreeMap::new(),
             without_spare: BTreeSet::new(),
@@ -118,7 +118,7 @@ impl Holder {
         }
         self.grow(now, fleet, standing.wants_group, effects);
         let wanted = fleet.control.as_ref().and_then(|report| report.retention_seconds);
-        if let Some(seconds) = wanted.filter(|wanted| *wanted != self.record.retention_seconds)
+        if let Some(seconds) = wanted.filter(|wanted| *wanted != self.descriptor.retention_seconds)
             && self.amendments.is_empty()
         {
             self.amend(Amendment::Retention { seconds }, effects);
@@ -143,7 +143,7 @@ impl Holder {
             return;
         }
         let amendment = self.amendments.pop_front().expect("a swap was asked for");
-        self.record = amendment.applied_to(&self.record);
+        self.descriptor = amendment.applied_to(&self.descriptor);
         self.swap_next(effects);
         match amendment {
             Amendment::Members(entry) => {
@@ -156,9 +156,9 @@ impl Holder {
         self.check();
     }
 
-    /// The record as the metadata store has it. A swap that is under way is not in it.
-    pub fn record(&self) -> &VolumeRecord {
-        &self.record
+    /// The descriptor as the metadata store has it. A swap that is under way is not in it.
+    pub fn descriptor(&self) -> &VolumeDescriptor {
+        &self.descriptor
     }
 
     /// The copies that are being replaced.
@@ -184,7 +184,10 @@ impl Holder {
                 Amendment::Members(entry) => {
                     let group = GroupId::from_raw(entry.group);
                     assert!(self.changes.contains_key(&group), "a change waits for its swap");
-                    let recorded = self.record.group(group).map(|recorded| recorded.membership_version + 1);
+                    let recorded = self
+                        .descriptor
+                        .group(group)
+                        .map(|recorded| recorded.membership_version + 1);
                     assert_eq!(
                         recorded,
                         Some(entry.membership_version),
@@ -195,7 +198,7 @@ impl Holder {
                     new_groups += 1;
                     assert_eq!(
                         entry.group as usize,
-                        self.record.groups.len(),
+                        self.descriptor.groups.len(),
                         "groups are numbered in order"
                     );
                 }
@@ -217,16 +220,16 @@ impl Holder {
     }
 
     fn swap_next(&self, effects: &mut Vec<HolderEffect>) {
-        let next = self.amendments.front().map(|next| next.applied_to(&self.record));
+        let next = self.amendments.front().map(|next| next.applied_to(&self.descriptor));
         effects.extend(next.map(HolderEffect::Swap));
     }
 
     /// Strays are copies that were replaced while their node was away, and those that were made for what was never recorded.
     fn remove_strays(&self, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
         let held = fleet
-            .segments_of(self.record.volume)
+            .segments_of(self.descriptor.volume)
             .map(|(node, segment, _)| (node, segment));
-        for (node, segment) in placement::strays(&self.record, held, |segment| self.makes(segment)) {
+        for (node, segment) in placement::strays(&self.descriptor, held, |segment| self.makes(segment)) {
             effects.push(self.removal(node.clone(), segment));
         }
     }

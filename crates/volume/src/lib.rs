@@ -1,15 +1,16 @@
 //! The writer's view of the volume: what it sends, what is durable, and how the volume is opened.
 //!
 //! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/protocol.md`); [`Opening`] makes a new
-//! reign out of whatever the last one left (`docs/protocol.md`); [`holder`] replaces copies and adds groups; [`record`] is the
+//! reign out of whatever the last one left (`docs/protocol.md`); [`holder`] replaces copies and adds groups; [`descriptor`] is the
 //! one entry that a volume has in the metadata store.
 //!
 //! Invariants:
 //! - A flush, once sent, is never cut or linked differently; its bytes are encoded once.
 //! - The durable LSN stands at record ends only and never goes back.
-//! - Nothing of an opening counts before its compare-and-swap of the record has succeeded.
+//! - Nothing of an opening counts before its compare-and-swap of the descriptor has succeeded.
 
 pub mod creation;
+pub mod descriptor;
 pub mod fleet;
 mod flush;
 pub mod growth;
@@ -20,18 +21,17 @@ mod opened;
 mod opening;
 pub mod outright;
 pub mod placement;
-pub mod record;
 pub mod rescue;
 pub mod retention;
 mod shipper;
 pub mod stripes;
 
+pub use descriptor::VolumeDescriptor;
+pub use descriptor::segment_kinds::SegmentKinds;
 pub use flush::{FlushParts, FlushTooLong, Share};
 pub use opened::GroupMembers;
 pub use opened::Opened;
 pub use opening::{BeingMade, Opening, OpeningEffect, OpeningError};
-pub use record::VolumeRecord;
-pub use record::segment_kinds::SegmentKinds;
 pub use shipper::{CopyStanding, SMALL_FLUSH_BYTES, Shipper, ShipperEffect, ShipperLimits};
 
 #[cfg(test)]

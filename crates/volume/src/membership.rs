@@ -5,9 +5,9 @@
 //! 1. The new segment is made, with the current epoch as its promise. It has neither a vote nor a complete position until it
 //!    is whole.
 //! 2. Both lists count: log is durable when it is on four of each.
-//! 3. The record says so. An opener that finds it fences three of each list.
+//! 3. The descriptor says so. An opener that finds it fences three of each list.
 //! 4. The new segment copies what the group holds, until it is complete up to what was there in step 3.
-//! 5. The record has one list again: the new one, or the old one if the copy that was to leave has come back, or if the new
+//! 5. The descriptor has one list again: the new one, or the old one if the copy that was to leave has come back, or if the new
 //!    one does not get on.
 //! 6. That list alone counts, and whoever is in no list any more is removed.
 //!
@@ -16,10 +16,10 @@
 //! ([`Change::resume`]).
 //!
 //! Invariants (`docs/protocol.md`, holes 7 and 9):
-//! - Both lists count before the record is changed to the joint list, and until after it is changed back to one.
+//! - Both lists count before the descriptor is changed to the joint list, and until after it is changed back to one.
 //! - The new list counts alone only once the new segment is complete up to what was held when the joint list was recorded.
 //!   Everything after that was counted jointly.
-//! - A change of the record whose outcome is not known leaves both lists counting.
+//! - A change of the descriptor whose outcome is not known leaves both lists counting.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use units::{GroupId, Lsn, SegmentId};
 use wire_format::Member;
 
 use crate::CopyStanding;
-use crate::record::{GroupRecord, MemberRecord};
+use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 
 /// How long a node may take to have made the segment before it is asked again.
 const CREATE_PAUSE: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ const JOINER_PATIENCE: Duration = Duration::from_secs(30);
 pub enum ChangeEffect {
     /// Have the node make the segment as a copy of the group; the outcome comes back through [`Change::created`]. Repeating it
     /// is harmless.
-    Create(MemberRecord),
+    Create(MemberDescriptor),
     /// Count so from now on, before the next effect is carried out, and tell the copies their members.
     Count {
         /// Which copies count.
@@ -48,11 +48,11 @@ pub enum ChangeEffect {
         /// Everybody who is sent log.
         members: Vec<Member>,
     },
-    /// Make this the group's entry in the record; the outcome comes back through [`Change::recorded`]. One that is not known is
-    /// found out by reading the record again, and meanwhile nothing changes.
-    Record(GroupRecord),
+    /// Make this the group's entry in the descriptor; the outcome comes back through [`Change::recorded`]. One that is not known is
+    /// found out by reading the descriptor again, and meanwhile nothing changes.
+    Record(GroupDescriptor),
     /// Have this segment removed: it is in no list. If its node is not there now, it is removed when it comes back.
-    Remove(MemberRecord),
+    Remove(MemberDescriptor),
     /// The change is over.
     Ended(Outcome),
 }
@@ -89,15 +89,15 @@ enum Step {
     Creating {
         asked_at: Option<Duration>,
     },
-    /// Waiting for the record to say what is counted already.
+    /// Waiting for the descriptor to say what is counted already.
     RecordingJoint,
     /// Waiting for the new segment to be complete up to here, once that is known.
     Copying {
         target: Option<Lsn>,
     },
-    /// Waiting for the record to have one list again.
-    Settling {
-        next: GroupRecord,
+    /// Waiting for the descriptor to have one list again.
+    Concluding {
+        next: GroupDescriptor,
         outcome: Outcome,
     },
     Over,
@@ -107,10 +107,10 @@ enum Step {
 #[derive(Clone, Debug)]
 pub struct Change {
     /// The group's entry before the change, and with both lists.
-    before: GroupRecord,
-    joint: GroupRecord,
-    leaving: MemberRecord,
-    joining: MemberRecord,
+    before: GroupDescriptor,
+    joint: GroupDescriptor,
+    leaving: MemberDescriptor,
+    joining: MemberDescriptor,
     step: Step,
     /// Whether the copy that leaves may stay if it comes back.
     is_reversible: bool,
@@ -125,7 +125,12 @@ impl Change {
     /// Replaces `leaving`, a copy of the settled `group`, by `joining`. `None` if it is no copy of it, or if another change of
     /// the group is under way. A reversible change is taken back if the copy was away and comes back before the new one is
     /// complete.
-    pub fn new(group: &GroupRecord, leaving: SegmentId, joining: MemberRecord, is_reversible: bool) -> Option<Change> {
+    pub fn new(
+        group: &GroupDescriptor,
+        leaving: SegmentId,
+        joining: MemberDescriptor,
+        is_reversible: bool,
+    ) -> Option<Change> {
         let leaving = group.members.iter().find(|member| member.segment == leaving)?.clone();
         let is_known = group.members.iter().any(|member| member.segment == joining.segment);
         // Like by like: the quorums of both lists are of the same kinds.
@@ -139,15 +144,15 @@ impl Change {
 
     /// Goes on with a change that an earlier reign recorded; `None` if none is under way. The opening has fenced both lists,
     /// and both count.
-    pub fn resume(joint: &GroupRecord, is_reversible: bool) -> Option<Change> {
+    pub fn resume(joint: &GroupDescriptor, is_reversible: bool) -> Option<Change> {
         let next = joint.joining.as_ref()?;
-        let only_in = |one: &[MemberRecord], other: &[MemberRecord]| {
-            let is_in_other = |member: &&MemberRecord| other.iter().any(|known| known.segment == member.segment);
+        let only_in = |one: &[MemberDescriptor], other: &[MemberDescriptor]| {
+            let is_in_other = |member: &&MemberDescriptor| other.iter().any(|known| known.segment == member.segment);
             one.iter().find(|member| !is_in_other(member)).cloned()
         };
         let leaving = only_in(&joint.members, next)?;
         let joining = only_in(next, &joint.members)?;
-        let before = GroupRecord {
+        let before = GroupDescriptor {
             joining: None,
             ..joint.clone()
         };
@@ -157,10 +162,10 @@ impl Change {
 
     fn at(
         step: Step,
-        before: GroupRecord,
-        joint: GroupRecord,
-        leaving: MemberRecord,
-        joining: MemberRecord,
+        before: GroupDescriptor,
+        joint: GroupDescriptor,
+        leaving: MemberDescriptor,
+        joining: MemberDescriptor,
         is_reversible: bool,
     ) -> Change {
         Change {
@@ -182,12 +187,12 @@ impl Change {
     }
 
     /// The copy that is to leave.
-    pub fn leaving(&self) -> &MemberRecord {
+    pub fn leaving(&self) -> &MemberDescriptor {
         &self.leaving
     }
 
     /// The copy that is to take its place.
-    pub fn joining(&self) -> &MemberRecord {
+    pub fn joining(&self) -> &MemberDescriptor {
         &self.joining
     }
 
@@ -197,7 +202,7 @@ impl Change {
             Step::Creating { .. } => "making the new copy",
             Step::RecordingJoint => "recording both lists",
             Step::Copying { .. } => "copying",
-            Step::Settling { .. } => "recording the list that stays",
+            Step::Concluding { .. } => "recording the list that stays",
             Step::Over => "over",
         };
         ChangeProgress {
@@ -242,13 +247,13 @@ impl Change {
                 let has_come_back = self.is_reversible && !was_there && leaver.filter(reaches).is_some();
                 if joiner.filter(reaches).is_some() {
                     let next = self.joint.joining.clone().expect("the joint list has a second one");
-                    self.settle(next, Outcome::Replaced, effects);
+                    self.conclude(next, Outcome::Replaced, effects);
                 } else if has_come_back || self.is_aborted || joiner_seen + JOINER_PATIENCE <= now {
                     // Everything was counted on the old list, too: it may stay at any moment.
-                    self.settle(self.before.members.clone(), Outcome::TakenBack, effects);
+                    self.conclude(self.before.members.clone(), Outcome::TakenBack, effects);
                 }
             }
-            Step::RecordingJoint | Step::Settling { .. } | Step::Over => {}
+            Step::RecordingJoint | Step::Concluding { .. } | Step::Over => {}
         }
     }
 
@@ -262,10 +267,10 @@ impl Change {
         effects.push(ChangeEffect::Record(self.joint.clone()));
     }
 
-    /// Whether the record was changed as it was asked for last.
+    /// Whether the descriptor was changed as it was asked for last.
     pub fn recorded(&mut self, is_changed: bool, effects: &mut Vec<ChangeEffect>) {
         match std::mem::replace(&mut self.step, Step::Over) {
-            Step::RecordingJoint | Step::Settling { .. } if !is_changed => {
+            Step::RecordingJoint | Step::Concluding { .. } if !is_changed => {
                 // Both lists go on counting until this reign is ended: nobody can say what the next one has found.
                 effects.push(ChangeEffect::Ended(Outcome::Superseded));
             }
@@ -273,7 +278,7 @@ impl Change {
                 self.joiner_seen = None;
                 self.step = Step::Copying { target: None };
             }
-            Step::Settling { next, outcome } => {
+            Step::Concluding { next, outcome } => {
                 effects.push(count(&next));
                 self.end(outcome, effects);
             }
@@ -281,10 +286,10 @@ impl Change {
         }
     }
 
-    fn settle(&mut self, members: Vec<MemberRecord>, outcome: Outcome, effects: &mut Vec<ChangeEffect>) {
-        let next = self.joint.settled(members);
+    fn conclude(&mut self, members: Vec<MemberDescriptor>, outcome: Outcome, effects: &mut Vec<ChangeEffect>) {
+        let next = self.joint.with_one_list(members);
         effects.push(ChangeEffect::Record(next.clone()));
-        self.step = Step::Settling { next, outcome };
+        self.step = Step::Concluding { next, outcome };
     }
 
     fn end(&mut self, outcome: Outcome, effects: &mut Vec<ChangeEffect>) {
@@ -298,10 +303,10 @@ impl Change {
     }
 }
 
-fn count(group: &GroupRecord) -> ChangeEffect {
+fn count(group: &GroupDescriptor) -> ChangeEffect {
     ChangeEffect::Count {
         membership: group.membership(),
-        members: group.all_members().iter().map(MemberRecord::member).collect(),
+        members: group.all_members().iter().map(MemberDescriptor::member).collect(),
     }
 }
 
@@ -310,7 +315,7 @@ fn count(group: &GroupRecord) -> ChangeEffect {
 /// the new list.
 /// A copy that does not vouch, or has not told yet where it stands, says nothing here. Nothing is where a group ends that
 /// nobody ever wrote.
-fn held_by_all(before: &GroupRecord, standing: &[CopyStanding]) -> Option<Lsn> {
+fn held_by_all(before: &GroupDescriptor, standing: &[CopyStanding]) -> Option<Lsn> {
     let is_old = |copy: &&CopyStanding| {
         before
             .members

@@ -6,13 +6,13 @@ use timeline::Path;
 use units::{GroupId, Lsn, Position};
 use wire_format::Member;
 
-use crate::record::VolumeRecord;
+use crate::descriptor::VolumeDescriptor;
 
 /// An open volume.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Opened {
-    /// The record as it is now.
-    pub record: VolumeRecord,
+    /// The descriptor as it is now.
+    pub descriptor: VolumeDescriptor,
     /// The path of timelines, this reign last.
     pub path: Path,
     /// Group 0's copies: all of both lists, if its membership is joint.

@@ -1,8 +1,8 @@
 //! Opening the volume: from whatever the last reign left to a new one (`docs/protocol.md`).
 //!
-//! The epoch was taken before, so nobody else can change the record. The steps: fence group 0 and hear what it holds;
+//! The epoch was taken before, so nobody else can change the descriptor. The steps: fence group 0 and hear what it holds;
 //! follow the chain of flushes from the highest durable position to its end; bring a write quorum up to it; record the new
-//! timeline; install it; read the engine's marks. Dying anywhere before the record is changed leaves only a used-up epoch.
+//! timeline; install it; read the engine's marks. Dying anywhere before the descriptor is changed leaves only a used-up epoch.
 
 mod candidate;
 mod check;
@@ -19,11 +19,11 @@ use units::{Epoch, GroupId, Position, SegmentId};
 use wire_format::Member;
 use wire_format::message::{HeldFlush, Promised, Refusal, Request, Response};
 
+use crate::descriptor::{DescriptorError, GroupDescriptor, VolumeDescriptor};
 use crate::opened::Opened;
-use crate::record::{GroupRecord, RecordError, VolumeRecord};
 use candidate::Candidate;
-use copying::{Context, Copy};
-use group::Group;
+use copying::{AskedCopy, Context};
+use group::AskedGroup;
 
 pub use replacing::BeingMade;
 
@@ -55,9 +55,9 @@ pub enum OpeningEffect {
         /// What to ask of it.
         request: Request,
     },
-    /// Change the record, if it is still what it was; the outcome comes back through [`Opening::recorded`]. An unknown
-    /// outcome is resolved by reading the record again.
-    CompareAndSwap(VolumeRecord),
+    /// Change the descriptor, if it is still what it was; the outcome comes back through [`Opening::recorded`]. An unknown
+    /// outcome is resolved by reading the descriptor again.
+    CompareAndSwap(VolumeDescriptor),
     /// The volume is open.
     Opened(Box<Opened>),
 }
@@ -71,23 +71,23 @@ pub enum OpeningError {
         /// The later epoch.
         by: Epoch,
     },
-    /// A copy knows a timeline that the record does not.
+    /// A copy knows a timeline that the descriptor does not.
     #[error(
         "a storage node knows the timeline of epoch {found}, but the metadata store ends with epoch {recorded}: the store \
          went back in time; put its newest file back (DIR/control/metadata.redb)"
     )]
-    RecordOutdated {
+    DescriptorOutdated {
         /// What the copy knows.
         found: Epoch,
-        /// What the record has.
+        /// What the descriptor has.
         recorded: Epoch,
     },
-    /// The record is no record.
+    /// The descriptor is no record.
     #[error(transparent)]
-    Record(#[from] RecordError),
-    /// A flush names a group that the record does not: a group is in the record before it is first written.
+    Descriptor(#[from] DescriptorError),
+    /// A flush names a group that the descriptor does not: a group is in the descriptor before it is first written.
     #[error(
-        "flush {flush} has a part in group {group}, but the volume's record has no such group: the store went back in time"
+        "flush {flush} has a part in group {group}, but the volume's descriptor has no such group: the store went back in time"
     )]
     Groups {
         /// The flush.
@@ -95,8 +95,8 @@ pub enum OpeningError {
         /// The group.
         group: GroupId,
     },
-    /// The record changed although this opener holds the epoch.
-    #[error("the volume's record was changed by somebody else")]
+    /// The descriptor changed although this opener holds the epoch.
+    #[error("the volume's descriptor was changed by somebody else")]
     Conflict,
 }
 
@@ -106,12 +106,12 @@ enum Phase {
     Promising,
     /// Bringing a write quorum up to the candidate.
     Copying,
-    /// Waiting for the record.
+    /// Waiting for the descriptor.
     Recording,
     /// Waiting for a complete copy that knows the path, and for the marks.
     Installing {
         path: Path,
-        record: VolumeRecord,
+        descriptor: VolumeDescriptor,
         /// Who was asked for the marks, and when.
         asked: Option<(SegmentId, Duration)>,
         /// Somebody was asked who could not tell them.
@@ -124,18 +124,18 @@ enum Phase {
 #[derive(Debug)]
 pub struct Opening {
     epoch: Epoch,
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     path: Path,
     /// The highest position known to be durable on the last opened timeline, and told by a copy that vouched. Copies are asked
     /// only for what they hold above it, so it stays although that copy may be found to be damaged meanwhile.
     known: Position,
-    first: Group,
+    lead: AskedGroup,
     /// Groups that flushes in flight name.
-    named: BTreeMap<GroupId, Group>,
+    named: BTreeMap<GroupId, AskedGroup>,
     /// Groups that are looked at in any case.
     looked_at: BTreeSet<GroupId>,
     /// Groups whose copies are replaced, as they are to be.
-    replaced: BTreeMap<GroupId, GroupRecord>,
+    replaced: BTreeMap<GroupId, GroupDescriptor>,
     phase: Phase,
     candidate: Candidate,
     /// The time, as of the last tick or answer.
@@ -143,29 +143,29 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// Begins, with the epoch taken and the record read after that.
-    pub fn new(epoch: Epoch, record: VolumeRecord) -> Result<Opening, OpeningError> {
-        let path = record.path()?;
-        let first = record.group(GroupId::FIRST).map(Group::new);
-        let first = first.ok_or_else(|| RecordError::Malformed("it has no group 0".to_owned()))?;
+    /// Begins, with the epoch taken and the descriptor read after that.
+    pub fn new(epoch: Epoch, descriptor: VolumeDescriptor) -> Result<Opening, OpeningError> {
+        let path = descriptor.path()?;
+        let lead = descriptor.group(GroupId::LEAD).map(AskedGroup::new);
+        let lead = lead.ok_or_else(|| DescriptorError::Malformed("it has no group 0".to_owned()))?;
         Ok(Opening {
             epoch,
             candidate: Candidate::start_of(&path),
             known: path.start(),
-            first,
+            lead,
             named: BTreeMap::new(),
             looked_at: BTreeSet::new(),
             replaced: BTreeMap::new(),
             phase: Phase::Promising,
             now: Duration::ZERO,
-            record,
+            descriptor,
             path,
         })
     }
 
     /// Group 0's copies, to connect to; of other groups, see [`OpeningEffect::Connect`].
     pub fn members(&self) -> Vec<Member> {
-        self.first.members()
+        self.lead.members()
     }
 
     /// What it is doing, in words.
@@ -188,26 +188,26 @@ impl Opening {
         names.into_iter().collect()
     }
 
-    fn groups(&self) -> impl Iterator<Item = &Group> {
-        std::iter::once(&self.first).chain(self.named.values())
+    fn groups(&self) -> impl Iterator<Item = &AskedGroup> {
+        std::iter::once(&self.lead).chain(self.named.values())
     }
 
-    fn groups_mut(&mut self) -> impl Iterator<Item = &mut Group> {
-        std::iter::once(&mut self.first).chain(self.named.values_mut())
+    fn groups_mut(&mut self) -> impl Iterator<Item = &mut AskedGroup> {
+        std::iter::once(&mut self.lead).chain(self.named.values_mut())
     }
 
-    fn copy_mut(&mut self, segment: SegmentId) -> Option<&mut Copy> {
+    fn copy_mut(&mut self, segment: SegmentId) -> Option<&mut AskedCopy> {
         self.groups_mut().find_map(|group| group.copies.get_mut(&segment))
     }
 
     /// The group of a copy, and what it needs to know.
-    fn group_of(&mut self, segment: SegmentId) -> Option<(&mut Group, Context<'_>)> {
+    fn group_of(&mut self, segment: SegmentId) -> Option<(&mut AskedGroup, Context<'_>)> {
         let context = Context {
             now: self.now,
             epoch: self.epoch,
             path: &self.path,
         };
-        let mut groups = std::iter::once(&mut self.first).chain(self.named.values_mut());
+        let mut groups = std::iter::once(&mut self.lead).chain(self.named.values_mut());
         let group = groups.find(|group| group.copies.contains_key(&segment))?;
         Some((group, context))
     }
@@ -221,16 +221,16 @@ impl Opening {
         self.check();
     }
 
-    /// Asks for the promise, or once the record is changed tells the path.
+    /// Asks for the promise, or once the descriptor is changed tells the path.
     fn greet(&self, segment: SegmentId, effects: &mut Vec<OpeningEffect>) {
         let request = match &self.phase {
             // Other groups are told when they are first used.
-            Phase::Installing { .. } if !self.first.copies.contains_key(&segment) => return,
+            Phase::Installing { .. } if !self.lead.copies.contains_key(&segment) => return,
             Phase::Installing { path, .. } => Request::Install {
                 segment,
                 epoch: self.epoch,
                 path: path.clone(),
-                members: self.first.members(),
+                members: self.lead.members(),
             },
             _ => Request::Promise {
                 segment,
@@ -285,21 +285,21 @@ impl Opening {
     /// Once enough have promised, of group 0 and of every group that a flush in flight names: where the last reign ended.
     fn decide_candidate(&mut self, effects: &mut Vec<OpeningEffect>) -> Result<(), OpeningError> {
         let now = self.now;
-        if !self.first.is_fenced(now) {
+        if !self.lead.is_fenced(now) {
             return Ok(());
         }
-        let in_flight = Candidate::find(&self.path, self.known, self.first.promises(), |_| true);
+        let in_flight = Candidate::find(&self.path, self.known, self.lead.promises(), |_| true);
         let mut all_fenced = true;
         for flush in &in_flight.chain {
-            for id in flush.groups.iter().filter(|id| **id != GroupId::FIRST) {
+            for id in flush.groups.iter().filter(|id| **id != GroupId::LEAD) {
                 all_fenced &= match self.named.get_mut(id) {
                     Some(group) => group.is_fenced(now),
                     None => {
-                        let record = self.record.group(*id).ok_or(OpeningError::Groups {
+                        let descriptor = self.descriptor.group(*id).ok_or(OpeningError::Groups {
                             flush: flush.end,
                             group: *id,
                         })?;
-                        let group = Group::new(record);
+                        let group = AskedGroup::new(descriptor);
                         effects.push(OpeningEffect::Connect(*id, group.members()));
                         self.named.insert(*id, group);
                         false
@@ -315,12 +315,12 @@ impl Opening {
         }
         let (named, path) = (&self.named, &self.path);
         let whole = |flush: &HeldFlush| {
-            let mut others = flush.groups.iter().filter(|id| **id != GroupId::FIRST);
+            let mut others = flush.groups.iter().filter(|id| **id != GroupId::LEAD);
             others.all(|id| named.get(id).is_some_and(|group| group.has_part(flush.end, path)))
         };
-        self.candidate = Candidate::find(path, self.known, self.first.promises(), whole);
-        self.first.known = self.candidate.branch;
-        self.first.parts = self.candidate.chain.iter().map(|flush| flush.end).collect();
+        self.candidate = Candidate::find(path, self.known, self.lead.promises(), whole);
+        self.lead.known = self.candidate.branch;
+        self.lead.parts = self.candidate.chain.iter().map(|flush| flush.end).collect();
         for (id, group) in &mut self.named {
             group.parts = self.candidate.parts_of(*id);
         }
@@ -328,7 +328,7 @@ impl Opening {
         Ok(())
     }
 
-    /// A write quorum of every group concerned has everything: then the record. Until then whoever is behind is brought
+    /// A write quorum of every group concerned has everything: then the descriptor. Until then whoever is behind is brought
     /// further; and after that if nobody can tell the marks, as when the one full copy of the quorum turns out to be damaged.
     fn copy_on(&mut self, effects: &mut Vec<OpeningEffect>) {
         let (now, epoch, path) = (self.now, self.epoch, self.path.clone());
@@ -338,16 +338,16 @@ impl Opening {
             path: &path,
         };
         match &self.phase {
-            Phase::Copying if self.groups().all(Group::is_copied) => {
+            Phase::Copying if self.groups().all(AskedGroup::is_copied) => {
                 self.phase = Phase::Recording;
-                effects.push(OpeningEffect::CompareAndSwap(self.next_record()));
+                effects.push(OpeningEffect::CompareAndSwap(self.next_descriptor()));
             }
             Phase::Copying => {
                 let lacking = self.groups_mut().filter(|group| !group.is_copied());
                 lacking.for_each(|group| group.bring_up(context, effects));
             }
-            Phase::Installing { is_failed: true, .. } if !self.first.copies.values().any(Copy::tells_marks) => {
-                self.first.bring_up(context, effects);
+            Phase::Installing { is_failed: true, .. } if !self.lead.copies.values().any(AskedCopy::tells_marks) => {
+                self.lead.bring_up(context, effects);
             }
             _ => {}
         }
@@ -447,12 +447,12 @@ impl Opening {
                 copy.rest(now);
             }
         }
-        self.known = Candidate::known(&self.path, self.known, self.first.promises());
+        self.known = Candidate::known(&self.path, self.known, self.lead.promises());
         Ok(())
     }
 
     fn outdated(&self, found: Epoch) -> OpeningError {
-        OpeningError::RecordOutdated {
+        OpeningError::DescriptorOutdated {
             found,
             recorded: self.path.epoch(),
         }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use units::{GroupId, SegmentId, Zone};
 
+use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::placement::{Lost, StorageNode, copies_of_nodes, is_to_leave, spare};
-use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
 
 /// A group's list of copies in which lost ones are replaced.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,7 +17,7 @@ pub struct Rebuilt {
     /// The group.
     pub group: GroupId,
     /// The list: copies that are there, new ones, and lost ones that nobody can replace yet.
-    pub members: Vec<MemberRecord>,
+    pub members: Vec<MemberDescriptor>,
     /// Which of them are new.
     pub new: BTreeSet<SegmentId>,
 }
@@ -32,17 +32,17 @@ pub struct Outright {
 }
 
 /// Whether a copy is likely to be of use, as the control process and its node say.
-pub fn seems_useful(member: &MemberRecord, nodes: &[StorageNode], lost: &Lost) -> bool {
+pub fn seems_useful(member: &MemberDescriptor, nodes: &[StorageNode], lost: &Lost) -> bool {
     let is_alive = nodes.iter().any(|node| node.name == member.node && node.is_alive);
     is_alive && !lost.copies.contains(&member.segment)
 }
 
 /// Groups whose useful copies are a read quorum, but no write quorum: which copies those are.
 pub fn short_groups(
-    record: &VolumeRecord,
-    mut is_useful: impl FnMut(&MemberRecord) -> bool,
+    descriptor: &VolumeDescriptor,
+    mut is_useful: impl FnMut(&MemberDescriptor) -> bool,
 ) -> BTreeMap<GroupId, BTreeSet<SegmentId>> {
-    let useful = |group: &GroupRecord| {
+    let useful = |group: &GroupDescriptor| {
         let members = group.all_members();
         let useful = members.iter().filter(|member| is_useful(member));
         let useful: BTreeSet<SegmentId> = useful.map(|member| member.segment).collect();
@@ -50,31 +50,32 @@ pub fn short_groups(
         let is_short = membership.fenced(&useful) && !membership.writable(&useful);
         is_short.then_some((GroupId::from_raw(group.group), useful))
     };
-    record.groups.iter().filter_map(useful).collect()
+    descriptor.groups.iter().filter_map(useful).collect()
 }
 
 /// The lists with which groups that are `short` of copies can be written again, given which of their copies are useful.
 /// `identity` makes the identities of new ones.
 pub fn outright(
-    record: &VolumeRecord,
+    descriptor: &VolumeDescriptor,
     nodes: &[StorageNode],
     lost: &Lost,
     short: &BTreeMap<GroupId, BTreeSet<SegmentId>>,
     mut identity: impl FnMut() -> SegmentId,
 ) -> Outright {
-    let mut loads = copies_of_nodes(record);
+    let mut loads = copies_of_nodes(descriptor);
     let mut plan = Outright::default();
     for (id, useful) in short {
-        let Some(entry) = record.group(*id) else {
+        let Some(entry) = descriptor.group(*id) else {
             continue;
         };
         // Whatever was acknowledged while both lists counted is on either of them.
-        let useful_of = |list: &[MemberRecord]| list.iter().filter(|member| useful.contains(&member.segment)).count();
+        let useful_of =
+            |list: &[MemberDescriptor]| list.iter().filter(|member| useful.contains(&member.segment)).count();
         let joining = entry
             .joining
             .as_ref()
             .filter(|joining| useful_of(&entry.members) <= useful_of(joining));
-        let mut list = entry.settled(joining.unwrap_or(&entry.members).clone());
+        let mut list = entry.with_one_list(joining.unwrap_or(&entry.members).clone());
         let mut new = BTreeSet::new();
         for at in 0..list.members.len() {
             let member = list.members[at].clone();
@@ -89,7 +90,7 @@ pub fn outright(
             *loads.entry(&to.name).or_default() += 1;
             let segment = identity();
             new.insert(segment);
-            list.members[at] = MemberRecord {
+            list.members[at] = MemberDescriptor {
                 segment,
                 node: to.name.clone(),
                 address: to.address.clone(),

@@ -1,4 +1,4 @@
-//! Which copies have to move, and where to: from the volume's record and how the storage nodes are.
+//! Which copies have to move, and where to: from the volume's descriptor and how the storage nodes are.
 //!
 //! Invariants:
 //! - A copy stays in its zone, so that every group keeps two in each.
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use units::{GroupId, SegmentId, Zone};
 
-use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
+use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 
 /// A disk with less free gets no further copy: what it has needs room to be folded.
 pub const DISK_FREE_BYTES_MIN: u64 = 2 << 30;
@@ -117,9 +117,9 @@ pub struct Plan {
 }
 
 /// How many copies each node has, of every list.
-pub(crate) fn copies_of_nodes(record: &VolumeRecord) -> BTreeMap<&str, usize> {
+pub(crate) fn copies_of_nodes(descriptor: &VolumeDescriptor) -> BTreeMap<&str, usize> {
     let mut copies = BTreeMap::new();
-    for member in record.listed() {
+    for member in descriptor.listed() {
         *copies.entry(member.node.as_str()).or_default() += 1;
     }
     copies
@@ -132,21 +132,21 @@ pub(crate) fn copies_of_nodes(record: &VolumeRecord) -> BTreeMap<&str, usize> {
 /// its epoch, before anybody has it removed; and one that was made for a group that is not made after all has promised it at its
 /// birth.
 pub fn strays<Node>(
-    record: &VolumeRecord,
+    descriptor: &VolumeDescriptor,
     held: impl IntoIterator<Item = (Node, SegmentId)>,
     is_made: impl Fn(SegmentId) -> bool,
 ) -> Vec<(Node, SegmentId)> {
-    let listed: BTreeSet<SegmentId> = record.listed().map(|member| member.segment).collect();
+    let listed: BTreeSet<SegmentId> = descriptor.listed().map(|member| member.segment).collect();
     let held = held.into_iter();
     held.filter(|(_, segment)| !listed.contains(segment) && !is_made(*segment))
         .collect()
 }
 
 /// Copies that move, given how the nodes are and which copies are lost. Groups with a change under way are left alone.
-pub fn plan(record: &VolumeRecord, nodes: &[StorageNode], lost: &Lost) -> Plan {
-    let mut loads = copies_of_nodes(record);
+pub fn plan(descriptor: &VolumeDescriptor, nodes: &[StorageNode], lost: &Lost) -> Plan {
+    let mut loads = copies_of_nodes(descriptor);
     let mut plan = Plan::default();
-    for group in record.groups.iter().filter(|group| group.joining.is_none()) {
+    for group in descriptor.groups.iter().filter(|group| group.joining.is_none()) {
         let id = GroupId::from_raw(group.group);
         for member in &group.members {
             if !is_to_leave(member, nodes, lost) {
@@ -176,13 +176,13 @@ pub fn plan(record: &VolumeRecord, nodes: &[StorageNode], lost: &Lost) -> Plan {
 }
 
 /// Whether a copy is to be replaced: an operator wants it, or it was lost or its node silent for long enough.
-pub(crate) fn is_to_leave(member: &MemberRecord, nodes: &[StorageNode], lost: &Lost) -> bool {
+pub(crate) fn is_to_leave(member: &MemberDescriptor, nodes: &[StorageNode], lost: &Lost) -> bool {
     let is_overdue = nodes.iter().any(|node| node.name == member.node && node.is_overdue);
     is_overdue || lost.overdue.contains(&member.segment) || is_wished_away(member, nodes)
 }
 
 /// Whether an operator wants a copy to leave its node.
-pub(crate) fn is_wished_away(member: &MemberRecord, nodes: &[StorageNode]) -> bool {
+pub(crate) fn is_wished_away(member: &MemberDescriptor, nodes: &[StorageNode]) -> bool {
     let node = nodes.iter().find(|node| node.name == member.node);
     node.is_some_and(|node| match &node.wish {
         Wish::Keep => false,
@@ -193,8 +193,8 @@ pub(crate) fn is_wished_away(member: &MemberRecord, nodes: &[StorageNode]) -> bo
 
 /// Whether the copies that stay are a write quorum. If not, nothing could be written, and the volume not be opened, before the
 /// new one is whole: rather than that, the replacement waits until others are back.
-fn others_suffice(group: &GroupRecord, leaving: &MemberRecord, nodes: &[StorageNode], lost: &Lost) -> bool {
-    let counts = |member: &&MemberRecord| {
+fn others_suffice(group: &GroupDescriptor, leaving: &MemberDescriptor, nodes: &[StorageNode], lost: &Lost) -> bool {
+    let counts = |member: &&MemberDescriptor| {
         let mut nodes = nodes.iter();
         let is_alive = nodes.any(|node| node.name == member.node && node.is_alive);
         is_alive && member.segment != leaving.segment && !lost.copies.contains(&member.segment)
@@ -206,8 +206,8 @@ fn others_suffice(group: &GroupRecord, leaving: &MemberRecord, nodes: &[StorageN
 /// The node that is to get the new copy: one of the same zone without a copy of the group, with as few copies as possible; the
 /// same node only if that has lost its copy and nobody else can take it.
 pub(crate) fn spare<'a>(
-    group: &GroupRecord,
-    leaving: &MemberRecord,
+    group: &GroupDescriptor,
+    leaving: &MemberDescriptor,
     nodes: &'a [StorageNode],
     is_lost: bool,
     loads: &BTreeMap<&str, usize>,

@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use units::GroupId;
 
+use crate::descriptor::{DescriptorError, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
 use crate::opening::{Opening, OpeningEffect};
 use crate::outright::{outright, seems_useful, short_groups};
-use crate::record::{RecordError, VolumeRecord};
 
 /// What one opening does for groups without a write quorum.
 #[derive(Debug)]
 pub struct Rescue {
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     pace: Pace,
     identities: Identities,
     next_look: Duration,
@@ -31,10 +31,10 @@ pub struct Rescue {
 }
 
 impl Rescue {
-    /// For the opening that begins now, with this record.
-    pub fn new(now: Duration, record: VolumeRecord, pace: Pace, identities: Identities) -> Rescue {
+    /// For the opening that begins now, with this descriptor.
+    pub fn new(now: Duration, descriptor: VolumeDescriptor, pace: Pace, identities: Identities) -> Rescue {
         Rescue {
-            record,
+            descriptor,
             pace,
             identities,
             next_look: now,
@@ -48,12 +48,12 @@ impl Rescue {
 
     /// The groups that could be given a write quorum again: the opening has to [look at](Opening::look_at) them.
     pub fn groups(&mut self, now: Duration, fleet: &mut Fleet) -> Vec<GroupId> {
-        let lost = fleet.find_lost(now, &self.record);
+        let lost = fleet.find_lost(now, &self.descriptor);
         let Some(nodes) = fleet.nodes(now) else {
             return Vec::new();
         };
-        let short = short_groups(&self.record, |member| seems_useful(member, nodes, &lost));
-        let plan = outright(&self.record, nodes, &lost, &short, || self.identities.draw());
+        let short = short_groups(&self.descriptor, |member| seems_useful(member, nodes, &lost));
+        let plan = outright(&self.descriptor, nodes, &lost, &short, || self.identities.draw());
         plan.rebuilt.iter().map(|rebuilt| rebuilt.group).collect()
     }
 
@@ -64,12 +64,12 @@ impl Rescue {
         fleet: &mut Fleet,
         opening: &mut Opening,
         effects: &mut Vec<OpeningEffect>,
-    ) -> Result<(), RecordError> {
+    ) -> Result<(), DescriptorError> {
         if now < self.next_look {
             return Ok(());
         }
         self.next_look = now + self.pace.opening_look;
-        let lost = fleet.find_lost(now, &self.record);
+        let lost = fleet.find_lost(now, &self.descriptor);
         self.has_lost_copies = !lost.copies.is_empty();
         let short = opening.short();
         if short.is_empty() {
@@ -77,7 +77,7 @@ impl Rescue {
         } else if *self.short_since.get_or_insert(now) + self.pace.answers <= now
             && let Some(nodes) = fleet.nodes(now)
         {
-            let plan = outright(&self.record, nodes, &lost, &short, || self.identities.draw());
+            let plan = outright(&self.descriptor, nodes, &lost, &short, || self.identities.draw());
             self.without_spare = plan.without_spare.into_iter().map(|(_, node, _)| node).collect();
             for rebuilt in &plan.rebuilt {
                 opening.replace(rebuilt, effects)?;
@@ -97,9 +97,9 @@ impl Rescue {
         self.progressed_at
     }
 
-    /// The record as the opening found it.
-    pub fn record(&self) -> &VolumeRecord {
-        &self.record
+    /// The descriptor as the opening found it.
+    pub fn descriptor(&self) -> &VolumeDescriptor {
+        &self.descriptor
     }
 
     /// Nodes whose copies ought to be replaced, while no other node of their zone can take them.

@@ -30,8 +30,8 @@ use wire_format::message::{Refusal, Request};
 
 use crate::opened::GroupMembers;
 use crate::{FlushParts, FlushTooLong, Opened};
-use copy::{Copy, Flights};
-use group::Group;
+use copy::{Flights, ShippedCopy};
+use group::ShippedGroup;
 
 /// How long a copy that refused or did not take a message is left alone.
 const STALL_PAUSE: Duration = Duration::from_millis(500);
@@ -122,8 +122,8 @@ pub struct Shipper {
     path: Path,
     limits: ShipperLimits,
     /// Group 0, of every flush.
-    first: Group,
-    others: BTreeMap<GroupId, Group>,
+    lead: ShippedGroup,
+    others: BTreeMap<GroupId, ShippedGroup>,
     /// Which other group a copy belongs to.
     homes: BTreeMap<SegmentId, GroupId>,
     /// Nodes by name: their places in `flights`.
@@ -175,7 +175,7 @@ impl Shipper {
             volume,
             path,
             limits,
-            first: Group::new(GroupId::FIRST, membership, Vec::new(), Some(last)),
+            lead: ShippedGroup::new(GroupId::LEAD, membership, Vec::new(), Some(last)),
             others: BTreeMap::new(),
             homes: BTreeMap::new(),
             nodes: BTreeMap::new(),
@@ -197,37 +197,37 @@ impl Shipper {
             announced_at: Duration::ZERO,
             announced_complete: Lsn::ZERO,
         };
-        shipper.first.awake = true;
+        shipper.lead.awake = true;
         for copy in shipper.copies_of(members) {
-            shipper.first.copies.insert(copy.member.segment, copy);
+            shipper.lead.copies.insert(copy.member.segment, copy);
         }
         shipper
     }
 
     /// A shipper for the reign that an opening began.
     pub fn of(opened: Opened, limits: ShipperLimits) -> Shipper {
-        let volume = opened.record.volume;
+        let volume = opened.descriptor.volume;
         let mut shipper = Shipper::new(volume, opened.path, opened.members, opened.last, opened.branch, limits);
-        shipper.first.membership = opened.membership;
+        shipper.lead.membership = opened.membership;
         for group in opened.others {
             shipper.add_group(group);
         }
         shipper
     }
 
-    /// One more group: it stands in the volume's record, and its segments exist. It sleeps until it is used.
+    /// One more group: it stands in the volume's descriptor, and its segments exist. It sleeps until it is used.
     pub fn add_group(&mut self, members: GroupMembers) {
         let copies = self.copies_of(members.members);
-        let known = self.others.contains_key(&members.group) || members.group == GroupId::FIRST;
+        let known = self.others.contains_key(&members.group) || members.group == GroupId::LEAD;
         assert!(!known, "a group is added once");
         self.homes
             .extend(copies.iter().map(|copy| (copy.member.segment, members.group)));
-        let group = Group::new(members.group, members.membership, copies, members.last);
+        let group = ShippedGroup::new(members.group, members.membership, copies, members.last);
         self.others.insert(members.group, group);
         self.check();
     }
 
-    fn copies_of(&mut self, members: Vec<Member>) -> Vec<Copy> {
+    fn copies_of(&mut self, members: Vec<Member>) -> Vec<ShippedCopy> {
         let mut copies = Vec::with_capacity(members.len());
         for member in members {
             let next = self.flights.len();
@@ -235,7 +235,7 @@ impl Shipper {
             if node == next {
                 self.flights.push(0);
             }
-            copies.push(Copy::new(member, node));
+            copies.push(ShippedCopy::new(member, node));
         }
         copies
     }
@@ -263,7 +263,7 @@ impl Shipper {
     /// The last batch of a group that the durable LSN covers: whoever has it has everything durable of the group. `None` while
     /// the group is not awake; see [`Shipper::wake`].
     pub fn group_durable(&self, group: GroupId) -> Option<Lsn> {
-        if group == GroupId::FIRST {
+        if group == GroupId::LEAD {
             return Some(self.durable);
         }
         let group = self.others.get(&group)?;
@@ -289,7 +289,7 @@ impl Shipper {
     /// Whether there is room above the durable LSN.
     pub fn can_submit(&self) -> bool {
         let above = self.sent_end().raw().saturating_sub(self.durable.raw());
-        let in_flight = self.first.sent.iter().rev();
+        let in_flight = self.lead.sent.iter().rev();
         let in_flight = in_flight.take_while(|sent| self.durable < sent.boundary);
         let small = in_flight.filter(|sent| sent.batch.bytes().len() < SMALL_FLUSH_BYTES);
         above < self.limits.window_bytes_max && small.count() < self.limits.small_flushes_max
@@ -297,7 +297,7 @@ impl Shipper {
 
     /// Every copy of group 0 is complete up to here.
     pub fn all_complete(&self) -> Lsn {
-        self.first.all_complete()
+        self.lead.all_complete()
     }
 
     /// Up to where a copy is complete.
@@ -308,12 +308,12 @@ impl Shipper {
 
     /// How group 0's copies stand.
     pub fn standing(&self) -> Vec<CopyStanding> {
-        self.standing_of(GroupId::FIRST)
+        self.standing_of(GroupId::LEAD)
     }
 
     /// How a group's copies stand; no copy of a group that sleeps is live.
     pub fn standing_of(&self, group: GroupId) -> Vec<CopyStanding> {
-        let standing = |copy: &Copy| CopyStanding {
+        let standing = |copy: &ShippedCopy| CopyStanding {
             member: copy.member.clone(),
             live: copy.takes_log(),
             vouches: copy.vouches,
@@ -326,17 +326,17 @@ impl Shipper {
     /// Whether enough copies that count take log right now, of every group that is awake.
     pub fn writable(&self) -> bool {
         let mut awake = self.others.values().filter(|group| group.awake);
-        self.first.writable() && awake.all(Group::writable)
+        self.lead.writable() && awake.all(ShippedGroup::writable)
     }
 
     /// Whether a page of group 0 can be read, from a complete copy that has pages, and whether the volume could be opened.
     pub fn readable(&self) -> bool {
-        let counting = || self.first.copies.values().filter(|copy| copy.counts());
+        let counting = || self.lead.copies.values().filter(|copy| copy.counts());
         let is_fenced = self
-            .first
+            .lead
             .membership
             .fenced(&counting().map(|copy| copy.member.segment).collect());
-        let has_pages = |copy: &&Copy| copy.member.kind == SegmentKind::Full && self.durable <= copy.complete;
+        let has_pages = |copy: &&ShippedCopy| copy.member.kind == SegmentKind::Full && self.durable <= copy.complete;
         is_fenced && counting().any(|copy| has_pages(&copy))
     }
 
@@ -345,31 +345,31 @@ impl Shipper {
         self.others.iter().map(|(id, group)| (*id, group.awake))
     }
 
-    fn group(&self, group: GroupId) -> Option<&Group> {
-        if group == GroupId::FIRST {
-            return Some(&self.first);
+    fn group(&self, group: GroupId) -> Option<&ShippedGroup> {
+        if group == GroupId::LEAD {
+            return Some(&self.lead);
         }
         self.others.get(&group)
     }
 
-    fn group_of(&self, segment: SegmentId) -> Option<&Group> {
-        if self.first.copies.contains_key(&segment) {
-            return Some(&self.first);
+    fn group_of(&self, segment: SegmentId) -> Option<&ShippedGroup> {
+        if self.lead.copies.contains_key(&segment) {
+            return Some(&self.lead);
         }
         self.others.get(self.homes.get(&segment)?)
     }
 
-    fn group_of_mut(&mut self, segment: SegmentId) -> Option<&mut Group> {
-        if self.first.copies.contains_key(&segment) {
-            return Some(&mut self.first);
+    fn group_of_mut(&mut self, segment: SegmentId) -> Option<&mut ShippedGroup> {
+        if self.lead.copies.contains_key(&segment) {
+            return Some(&mut self.lead);
         }
         self.others.get_mut(self.homes.get(&segment)?)
     }
 
     /// A copy, together with what is on its way to the nodes.
-    fn copy_of_mut(&mut self, segment: SegmentId) -> Option<(GroupId, &mut Copy, &mut Flights)> {
-        let group = if self.first.copies.contains_key(&segment) {
-            &mut self.first
+    fn copy_of_mut(&mut self, segment: SegmentId) -> Option<(GroupId, &mut ShippedCopy, &mut Flights)> {
+        let group = if self.lead.copies.contains_key(&segment) {
+            &mut self.lead
         } else {
             self.others.get_mut(self.homes.get(&segment)?)?
         };

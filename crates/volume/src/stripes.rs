@@ -91,7 +91,7 @@ impl Stripes {
     /// The group of a page. Pages that belong to no fork with a size, such as those of transaction status, are group 0's.
     pub fn group_of(&self, page: PageKey) -> GroupId {
         if self.entries.is_empty() {
-            return GroupId::FIRST;
+            return GroupId::LEAD;
         }
         self.group_of_stripe(page.fork, self.geometry.stripe_of(page.block))
     }
@@ -100,7 +100,7 @@ impl Stripes {
         let entry = self.entries.range(..=(fork, stripe)).next_back();
         entry
             .filter(|((of, _), _)| *of == fork)
-            .map_or(GroupId::FIRST, |(_, group)| *group)
+            .map_or(GroupId::LEAD, |(_, group)| *group)
     }
 
     /// How many of the `count` pages from `first` on are in its group, and follow each other there.

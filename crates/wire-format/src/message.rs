@@ -104,7 +104,7 @@ pub enum Request {
     /// segment is recorded. A node that has no such segment says that it is removed: repeating it is harmless.
     RemoveSegment { segment: SegmentId, epoch: Epoch },
     /// Promise to refuse everything older than `epoch` from now on, and tell what the segment holds, in one step.
-    /// `path` leads to the last opened timeline, as the volume's record has it: a segment that slept through its opening
+    /// `path` leads to the last opened timeline, as the volume's descriptor has it: a segment that slept through its opening
     /// learns of it here. `above` is the highest position known to be durable on it: flushes above it are listed.
     Promise {
         segment: SegmentId,

@@ -196,7 +196,7 @@ fn one_commit_travels_with_little_framing() {
     };
     let end = Lsn::from_raw(start + 1040);
     let header = FlushHeader {
-        groups: vec![GroupId::FIRST],
+        groups: vec![GroupId::LEAD],
         boundary: end,
         written_at_us: 1_790_000_000_000_000,
         marks: Bytes::from_static(&[7; 60]),
@@ -205,7 +205,7 @@ fn one_commit_travels_with_little_framing() {
     };
     let batch = Batch {
         volume: VolumeId::from_bytes([3; 16]),
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         epoch: Epoch::from_raw(12),
         end,
         previous: Position::new(Epoch::from_raw(12), Lsn::from_raw(start)),

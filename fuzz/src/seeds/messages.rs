@@ -20,7 +20,7 @@ fn requests() -> Vec<Request> {
         Request::CreateSegment {
             volume: VOLUME,
             engine: EngineId::POSTGRESQL_15,
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             segment,
             kind: units::SegmentKind::Tail,
             epoch,
@@ -132,12 +132,12 @@ fn responses() -> Vec<Response> {
         end: at(3, 5000),
         previous: at(1, 2000),
         boundary: Lsn::from_raw(4900),
-        groups: vec![GroupId::FIRST],
+        groups: vec![GroupId::LEAD],
     };
     let status = SegmentStatus {
         segment: SEGMENT,
         volume: VOLUME,
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         kind: units::SegmentKind::Tail,
         promised: epoch,
         complete: at(3, 5000),

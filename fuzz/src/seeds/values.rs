@@ -4,7 +4,7 @@ use bytes::Bytes;
 use segment::SegmentState;
 use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, RelationKey, SegmentId, VolumeId, Zone, fork};
-use volume::record::{self, VolumeRecord};
+use volume::descriptor::{self, VolumeDescriptor};
 use wire_format::message::Member;
 use wire_format::{Batch, CatalogEntry, CatalogKey, EncodedBatch, FlushHeader, Item};
 
@@ -46,16 +46,16 @@ pub(super) fn members() -> Vec<Member> {
 }
 
 pub(super) fn batch() -> EncodedBatch {
-    let record = Bytes::from_static(b"a record that is not one of PostgreSQL's");
+    let descriptor = Bytes::from_static(b"a record that is not one of PostgreSQL's");
     let lsn = Lsn::from_raw;
     EncodedBatch::new(Batch {
         volume: VOLUME,
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         epoch: Epoch::from_raw(1),
         end: lsn(5000),
         previous: at(1, 1000),
         header: Some(FlushHeader {
-            groups: vec![GroupId::FIRST],
+            groups: vec![GroupId::LEAD],
             boundary: lsn(4000),
             written_at_us: 1_700_000_000_000_000,
             marks: marks().into(),
@@ -76,13 +76,13 @@ pub(super) fn batch() -> EncodedBatch {
         items: vec![
             Item::Record {
                 end: lsn(1500),
-                bytes: record.clone(),
+                bytes: descriptor.clone(),
             },
             Item::Fragment {
                 end: lsn(6000),
                 record_bytes: 80,
                 offset: 0,
-                bytes: record,
+                bytes: descriptor,
             },
         ],
         elsewhere: Vec::new(),
@@ -93,7 +93,7 @@ pub(super) fn segment_state() -> Vec<u8> {
     let state = SegmentState {
         volume: VOLUME,
         engine: EngineId::POSTGRESQL_15,
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         segment: SEGMENT,
         kind: units::SegmentKind::Tail,
         promised: Epoch::from_raw(3),
@@ -104,7 +104,7 @@ pub(super) fn segment_state() -> Vec<u8> {
         floor: at(1, 100),
         all_complete: at(3, 3000),
         on_every_full: at(3, 3500),
-        let_go: at(3, 2000),
+        discarded: at(3, 2000),
         copying: true,
         copy_from: members(),
         reads_from: at(1, 100),
@@ -112,25 +112,25 @@ pub(super) fn segment_state() -> Vec<u8> {
     state.encode().to_vec()
 }
 
-pub(super) fn volume_record() -> Vec<u8> {
-    let member = |member: Member| record::MemberRecord {
+pub(super) fn volume_descriptor() -> Vec<u8> {
+    let member = |member: Member| descriptor::MemberDescriptor {
         segment: member.segment,
         node: member.node,
         address: member.address,
         zone: member.zone,
         kind: member.kind,
     };
-    let timeline = |epoch, parent: Position| record::OpenedTimeline {
+    let timeline = |epoch, parent: Position| descriptor::OpenedTimeline {
         epoch: Epoch::from_raw(epoch),
         parent: parent.epoch,
         branch: parent.lsn,
         seal: None,
     };
-    let record = VolumeRecord {
-        format_version: record::RECORD_VERSION,
+    let descriptor = VolumeDescriptor {
+        format_version: descriptor::DESCRIPTOR_VERSION,
         volume: VOLUME,
         timelines: vec![timeline(1, Position::ZERO), timeline(3, at(1, 2000))],
-        groups: vec![record::GroupRecord {
+        groups: vec![descriptor::GroupDescriptor {
             group: 0,
             membership_version: 1,
             members: members().into_iter().map(member).collect(),
@@ -142,5 +142,5 @@ pub(super) fn volume_record() -> Vec<u8> {
         stripe_blocks: 128,
         segments: volume::SegmentKinds::Full,
     };
-    record.to_text().into_bytes()
+    descriptor.to_text().into_bytes()
 }

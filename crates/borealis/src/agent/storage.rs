@@ -5,7 +5,7 @@ use control_plane::Client;
 use control_plane::message::StorageWish;
 
 use super::orders::{Shared, stop};
-use crate::asking::{copies_on, record};
+use crate::asking::{copies_on, descriptor};
 use crate::setup;
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
@@ -38,10 +38,10 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
             .await
             .context(cannot_tell)?;
     }
-    let Some(record) = record(&control).await.context(cannot_tell)? else {
+    let Some(descriptor) = descriptor(&control).await.context(cannot_tell)? else {
         bail!("the volume is being made\nhint:  try again when `borealis status` shows it");
     };
-    let copies = copies_on(&record, name).len();
+    let copies = copies_on(&descriptor, name).len();
     if copies != 0 {
         if let Some(known) = known {
             control

@@ -48,8 +48,8 @@ pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
     let control = Client::new(&layout.control_socket());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let exported = LocalSet::new().block_on(&runtime, async {
-        let record = crate::asking::record(&control).await?;
-        let record = record.context("there is no volume yet")?;
+        let descriptor = crate::asking::descriptor(&control).await?;
+        let descriptor = descriptor.context("there is no volume yet")?;
         let mut told = Instant::now();
         let mut tell = |from: Lsn, at: Lsn, to: Lsn| {
             if TELLING_PAUSE <= told.elapsed() {
@@ -58,7 +58,7 @@ pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
                 eprintln!("log up to {at}: {} of {} MiB", mebibytes(at), mebibytes(to));
             }
         };
-        export(&record, &caller, (from, to), &into, &mut tell)
+        export(&descriptor, &caller, (from, to), &into, &mut tell)
             .await
             .map_err(explain)
     })?;

@@ -27,13 +27,13 @@ pub fn run(layout: &Layout, seconds: Option<u64>) -> Result<ExitCode> {
 fn show(layout: &Layout) -> Result<()> {
     let control = Client::new(&layout.control_socket());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let record = runtime.block_on(crate::asking::record(&control))?;
-    let record = record.context("there is no volume yet")?;
-    println!("{}", words(record.retention_seconds));
+    let descriptor = runtime.block_on(crate::asking::descriptor(&control))?;
+    let descriptor = descriptor.context("there is no volume yet")?;
+    println!("{}", words(descriptor.retention_seconds));
     Ok(())
 }
 
-/// Asks for another window. When this returns the volume's record has it, unless there is no writer just now.
+/// Asks for another window. When this returns the volume's descriptor has it, unless there is no writer just now.
 pub fn set(layout: &Layout, seconds: u64) -> Result<()> {
     let control = Client::new(&layout.control_socket());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

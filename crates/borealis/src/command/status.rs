@@ -8,12 +8,12 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use compute::status::{InstanceState, InstanceStatus, Role};
 use units::{Lsn, SegmentId, SegmentKind};
-use volume::VolumeRecord;
-use volume::record::GroupRecord;
+use volume::VolumeDescriptor;
+use volume::descriptor::GroupDescriptor;
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
-use crate::asking::{ask_node, credentials, instance_status, record};
+use crate::asking::{ask_node, credentials, descriptor, instance_status};
 use crate::command::ask_agent;
 use crate::layout::{Cluster, Layout};
 use crate::surface::daemon::{Listed, State};
@@ -47,7 +47,7 @@ impl Known<'_> {
             .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
         let control = control_plane::Client::new(&self.layout.control_socket());
         // Without it, what the nodes say of themselves has to do.
-        let record = record(&control).await.ok().flatten();
+        let descriptor = descriptor(&control).await.ok().flatten();
         let (mut storage, mut missing, mut counting) = (Vec::new(), Vec::new(), BTreeSet::new());
         for (node, told) in self.cluster.storage.iter().zip(self.ask_nodes().await?) {
             let held = told.iter().flat_map(|told| &told.segments);
@@ -57,15 +57,15 @@ impl Known<'_> {
                 .clone()
                 .filter(|segment| takes_log && segment.vouches && !segment.copying);
             counting.extend(voting.map(|segment| segment.segment));
-            let members: BTreeSet<SegmentId> = match &record {
-                Some(record) => record
+            let members: BTreeSet<SegmentId> = match &descriptor {
+                Some(descriptor) => descriptor
                     .listed()
                     .filter(|member| member.node == node.name)
                     .map(|member| member.segment)
                     .collect(),
                 None => held.map(|segment| segment.segment).collect(),
             };
-            if (record.is_none() && told.is_none()) || !members.is_subset(&counting) {
+            if (descriptor.is_none() && told.is_none()) || !members.is_subset(&counting) {
                 missing.push(node.name.clone());
             }
             let own = told.map(|told| storage_of(told, &members, durable));
@@ -83,10 +83,10 @@ impl Known<'_> {
         let urls = serving.map(|instance| Ok((instance.name.clone(), self.layout.url(instance.port)?)));
         Ok(Status {
             volume: Volume {
-                id: record.as_ref().map(|record| record.volume.to_string()),
-                groups: record.as_ref().map_or(0, |record| record.groups.len()),
-                segments: record.as_ref().map(|record| record.segments),
-                quorum: quorums(record.as_ref(), &counting, missing),
+                id: descriptor.as_ref().map(|descriptor| descriptor.volume.to_string()),
+                groups: descriptor.as_ref().map_or(0, |descriptor| descriptor.groups.len()),
+                segments: descriptor.as_ref().map(|descriptor| descriptor.segments),
+                quorum: quorums(descriptor.as_ref(), &counting, missing),
                 ..writer.map(volume_of).unwrap_or_default()
             },
             storage,
@@ -197,7 +197,7 @@ fn storage_of(told: NodeStatus, members: &BTreeSet<SegmentId>, durable: Option<L
     // Group 0 takes part in everything; a copy of another group ends where that was last written.
     let furthest = whole
         .iter()
-        .max_by_key(|segment| (segment.group == units::GroupId::FIRST, segment.complete));
+        .max_by_key(|segment| (segment.group == units::GroupId::LEAD, segment.complete));
     let complete = furthest.map(|segment| segment.complete.lsn);
     let lag_bytes = durable
         .zip(complete)
@@ -233,11 +233,17 @@ fn storage_of(told: NodeStatus, members: &BTreeSet<SegmentId>, durable: Option<L
     }
 }
 
-fn quorums(record: Option<&VolumeRecord>, counting: &BTreeSet<SegmentId>, missing: Vec<String>) -> Quorums {
-    let (write, read) = match record {
-        Some(record) => (
-            record.groups.iter().all(|group| group.membership().writable(counting)),
-            record.groups.iter().all(|group| group.membership().fenced(counting)),
+fn quorums(descriptor: Option<&VolumeDescriptor>, counting: &BTreeSet<SegmentId>, missing: Vec<String>) -> Quorums {
+    let (write, read) = match descriptor {
+        Some(descriptor) => (
+            descriptor
+                .groups
+                .iter()
+                .all(|group| group.membership().writable(counting)),
+            descriptor
+                .groups
+                .iter()
+                .all(|group| group.membership().fenced(counting)),
         ),
         // As many copies as one group needs.
         None => (
@@ -249,7 +255,7 @@ fn quorums(record: Option<&VolumeRecord>, counting: &BTreeSet<SegmentId>, missin
         write: write.into(),
         read: read.into(),
         missing,
-        hint: record.and_then(|record| hopeless(record, counting)),
+        hint: descriptor.and_then(|descriptor| hopeless(descriptor, counting)),
     }
 }
 
@@ -294,9 +300,9 @@ pub fn run(layout: &Layout, as_json: bool) -> Result<ExitCode> {
 
 /// What to do about groups without a write quorum: nothing mends them but the nodes that are missing, or somebody who says that
 /// those are lost for good.
-fn hopeless(record: &VolumeRecord, counting: &BTreeSet<SegmentId>) -> Option<String> {
-    let is_short = |group: &&GroupRecord| !group.membership().writable(counting);
-    let short: Vec<&GroupRecord> = record.groups.iter().filter(is_short).collect();
+fn hopeless(descriptor: &VolumeDescriptor, counting: &BTreeSet<SegmentId>) -> Option<String> {
+    let is_short = |group: &&GroupDescriptor| !group.membership().writable(counting);
+    let short: Vec<&GroupDescriptor> = descriptor.groups.iter().filter(is_short).collect();
     let members = short.iter().flat_map(|group| group.all_members());
     let missing = members.filter(|member| !counting.contains(&member.segment));
     let missing: BTreeSet<String> = missing.map(|member| member.node).collect();

@@ -11,10 +11,10 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
-use control_plane::message::{Fleet, StorageNode, StorageWish};
+use control_plane::message::{Roster, StorageNode, StorageWish};
 use serde_json::{Value, json};
 
-use crate::asking::{copies_on, instance_status, record};
+use crate::asking::{copies_on, descriptor, instance_status};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
 use crate::surface::order::Verb;
@@ -132,7 +132,7 @@ fn check_name(cluster: &Cluster, name: &str) -> Result<()> {
     bail!("there is no storage node {name}\nhint:  there are {}", known.join(", "))
 }
 
-async fn fleet(control: &Client) -> Result<Fleet> {
+async fn fleet(control: &Client) -> Result<Roster> {
     let hint = "hint:  `borealis status` shows whether it runs, `borealis logs control` what is wrong";
     control
         .storage()
@@ -158,11 +158,13 @@ fn wish_word(wish: &StorageWish) -> &'static str {
 
 async fn list(cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
     let fleet = fleet(control).await?;
-    let record = record(control).await?;
+    let descriptor = descriptor(control).await?;
     let mut nodes = Vec::new();
     for entry in &cluster.storage {
         let known = fleet.nodes.iter().find(|node| node.name == entry.name);
-        let copies = record.as_ref().map_or(0, |record| copies_on(record, &entry.name).len());
+        let copies = descriptor
+            .as_ref()
+            .map_or(0, |descriptor| copies_on(descriptor, &entry.name).len());
         let of = |value: &dyn Fn(&StorageNode) -> Value| known.map_or(Value::Null, value);
         nodes.push(json!({
             "name": entry.name,
@@ -245,8 +247,8 @@ fn table(all: &Value) -> String {
 }
 
 async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
-    let record = record(control).await?.context("there is no volume yet")?;
-    let copies = copies_on(&record, name);
+    let descriptor = descriptor(control).await?.context("there is no volume yet")?;
+    let copies = copies_on(&descriptor, name);
     if copies.is_empty() {
         println!("{name} holds no copies: there is nothing to replace");
         return Ok(ExitCode::SUCCESS);
@@ -257,8 +259,10 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let record = self::record(control).await?.context("there is no volume any more")?;
-        if copies_on(&record, name).is_disjoint(&copies) {
+        let descriptor = self::descriptor(control)
+            .await?
+            .context("there is no volume any more")?;
+        if copies_on(&descriptor, name).is_disjoint(&copies) {
             return Ok(Some(format!("the copies of {name} are replaced")));
         }
         let fleet = fleet(control).await?;
@@ -278,8 +282,8 @@ async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Re
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let record = self::record(control).await?;
-        let is_empty = record.is_none_or(|record| copies_on(&record, name).is_empty());
+        let descriptor = self::descriptor(control).await?;
+        let is_empty = descriptor.is_none_or(|descriptor| copies_on(&descriptor, name).is_empty());
         Ok(is_empty.then(|| format!("{name} holds no copies any more; `borealis storage remove {name}` ends it")))
     })
     .await

@@ -231,7 +231,7 @@ fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
     if !cluster.is_current() && !living.is_empty() {
         bail!("daemons of an earlier build still run without their agent\nhint:  `borealis down` stops them");
     }
-    let arrival = arrival::settle(layout, &mut cluster, arguments.trust_copy)?;
+    let arrival = arrival::take_over(layout, &mut cluster, arguments.trust_copy)?;
     cluster.ports = arguments.ports.or(cluster.ports);
     let mut proxy = living.iter().find(|(name, _)| name == "proxy");
     match arguments.port {

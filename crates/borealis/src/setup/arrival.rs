@@ -30,7 +30,7 @@ pub enum Arrival {
 /// Makes the directory ready for daemons, wherever it came from, and brings what an earlier build made to the present format. The
 /// cluster has to be stored after that; if anything breaks off before, all of it is done again. `is_trusted`: a person says that
 /// the files are of one moment, and nobody else's.
-pub fn settle(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Result<Arrival> {
+pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Result<Arrival> {
     let directory = layout.directory();
     // Empty folders are left out by some who copy.
     FOLDERS

@@ -13,7 +13,7 @@ const FORK: ForkKey = ForkKey {
 };
 const HEDGE: Duration = Duration::from_millis(10);
 
-fn source(copies: &[Rc<Copy>], limit: Duration) -> (PageSource, watch::Sender<Lsn>) {
+fn source(copies: &[Rc<ReadCopy>], limit: Duration) -> (PageSource, watch::Sender<Lsn>) {
     let (keep, durable) = watch::channel(Lsn::from_raw(5000));
     let copies = copies.to_vec();
     (

@@ -170,7 +170,7 @@ impl Target {
             durable: world.newest_complete(),
             floor: Position::new(world.path.epoch(), world.floor),
             recycle_through: self.complete,
-            let_go: None,
+            discarded: None,
         };
         self.store.set_horizon(SEGMENT, horizon);
         while self.store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}

@@ -87,7 +87,7 @@ fn a_segment_at_rest_does_not_pin_the_journal() {
         durable: first.batch().position(),
         floor: first.batch().position(),
         recycle_through: first.batch().position(),
-        let_go: None,
+        discarded: None,
     };
     for _ in 0..3 {
         // Written out while the file is still growing: its later part must not count as the idle segment's.
@@ -354,7 +354,7 @@ fn what_a_waiting_copy_does_not_need_leaves_the_journal() {
         durable: world.newest_complete(),
         floor: Position::ZERO,
         recycle_through: Position::ZERO,
-        let_go: None,
+        discarded: None,
     };
     world.store.set_horizon(SEGMENT, horizon);
     while world.store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}
@@ -367,7 +367,7 @@ fn what_a_waiting_copy_does_not_need_leaves_the_journal() {
         pages.expect("pages")
     };
     let before = pages(&world);
-    world.store.let_journal_go(SEGMENT, world.newest_complete());
+    world.store.release_journal(SEGMENT, world.newest_complete());
     while world.store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}
     let left = world.store.status().journal_bytes;
     assert!(left <= config().journal_retained_bytes_max, "{left} of {pinned} bytes");

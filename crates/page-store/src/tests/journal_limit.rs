@@ -29,7 +29,7 @@ fn append(store: &PageStore, path: &Path, segment: SegmentId, last: &Cell<Positi
         durable: end,
         floor: Position::ZERO,
         recycle_through: end,
-        let_go: None,
+        discarded: None,
     };
     store.set_horizon(segment, horizon);
 }

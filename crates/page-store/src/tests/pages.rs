@@ -233,7 +233,7 @@ fn a_table_holds_nothing_from_behind_its_end() {
     let between = append(piece(&world, [0, 20], end, 4, 0, &[1, 50]));
     append(piece(&world, [20, 30], end, 4, 2, &[2, 60]));
     let segment = &world.store.all_segments()[0];
-    segment.settle(between);
+    segment.index_arrivals(between);
     let table = segment.freeze(0).expect("a flush header");
     let is_page = |key: &Key| matches!(key, Key::Page(_));
     assert!(table.through_offset < between && !table.versions.keys().any(is_page));
@@ -260,7 +260,7 @@ fn pieces_of_records_too_long_to_wait_for_are_not_held_and_the_record_is_an_erro
     let append = |entry: JournalEntry| {
         world.store.append(&[entry]).unwrap();
         world.store.sync().unwrap();
-        world.store.settle();
+        world.store.index_arrivals();
     };
     let at = Lsn::from_raw;
     append(piece(&world, [0, 20], at(40), 8, 0, &[1, 50, 1, 51]));

@@ -8,11 +8,11 @@ use super::toy::*;
 use super::world::*;
 
 /// Everything that is complete on the lagging full copy as well.
-fn let_go(world: &mut World, full: &mut Target) {
+fn discard(world: &mut World, full: &mut Target) {
     full.follow(world);
-    let known = world.let_go.map_or(Position::ZERO, |known| world.path.reach(known));
+    let known = world.discarded.map_or(Position::ZERO, |known| world.path.reach(known));
     let bound = full.complete.lsn.min(world.newest_complete().lsn);
-    world.let_go = Some(if known.lsn < bound { full.complete } else { known });
+    world.discarded = Some(if known.lsn < bound { full.complete } else { known });
     world.announce(0, true);
 }
 
@@ -21,11 +21,11 @@ fn let_go(world: &mut World, full: &mut Target) {
 fn a_tail_whose_full_copies_keep_up_makes_no_layers() {
     let mut world = World::new();
     let mut full = Target::new();
-    let_go(&mut world, &mut full);
+    discard(&mut world, &mut full);
     for _ in 0..200 {
         appended(&mut world, 10);
         full.fetch(&world);
-        let_go(&mut world, &mut full);
+        discard(&mut world, &mut full);
         world.upkeep();
         let status = world.store.status();
         assert_eq!(status.layers_count, 0);
@@ -41,7 +41,7 @@ fn a_tail_whose_full_copies_keep_up_makes_no_layers() {
 fn what_a_tail_keeps_is_in_its_journal_alone() {
     let mut world = World::new();
     let mut full = Target::new();
-    let_go(&mut world, &mut full);
+    discard(&mut world, &mut full);
     while world.store.status().journal_bytes < config().journal_retained_bytes_max / 2 {
         appended(&mut world, 20);
         world.announce(0, true);
@@ -65,10 +65,10 @@ fn what_a_full_copy_lacks_goes_to_layers_and_is_given_as_it_came() {
     let mut full = Target::new();
     appended(&mut world, 50);
     full.fetch(&world);
-    let_go(&mut world, &mut full);
+    discard(&mut world, &mut full);
     for _ in 0..60 {
         appended(&mut world, 50);
-        let_go(&mut world, &mut full);
+        discard(&mut world, &mut full);
         world.upkeep();
     }
     let status = world.store.status();
@@ -78,20 +78,20 @@ fn what_a_full_copy_lacks_goes_to_layers_and_is_given_as_it_came() {
         "{status:?}"
     );
     world.restart(Some(0));
-    let_go(&mut world, &mut full);
+    discard(&mut world, &mut full);
     let before = full.complete;
     full.finish_pass(&world);
     assert!(before.lsn < full.complete.lsn);
     full.fetch(&world);
     full.check(&world);
-    let_go(&mut world, &mut full);
+    discard(&mut world, &mut full);
     world.upkeep();
     assert_eq!(world.store.status().layers_count, 0, "nobody wants them any more");
 }
 
 /// A record in pieces that ends above what was let go is given, although its first pieces lie below.
 #[test]
-fn a_record_in_pieces_is_kept_until_all_of_it_is_let_go() {
+fn a_record_in_pieces_is_kept_until_all_of_it_is_discard() {
     use wire_format::{EncodedBatch, Item};
 
     let mut world = World::new();
@@ -116,7 +116,7 @@ fn a_record_in_pieces_is_kept_until_all_of_it_is_let_go() {
         world.store.sync().expect("a good disk");
     }
     world.unsynced.clear();
-    world.let_go = Some(full.complete);
+    world.discarded = Some(full.complete);
     world.recycled = world.last;
     world.store.set_horizon(
         SEGMENT,
@@ -125,7 +125,7 @@ fn a_record_in_pieces_is_kept_until_all_of_it_is_let_go() {
             durable: world.last,
             floor: Position::ZERO,
             recycle_through: world.last,
-            let_go: world.let_go,
+            discarded: world.discarded,
         },
     );
     world.upkeep();
@@ -153,7 +153,7 @@ enum Step {
     Append(Vec<Vec<u8>>, u8),
     FullFetches,
     FullTakes(usize, u32),
-    LetGo,
+    Discard,
     Maintain,
     WriteTables,
     Branch(u64),
@@ -170,7 +170,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         20 => flush.prop_map(|(records, catalog)| Step::Append(records, catalog)),
         2 => Just(Step::FullFetches),
         4 => (any::<usize>(), 1..400u32).prop_map(|(pick, bytes)| Step::FullTakes(pick, bytes)),
-        4 => Just(Step::LetGo),
+        4 => Just(Step::Discard),
         4 => Just(Step::Maintain),
         2 => Just(Step::WriteTables),
         1 => (0..4u64).prop_map(Step::Branch),
@@ -187,7 +187,7 @@ proptest! {
     fn a_full_copy_that_lags_gets_everything_from_a_tail(steps in steps()) {
         let mut world = World::new();
         let mut full = Target::new();
-        let_go(&mut world, &mut full);
+        discard(&mut world, &mut full);
         for step in steps {
             match step {
                 Step::Append(records, catalog) => {
@@ -196,7 +196,7 @@ proptest! {
                 }
                 Step::FullFetches => full.fetch(&world),
                 Step::FullTakes(pick, bytes) => full.copy(&world, pick, bytes, false),
-                Step::LetGo => let_go(&mut world, &mut full),
+                Step::Discard => discard(&mut world, &mut full),
                 Step::Maintain => world.upkeep(),
                 Step::WriteTables => world.store.write_tables().expect("a good disk"),
                 Step::Branch(back) => world.branch(back),

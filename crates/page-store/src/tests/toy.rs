@@ -108,12 +108,12 @@ pub(super) fn batch(position: Position, previous: Position, records: &[Vec<u8>],
     };
     EncodedBatch::new(Batch {
         volume: VolumeId::from_bytes([1; 16]),
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         epoch: position.epoch,
         end: position.lsn,
         previous,
         header: Some(FlushHeader {
-            groups: vec![GroupId::FIRST],
+            groups: vec![GroupId::LEAD],
             boundary: position.lsn,
             written_at_us: 0,
             marks: Bytes::copy_from_slice(&position.lsn.raw().to_le_bytes()),

@@ -72,7 +72,7 @@ pub(super) struct World {
     pub(super) missed: Vec<EncodedBatch>,
     pub(super) recycled: Position,
     /// It is a tail, and nobody wants what lies at or below.
-    pub(super) let_go: Option<Position>,
+    pub(super) discarded: Option<Position>,
 }
 
 impl World {
@@ -93,7 +93,7 @@ impl World {
             unsynced: Vec::new(),
             missed: Vec::new(),
             recycled: Position::ZERO,
-            let_go: None,
+            discarded: None,
         };
         let state = JournalEntry::State {
             segment: SEGMENT,
@@ -204,7 +204,7 @@ impl World {
             durable,
             floor: Position::new(self.path.epoch(), self.floor),
             recycle_through: self.recycled,
-            let_go: self.let_go,
+            discarded: self.discarded,
         };
         self.store.set_horizon(SEGMENT, horizon);
     }

@@ -15,7 +15,7 @@ impl Segment {
             return;
         }
         assert!(
-            state.kind == SegmentKind::Tail || state.let_go == Position::ZERO,
+            state.kind == SegmentKind::Tail || state.discarded == Position::ZERO,
             "only a tail discards log"
         );
         assert!(

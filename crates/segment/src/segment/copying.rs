@@ -295,7 +295,7 @@ impl Segment {
             self.copying.steps += 1;
             if self.complete.lsn < pass.after.lsn {
                 // A tail passed over what every full copy has.
-                self.state.let_go = higher(self.state.let_go, pass.after);
+                self.state.discarded = higher(self.state.discarded, pass.after);
             }
             self.chain.forget_through(through);
             self.state.complete = through;
@@ -303,7 +303,7 @@ impl Segment {
             // took what they have from layers, after a restart that let them forget what the writer announced.
             self.hear_durable(through);
             self.raise_floor(pass.floor);
-            self.settle();
+            self.find_complete();
             // From here on a journal may have what follows.
             self.catch_up.idle();
             self.keep_state(effects);

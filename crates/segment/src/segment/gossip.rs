@@ -84,7 +84,7 @@ impl Segment {
         if mine.epoch() < its.epoch() {
             self.state.path = its.clone();
             self.state.promised = self.state.promised.max(its.epoch());
-            self.settle();
+            self.find_complete();
             self.keep_state(effects);
         }
         if self.state.path.epoch() == its.epoch() {

@@ -24,8 +24,8 @@ impl Segment {
         self.readable = self.complete;
         self.recyclable = self.state.complete;
         self.floor_synced = self.floor_kept;
-        self.let_go_synced = self.state.let_go;
-        self.forget_what_peers_let_go();
+        self.discarded_synced = self.state.discarded;
+        self.forget_forgone();
         self.check();
     }
 
@@ -56,7 +56,7 @@ impl Segment {
     /// Answers with how far the journal may recycle batches: as far as a synced state says so. Before that a power cut would
     /// leave a state that needs batches which are gone.
     pub fn forget(&mut self, through: Position, effects: &mut Vec<Effect>) -> Position {
-        let is_first = self.state.group == GroupId::FIRST;
+        let is_first = self.state.group == GroupId::LEAD;
         let outcome = self.forget_but(if is_first { LOG_KEPT_BYTES } else { 0 }, through, effects);
         self.check();
         outcome
@@ -84,11 +84,11 @@ impl Segment {
         if self.state.path.sees(bound) && forgotten.lsn < bound.lsn {
             self.chain.forget(bound, kept_bytes, &self.state.path);
         }
-        let lets_go = self.let_log_go();
+        let discards = self.discard_log();
         // Not what it was just now: the journal may not have taken the state that said so.
-        if lets_go || self.state.complete != self.chain.forgotten() || self.state.floor != self.floor_kept {
+        if discards || self.state.complete != self.chain.forgotten() || self.state.floor != self.floor_kept {
             self.state.complete = self.chain.forgotten();
-            self.settle();
+            self.find_complete();
             self.keep_state(effects);
         }
         self.recyclable
@@ -132,7 +132,7 @@ impl Segment {
             self.state.floor = before.floor;
         }
         self.complete = self.readable;
-        self.settle();
+        self.find_complete();
         self.check();
     }
 

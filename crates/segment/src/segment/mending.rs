@@ -37,7 +37,7 @@ pub enum MendStep {
     /// The journal lost a batch, and a peer has let it go: so it is durable, and nobody asks for it any more. It need not come
     /// back: the segment forgets it, and everything before it. What lies beyond a hole comes again with what fills the hole.
     /// Before it is known here, too, that the batch is durable nothing changes.
-    LetGo(Position),
+    Forgo(Position),
     /// Everything that was lost is in its place again, durably: the segment vouches for what it acknowledged.
     Mended,
 }
@@ -105,13 +105,13 @@ impl Segment {
         match step {
             MendStep::LackBelow(floor) => self.raise_floor(floor),
             // Not yet: what fills a hole before it may not be synced.
-            MendStep::LetGo(lost) if self.state.path.sees(lost) && lost.lsn <= self.durable_here().lsn => {
-                self.let_go_by_peers = Some(lost);
+            MendStep::Forgo(lost) if self.state.path.sees(lost) && lost.lsn <= self.durable_here().lsn => {
+                self.forgone = Some(lost);
             }
-            MendStep::LetGo(_) => return,
+            MendStep::Forgo(_) => return,
             MendStep::Mended => {
                 self.vouches = true;
-                self.settle();
+                self.find_complete();
                 // Reads rely on what is synced: with this, it is.
             }
         }
@@ -120,9 +120,9 @@ impl Segment {
     }
 
     /// Everything that is held is synced: what peers have let go can be forgotten. [`Segment::forget`] journals that.
-    pub(crate) fn forget_what_peers_let_go(&mut self) {
+    pub(crate) fn forget_forgone(&mut self) {
         let path = &self.state.path;
-        let Some(lost) = self.let_go_by_peers.take().filter(|lost| path.sees(*lost)) else {
+        let Some(lost) = self.forgone.take().filter(|lost| path.sees(*lost)) else {
             return;
         };
         // A copy that does not vouch has all this nevertheless, or it is noted as lost and comes back before the vote.

@@ -82,8 +82,8 @@ impl Segment {
                 if *path != self.state.path {
                     return Err(Refusal::UnknownTimeline { epoch: path.epoch() });
                 }
-                if after.lsn < self.let_go_here().lsn {
-                    let oldest = self.let_go_here();
+                if after.lsn < self.discarded_here().lsn {
+                    let oldest = self.discarded_here();
                     return Err(Refusal::LogCollected { oldest });
                 }
                 // Not what may still be left behind by the next reign: an opener has to find it in somebody's chain.

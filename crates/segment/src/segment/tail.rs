@@ -22,18 +22,18 @@ impl Segment {
     }
 
     /// It holds nothing at or below this, along the installed path.
-    pub(crate) fn let_go_here(&self) -> Position {
-        self.state.path.reach(self.state.let_go)
+    pub(crate) fn discarded_here(&self) -> Position {
+        self.state.path.reach(self.state.discarded)
     }
 
     /// As far as a synced state says so.
-    pub(crate) fn let_go_synced(&self) -> Option<Position> {
-        self.is_tail().then(|| self.state.path.reach(self.let_go_synced))
+    pub(crate) fn discarded_synced(&self) -> Option<Position> {
+        self.is_tail().then(|| self.state.path.reach(self.discarded_synced))
     }
 
     /// Lets go of log that nobody will ask it for; whether there was any. Not what is still known by name, so that the end of
     /// the log can be fetched from tails, too.
-    pub(crate) fn let_log_go(&mut self) -> bool {
+    pub(crate) fn discard_log(&mut self) -> bool {
         let path = &self.state.path;
         let bounds = [
             path.reach(self.state.on_every_full),
@@ -42,9 +42,9 @@ impl Segment {
         ];
         let lowest = bounds.into_iter().map(|position| position.lsn).min();
         let bound = position_on(path, lowest.unwrap_or(Lsn::ZERO));
-        let has_more = self.is_tail() && self.let_go_here().lsn < bound.lsn;
+        let has_more = self.is_tail() && self.discarded_here().lsn < bound.lsn;
         if has_more {
-            self.state.let_go = bound;
+            self.state.discarded = bound;
         }
         has_more
     }

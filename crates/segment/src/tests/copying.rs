@@ -17,7 +17,7 @@ pub(super) fn born(kind: units::SegmentKind, copy_from: Vec<Member>) -> Copy {
     let request = Request::CreateSegment {
         volume: VOLUME,
         engine: EngineId::POSTGRESQL_15,
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         segment: id(1),
         kind,
         epoch: Epoch::from_raw(2),

@@ -22,9 +22,9 @@ fn with_hole() -> Copy {
     copy
 }
 
-fn let_go(copy: &mut Copy, lost: Position) {
+fn forgo(copy: &mut Copy, lost: Position) {
     let mut effects = Vec::new();
-    copy.segment.mend(MendStep::LetGo(lost), &mut effects);
+    copy.segment.mend(MendStep::Forgo(lost), &mut effects);
     copy.perform(effects);
 }
 
@@ -32,7 +32,7 @@ fn let_go(copy: &mut Copy, lost: Position) {
 #[test]
 fn what_peers_have_let_go_is_forgotten_once_a_state_says_so() {
     let (mut copy, lost) = with_loss();
-    let_go(&mut copy, lost);
+    forgo(&mut copy, lost);
     assert!(copy.segment.claims(lost), "what it did is still needed");
     assert_eq!(
         copy.forget(),
@@ -54,7 +54,7 @@ fn a_copy_that_started_without_a_vote_can_forget_it_too() {
     let mut copy = Copy { segment, ..copy };
     copy.announce_apart(1, 400, 0, 0);
     assert_eq!(copy.segment.complete(), Position::ZERO);
-    let_go(&mut copy, lost);
+    forgo(&mut copy, lost);
     copy.forget();
     assert_eq!(copy.forget(), lost);
     let mut effects = Vec::new();
@@ -67,7 +67,7 @@ fn a_copy_that_started_without_a_vote_can_forget_it_too() {
 #[test]
 fn beyond_a_hole_it_alone_is_forgotten() {
     let mut copy = with_hole();
-    let_go(&mut copy, position(1, 400));
+    forgo(&mut copy, position(1, 400));
     assert!(!copy.segment.claims(position(1, 400)));
     assert!(copy.segment.claims(position(1, 500)));
     assert!(copy.segment.claims(position(1, 200)));
@@ -79,7 +79,7 @@ fn beyond_a_hole_it_alone_is_forgotten() {
 fn what_is_not_known_to_be_durable_stays() {
     let (mut copy, _) = with_loss();
     let last = position(1, 500);
-    let_go(&mut copy, last);
+    forgo(&mut copy, last);
     copy.forget();
     assert!(copy.segment.claims(last));
     assert_eq!(copy.segment.links_held(), 5);
@@ -99,7 +99,7 @@ fn nothing_is_forgotten_over_what_is_not_synced() {
         batch: filling,
     };
     copy.segment.request(&append, &mut effects);
-    copy.segment.mend(MendStep::LetGo(position(1, 400)), &mut effects);
+    copy.segment.mend(MendStep::Forgo(position(1, 400)), &mut effects);
     copy.segment.roll_back(before, &[position(1, 300)]);
     copy.segment.synced();
     copy.forget();

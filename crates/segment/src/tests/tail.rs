@@ -42,8 +42,8 @@ fn asked(copy: &mut Copy, after: Position) -> Effect {
     effects.pop().expect("an answer")
 }
 
-fn let_go(copy: &Copy) -> Option<Position> {
-    copy.segment.horizon().let_go
+fn discarded(copy: &Copy) -> Option<Position> {
+    copy.segment.horizon().discarded
 }
 
 #[test]
@@ -68,9 +68,9 @@ fn a_tail_keeps_what_one_full_copy_lacks_however_durable_it_is() {
     // The journal is full: it forgets everything durable, and what it held goes to layers.
     let mut effects = Vec::new();
     copy.segment.forget(position(1, 60 * FLUSH), &mut effects);
-    assert_eq!(let_go(&copy), Some(Position::ZERO), "nothing before it is synced");
+    assert_eq!(discarded(&copy), Some(Position::ZERO), "nothing before it is synced");
     copy.perform(effects);
-    assert_eq!(let_go(&copy), Some(position(1, 20 * FLUSH)));
+    assert_eq!(discarded(&copy), Some(position(1, 20 * FLUSH)));
     // A full copy that lacks all of it gets nothing here; one that lacks what was not let go gets that, as it came.
     assert_eq!(
         asked(&mut copy, position(1, 19 * FLUSH)),
@@ -83,7 +83,7 @@ fn a_tail_keeps_what_one_full_copy_lacks_however_durable_it_is() {
     };
     assert_eq!((given.through, given.floor), (position(1, 60 * FLUSH), Position::ZERO));
     let copy = copy.restarted();
-    assert_eq!(let_go(&copy), Some(position(1, 20 * FLUSH)), "also after a restart");
+    assert_eq!(discarded(&copy), Some(position(1, 20 * FLUSH)), "also after a restart");
 }
 
 #[test]
@@ -91,12 +91,12 @@ fn a_tail_keeps_what_is_not_durable_and_what_its_journal_still_has() {
     let mut copy = tail();
     announce(&mut copy, 10 * FLUSH, 0, 50 * FLUSH);
     copy.forget();
-    assert_eq!(let_go(&copy), Some(Position::ZERO));
+    assert_eq!(discarded(&copy), Some(Position::ZERO));
     let mut effects = Vec::new();
     copy.segment.forget(position(1, 60 * FLUSH), &mut effects);
     copy.perform(effects);
     assert_eq!(
-        let_go(&copy),
+        discarded(&copy),
         Some(Position::ZERO),
         "the end of group 0's log stays known by name"
     );
@@ -105,7 +105,7 @@ fn a_tail_keeps_what_is_not_durable_and_what_its_journal_still_has() {
     copy.segment.forget(position(1, 60 * FLUSH), &mut effects);
     copy.perform(effects);
     assert_eq!(
-        let_go(&copy),
+        discarded(&copy),
         Some(position(1, 8 * FLUSH)),
         "256 KiB below what is durable"
     );
@@ -117,7 +117,7 @@ fn a_full_copy_lets_nothing_go() {
     copy.flushes(1, Position::ZERO, &long_flushes());
     announce(&mut copy, 60 * FLUSH, 60 * FLUSH, 60 * FLUSH);
     copy.forget();
-    assert_eq!(let_go(&copy), None);
+    assert_eq!(discarded(&copy), None);
 }
 
 /// A new tail takes only what some full copy may lack; what that is, it asks its peers if the writer cannot say.
@@ -163,7 +163,7 @@ fn a_new_tail_takes_the_log_from_where_every_full_copy_has_it() {
     );
     assert!(!copy.segment.is_copying());
     assert_eq!(copy.segment.acknowledged(), position(2, 120));
-    assert_eq!(let_go(&copy), Some(position(2, 109)), "it never had what lies below");
+    assert_eq!(discarded(&copy), Some(position(2, 109)), "it never had what lies below");
 }
 
 /// Found by simulation: in the middle of a long record every full copy has more than is durable, and gives no more than that.

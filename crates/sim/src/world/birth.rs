@@ -6,10 +6,10 @@ use std::time::Duration;
 use engine::Engine;
 use segment::Segment;
 use units::{GroupId, Lsn, Position, SegmentKind, VolumeId};
+use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
 use volume::placement::Wish;
-use volume::record::MemberRecord;
-use volume::{GroupMembers, Shipper, ShipperLimits, VolumeRecord, creation, growth};
+use volume::{GroupMembers, Shipper, ShipperLimits, VolumeDescriptor, creation, growth};
 
 use super::{FAULTS_FROM, NODES, SPARES, World, storage_node};
 use crate::Broken;
@@ -32,7 +32,7 @@ impl World {
         let mut random = Random::new(seed);
         let weather = Weather::any(&mut random, focus);
         let nodes = if weather.spares { NODES + SPARES } else { NODES };
-        let record = creation::record(VolumeId::from_bytes([7; 16]), Toy.id(), Vec::new());
+        let descriptor = creation::descriptor(VolumeId::from_bytes([7; 16]), Toy.id(), Vec::new());
         let mut world = World {
             weather,
             random,
@@ -51,7 +51,7 @@ impl World {
             links: BTreeMap::new(),
             cuts: BTreeMap::new(),
             metadata: Metadata::new(
-                record.clone(),
+                descriptor.clone(),
                 creation::IMPORT_EPOCH,
                 broken == Some(Broken::LooseSwap),
             ),
@@ -72,9 +72,9 @@ impl World {
             steps: 0,
             history: seed,
         };
-        let record = world.first_record(record);
+        let descriptor = world.first_descriptor(descriptor);
         world.metadata = Metadata::new(
-            record.clone(),
+            descriptor.clone(),
             creation::IMPORT_EPOCH,
             broken == Some(Broken::LooseSwap),
         );
@@ -86,59 +86,71 @@ impl World {
             world.nodes.push(Node::new(disk, &world.random));
             world.start_node(at).expect("a segment that was just born is complete");
         }
-        let grouped = world.grouped(&record);
+        let grouped = world.grouped(&descriptor);
         grouped.expect("nothing is acknowledged yet");
-        world.add_first_writer(record);
+        world.add_first_writer(descriptor);
         world.schedule(FAULTS_FROM, Event::Fault);
         world.schedule(FAULTS_FROM, Event::Supervise);
         world
     }
 
-    /// The record of the volume with as many groups as it begins with, whose segments are born.
-    fn first_record(&mut self, mut record: VolumeRecord) -> VolumeRecord {
-        (record.group_blocks, record.stripe_blocks) =
+    /// The descriptor of the volume with as many groups as it begins with, whose segments are born.
+    fn first_descriptor(&mut self, mut descriptor: VolumeDescriptor) -> VolumeDescriptor {
+        (descriptor.group_blocks, descriptor.stripe_blocks) =
             (self.weather.geometry.group_blocks, self.weather.geometry.stripe_blocks);
-        let six = (0..NODES).map(|node| self.member(node, GroupId::FIRST, SegmentKind::Full));
-        record.groups[0].members = six.collect();
-        record = creation::with_segments(record, self.weather.segments);
+        let six = (0..NODES).map(|node| self.member(node, GroupId::LEAD, SegmentKind::Full));
+        descriptor.groups[0].members = six.collect();
+        descriptor = creation::with_segments(descriptor, self.weather.segments);
         let nodes: Vec<_> = (0..self.on_node.len()).map(storage_node).collect();
         for group in 1..self.weather.groups {
-            let next = growth::next_group(&record, &nodes, None, || self.identities()).expect("two nodes a zone");
+            let next = growth::next_group(&descriptor, &nodes, None, || self.identities()).expect("two nodes a zone");
             assert_eq!(next.group, group);
             self.place_group(&next);
-            record.groups.push(next);
+            descriptor.groups.push(next);
         }
-        let path = record.path().expect("a new volume has one timeline");
-        for group in &record.groups {
+        let path = descriptor.path().expect("a new volume has one timeline");
+        for group in &descriptor.groups {
             for member in &group.members {
-                let request = growth::create_segment(&record, &path, group, member.segment);
+                let request = growth::create_segment(&descriptor, &path, group, member.segment);
                 let segment = Segment::create(&request, &mut Vec::new()).expect("the request is one for a new segment");
                 self.births.insert(member.segment, segment.state());
             }
         }
-        record
+        descriptor
     }
 
-    fn add_first_writer(&mut self, record: VolumeRecord) {
-        let path = record.path().expect("a new volume has one timeline");
+    fn add_first_writer(&mut self, descriptor: VolumeDescriptor) {
+        let path = descriptor.path().expect("a new volume has one timeline");
         let limits = ShipperLimits {
             window_bytes_max: 10 * FLUSH_BYTES,
             small_flushes_max: usize::MAX,
             full_lag_max: Duration::ZERO,
             retained_bytes_max: 4000,
         };
-        let mut shipper = Shipper::new(record.volume, path, record.members(), Position::ZERO, Lsn::ZERO, limits);
-        for group in &record.groups[1..] {
+        let mut shipper = Shipper::new(
+            descriptor.volume,
+            path,
+            descriptor.members(),
+            Position::ZERO,
+            Lsn::ZERO,
+            limits,
+        );
+        for group in &descriptor.groups[1..] {
             shipper.add_group(GroupMembers {
                 group: GroupId::from_raw(group.group),
                 membership: group.membership(),
-                members: group.members.iter().map(MemberRecord::member).collect(),
+                members: group.members.iter().map(MemberDescriptor::member).collect(),
                 last: Some(Position::ZERO),
             });
         }
         let mut first = Writer::new(creation::IMPORT_EPOCH, 1, Stage::Writing(Box::new(shipper)));
-        first.layout = Some(Layout::read(&[], record.geometry(), record.groups.len(), Lsn::ZERO));
-        first.holding = Some(self.new_holding(creation::IMPORT_EPOCH, record));
+        first.layout = Some(Layout::read(
+            &[],
+            descriptor.geometry(),
+            descriptor.groups.len(),
+            Lsn::ZERO,
+        ));
+        first.holding = Some(self.new_holding(creation::IMPORT_EPOCH, descriptor));
         self.add_writer(first);
     }
 }

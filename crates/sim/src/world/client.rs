@@ -78,7 +78,7 @@ impl Client {
     /// What a copy of the group must be complete up to so that it has everything up to `needed` (hole 20). `None` while the
     /// group sleeps.
     fn needed(&self, group: GroupId, needed: Lsn) -> Option<Lsn> {
-        if group == GroupId::FIRST {
+        if group == GroupId::LEAD {
             return Some(needed);
         }
         self.groups.get(&group).map(|durable| needed.min(*durable))
@@ -190,7 +190,7 @@ impl World {
         }
         let question = self.question(at);
         self.writers[at].client.catalog = Some(question);
-        if let Some(segment) = self.some_copy(at, GroupId::FIRST) {
+        if let Some(segment) = self.some_copy(at, GroupId::LEAD) {
             let request = Request::ScanCatalog {
                 segment,
                 epoch,
@@ -219,7 +219,7 @@ impl World {
         };
         let branch = shipper.path().start().lsn;
         self.checker.catalog_shown(shipper.path(), branch, entries)?;
-        let record = holding.holder.record();
+        let record = holding.holder.descriptor();
         let layout = Layout::read(entries, record.geometry(), record.groups.len(), branch);
         writer.layout = Some(layout);
         Ok(())

@@ -2,7 +2,7 @@
 
 use segment::Read;
 use units::{Epoch, SegmentId};
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
 use wire_format::message::Response;
 
 use crate::world::node::{Arrival, ReplyTo};
@@ -89,11 +89,11 @@ pub(crate) enum Event {
     },
     Swap {
         writer: usize,
-        record: Box<VolumeRecord>,
+        descriptor: Box<VolumeDescriptor>,
     },
     ReadAgain {
         writer: usize,
-        record: Box<VolumeRecord>,
+        descriptor: Box<VolumeDescriptor>,
     },
     /// An opener dies if it has not opened the volume yet.
     KillOpener {
@@ -109,7 +109,7 @@ pub(crate) enum Event {
         life: u64,
         epoch: Epoch,
         revision: u64,
-        record: Box<VolumeRecord>,
+        descriptor: Box<VolumeDescriptor>,
     },
     /// A paused node goes on, with everything that came meanwhile.
     Thaw {

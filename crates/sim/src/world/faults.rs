@@ -64,7 +64,7 @@ impl World {
     /// A node's copy of group 0, or else of another group.
     fn first_copy(&self, node: usize) -> Option<&Segment> {
         let segments = || self.nodes[node].segments.values();
-        let of_first = segments().find(|segment| segment.group() == GroupId::FIRST);
+        let of_first = segments().find(|segment| segment.group() == GroupId::LEAD);
         of_first.or_else(|| segments().next())
     }
 
@@ -271,7 +271,7 @@ impl World {
     fn losses(&self, is_lost: impl Fn(SegmentId, usize) -> bool) -> u64 {
         let groups = self.metadata.newest().groups.iter();
         let lists = groups.flat_map(|group| std::iter::once(&group.members).chain(&group.joining));
-        let lost = |member: &&volume::record::MemberRecord| is_lost(member.segment, node_named(&member.node));
+        let lost = |member: &&volume::descriptor::MemberDescriptor| is_lost(member.segment, node_named(&member.node));
         let losses = lists.map(|list| list.iter().filter(lost).count() as u64);
         losses.max().unwrap_or(0)
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use segment::Segment;
 use timeline::Path;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
-use volume::VolumeRecord;
+use volume::VolumeDescriptor;
+use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::outright::{outright, short_groups};
 use volume::placement::{self, Lost};
-use volume::record::{GroupRecord, MemberRecord};
 
 use crate::checker::Violation;
 use crate::layout::Layout;
@@ -31,14 +31,14 @@ impl World {
         }
         let Healed { path, end, durable } = self.one_reigns()?;
         if self.weather.spares {
-            self.memberships_settled()?;
+            self.no_copy_moves()?;
         }
         self.all_are_mended()?;
         self.all_have_the_log(end)?;
         self.all_show_the_same(&path, durable)
     }
 
-    /// Every copy that the record names and whose disk lost nothing.
+    /// Every copy that the descriptor names and whose disk lost nothing.
     fn sound(&self) -> Vec<Sound> {
         let groups = self.metadata.newest().groups.iter();
         let members = groups.flat_map(|group| group.members.iter().map(|member| (group.group, member)));
@@ -50,13 +50,13 @@ impl World {
     }
 
     /// No copy is on its way to another node, none that could be replaced is lost, and no node has what belongs to no list.
-    fn memberships_settled(&self) -> Result<(), Violation> {
-        let record = self.metadata.newest();
+    fn no_copy_moves(&self) -> Result<(), Violation> {
+        let descriptor = self.metadata.newest();
         let unsettled = |what: String| Err(Promise::CopiesBecomeEqual.broken(what));
-        if let Some(joint) = record.groups.iter().find(|group| group.joining.is_some()) {
+        if let Some(joint) = descriptor.groups.iter().find(|group| group.joining.is_some()) {
             return unsettled(format!("a copy of group {} is still being replaced", joint.group));
         }
-        let plan = placement::plan(record, &self.storage_nodes(), &self.lost_in_the_end(record));
+        let plan = placement::plan(descriptor, &self.storage_nodes(), &self.lost_in_the_end(descriptor));
         if let Some(replacement) = plan.replacements.first() {
             let (group, leaving) = (replacement.group, replacement.leaving);
             let node = self.homes[&leaving].node + 1;
@@ -64,7 +64,7 @@ impl World {
                 "a copy of {group} on storage-{node} could be replaced, and is not"
             ));
         }
-        let members = record.groups.iter().flat_map(GroupRecord::all_members);
+        let members = descriptor.groups.iter().flat_map(GroupDescriptor::all_members);
         let listed: BTreeSet<SegmentId> = members.map(|member| member.segment).collect();
         let reign = self.living().map(|at| self.writers[at].epoch).max();
         for node in self.nodes.iter().filter(|node| !node.disk.rots()) {
@@ -170,9 +170,9 @@ impl World {
         path: &Path,
         read_point: Lsn,
     ) -> Result<(), Violation> {
-        let record = self.metadata.newest();
+        let descriptor = self.metadata.newest();
         let catalog = self.checker.catalog(path, read_point);
-        let layout = Layout::read(&catalog, record.geometry(), record.groups.len(), read_point);
+        let layout = Layout::read(&catalog, descriptor.geometry(), descriptor.groups.len(), read_point);
         let groups = layout.groups_at(read_point);
         let mut first = None;
         for (_, node, segment) in sound {
@@ -190,7 +190,7 @@ impl World {
                 pages.extend(read);
             }
             let mut entries = Vec::new();
-            if group == GroupId::FIRST {
+            if group == GroupId::LEAD {
                 let read = store.scan_catalog(*segment, path, read_point, None, usize::MAX);
                 entries = read.map_err(|error| differs(error.to_string()))?;
                 self.checker.catalog_shown(path, read_point, &entries)?;
@@ -220,31 +220,31 @@ impl World {
     }
 
     /// Copies that their nodes do not have, or do not vouch for, and all of them for long enough.
-    fn lost_in_the_end(&self, record: &VolumeRecord) -> Lost {
-        let members = record.groups.iter().flat_map(GroupRecord::all_members);
+    fn lost_in_the_end(&self, descriptor: &VolumeDescriptor) -> Lost {
+        let members = descriptor.groups.iter().flat_map(GroupDescriptor::all_members);
         let lost = members.filter(|member| self.copy(member).is_none_or(|copy| !copy.vouches()));
         let copies: BTreeSet<SegmentId> = lost.map(|member| member.segment).collect();
         let overdue = copies.clone();
         Lost { copies, overdue }
     }
 
-    fn copy(&self, member: &MemberRecord) -> Option<&Segment> {
+    fn copy(&self, member: &MemberDescriptor) -> Option<&Segment> {
         self.nodes[node_named(&member.node)].segments.get(&member.segment)
     }
 
     /// No group has lost its write quorum for good that whoever opens the volume could give another one.
     fn nobody_can_be_helped(&self) -> Result<(), Violation> {
-        let record = self.metadata.newest();
-        let short = short_groups(record, |member| {
+        let descriptor = self.metadata.newest();
+        let short = short_groups(descriptor, |member| {
             self.copy(member)
                 .is_some_and(|copy| copy.vouches() && !copy.is_copying())
         });
         // What new copies would be called does not matter: nobody makes them.
         let mut names = 0;
         let plan = outright(
-            record,
+            descriptor,
             &self.storage_nodes(),
-            &self.lost_in_the_end(record),
+            &self.lost_in_the_end(descriptor),
             &short,
             || {
                 names += 1;

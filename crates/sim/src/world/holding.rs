@@ -7,13 +7,13 @@ use std::time::Duration;
 use quorum::Membership;
 use segment::Segment;
 use units::{Epoch, GroupId, Lsn, SegmentId, SegmentKind};
+use volume::descriptor::MemberDescriptor;
 use volume::fleet::{ControlReport, Fleet, Identities, Pace, SegmentReport};
 use volume::holder::{Holder, HolderEffect, Notice, WriterStanding};
 use volume::membership::Outcome;
 use volume::placement::StorageNode;
-use volume::record::MemberRecord;
 use volume::rescue::Rescue;
-use volume::{Opening, Shipper, ShipperEffect, VolumeRecord};
+use volume::{Opening, Shipper, ShipperEffect, VolumeDescriptor};
 use wire_format::{Member, Request};
 
 use crate::Broken;
@@ -70,22 +70,22 @@ impl World {
     }
 
     /// For a reign that has just begun.
-    pub(crate) fn new_holding(&mut self, epoch: Epoch, record: VolumeRecord) -> Box<Holding> {
+    pub(crate) fn new_holding(&mut self, epoch: Epoch, descriptor: VolumeDescriptor) -> Box<Holding> {
         let mut copies = BTreeMap::new();
-        for group in &record.groups {
-            let members: Vec<Member> = group.all_members().iter().map(MemberRecord::member).collect();
+        for group in &descriptor.groups {
+            let members: Vec<Member> = group.all_members().iter().map(MemberDescriptor::member).collect();
             copies.insert(GroupId::from_raw(group.group), full_copies(&members));
         }
         let identities = Identities::from_seed(self.new_identity().bytes());
-        let holder = Holder::new(epoch, record, self.pace(), identities);
+        let holder = Holder::new(epoch, descriptor, self.pace(), identities);
         Box::new(Holding { holder, copies })
     }
 
     /// For an opening that has just begun.
-    pub(crate) fn new_rescue(&mut self, opening: &mut Opening, record: VolumeRecord) -> Box<Rescue> {
+    pub(crate) fn new_rescue(&mut self, opening: &mut Opening, descriptor: VolumeDescriptor) -> Box<Rescue> {
         self.ask_fleet();
         let identities = Identities::from_seed(self.new_identity().bytes());
-        let mut rescue = Rescue::new(self.now, record, self.pace(), identities);
+        let mut rescue = Rescue::new(self.now, descriptor, self.pace(), identities);
         for group in rescue.groups(self.now, &mut self.fleet) {
             // No copy is connected yet, so that there is nothing to do at once.
             opening.look_at(group, &mut Vec::new());
@@ -200,7 +200,7 @@ impl World {
             .try_for_each(|effect| self.perform_holding(at, effect))
     }
 
-    /// What became of a change of the record.
+    /// What became of a change of the descriptor.
     pub(crate) fn swapped(&mut self, at: usize, is_swapped: bool) -> Result<(), Violation> {
         self.step_holder(at, |holder, fleet, effects| holder.swapped(is_swapped, fleet, effects))
     }
@@ -244,12 +244,12 @@ impl World {
         let holding = writer.holding.as_mut().expect("the effect is its holder's");
         match effect {
             HolderEffect::Call { node, request } => self.call_for_holder(at, &node, request)?,
-            HolderEffect::Swap(record) => {
-                let has_new_group = holding.holder.record().groups.len() < record.groups.len();
+            HolderEffect::Swap(descriptor) => {
+                let has_new_group = holding.holder.descriptor().groups.len() < descriptor.groups.len();
                 if has_new_group && self.broken == Some(Broken::StripesBeforeRecord) {
                     return self.swapped(at, true);
                 }
-                self.ask_to_swap(at, record);
+                self.ask_to_swap(at, descriptor);
             }
             HolderEffect::Count {
                 group,
@@ -318,12 +318,12 @@ impl World {
     }
 
     /// How many groups of a record have other copies than an opening found.
-    pub(crate) fn rebuilt_by(&self, at: usize, record: &VolumeRecord) -> u64 {
+    pub(crate) fn rebuilt_by(&self, at: usize, descriptor: &VolumeDescriptor) -> u64 {
         let before = self.writers[at]
             .rescue
             .iter()
-            .flat_map(|rescue| &rescue.record().groups);
-        let rebuilt = before.zip(&record.groups).filter(|(before, now)| before != now);
+            .flat_map(|rescue| &rescue.descriptor().groups);
+        let rebuilt = before.zip(&descriptor.groups).filter(|(before, now)| before != now);
         rebuilt.count() as u64
     }
 }

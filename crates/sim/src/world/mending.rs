@@ -40,7 +40,7 @@ struct JournalJob {
     batches: BTreeMap<LostBatch, EncodedBatch>,
     /// Peers that did not have the next one, and whether one of them has let it go.
     refused: usize,
-    let_go: bool,
+    discarded: bool,
 }
 
 /// The mending of a segment's layers.
@@ -60,7 +60,7 @@ enum Job {
     Journal(JournalJob),
     Layers(LayersJob),
     /// What the journal lost is forgotten once that is synced.
-    LetGo,
+    Forgo,
     /// The segment has its vote again once that is synced.
     Vote {
         segment: SegmentId,
@@ -169,7 +169,7 @@ impl World {
                     wanted,
                     batches: BTreeMap::new(),
                     refused: 0,
-                    let_go: false,
+                    discarded: false,
                 }));
                 self.go_on_mending(at);
             }
@@ -248,7 +248,7 @@ impl World {
                     segment.claims(lost.position).then(|| segment.sources())
                 };
                 while job.wanted.pop_if(|lost| sources(lost).is_none()).is_some() {
-                    (job.refused, job.let_go) = (0, false);
+                    (job.refused, job.discarded) = (0, false);
                 }
                 if self.broken == Some(Broken::LostLogLeftOut) {
                     job.wanted.clear();
@@ -258,11 +258,11 @@ impl World {
                 };
                 let sources = sources(&lost).expect("what nobody claims to have is not wanted");
                 let Some(peer) = sources.peers.get(job.refused).cloned() else {
-                    if !job.let_go {
+                    if !job.discarded {
                         return self.mend_later(at, None);
                     }
-                    node.mender.job = Some(Job::LetGo);
-                    return self.tell_segment(at, lost.segment, MendStep::LetGo(lost.position));
+                    node.mender.job = Some(Job::Forgo);
+                    return self.tell_segment(at, lost.segment, MendStep::Forgo(lost.position));
                 };
                 let request = sources.batch_of(&peer, lost.position);
                 (peer, request)
@@ -280,7 +280,7 @@ impl World {
                 let request = job.needs.versions_of(&peer, from, BYTES_MAX);
                 (peer, request)
             }
-            Some(Job::LetGo | Job::Vote { .. }) | None => return,
+            Some(Job::Forgo | Job::Vote { .. }) | None => return,
         };
         self.ask_for_lost(at, &peer, request);
     }
@@ -317,7 +317,7 @@ impl World {
                 let given = match response {
                     Some(Response::Batches(given)) => given,
                     Some(Response::Refused(Refusal::LogCollected { .. })) => {
-                        job.let_go = true;
+                        job.discarded = true;
                         Vec::new()
                     }
                     _ => Vec::new(),
@@ -326,7 +326,7 @@ impl World {
                 let is_it = |lost: &mut LostBatch| given.find(|batch| batch.batch().position() == lost.position);
                 match job.wanted.last_mut().and_then(is_it) {
                     Some(batch) => {
-                        (job.refused, job.let_go) = (0, false);
+                        (job.refused, job.discarded) = (0, false);
                         job.batches.extend(job.wanted.pop().map(|lost| (lost, batch)));
                     }
                     None => job.refused += 1,
@@ -349,7 +349,7 @@ impl World {
                     job.refused += 1;
                 }
             },
-            Job::LetGo | Job::Vote { .. } => {}
+            Job::Forgo | Job::Vote { .. } => {}
         }
         self.nodes[at].mender.job = Some(job);
         self.go_on_mending(at);
@@ -377,7 +377,7 @@ impl World {
             }
             Some(Job::Vote { .. }) if kept => self.mended += 1,
             Some(Job::Layers(LayersJob { segment, .. }) | Job::Vote { segment }) => self.mend_later(at, Some(segment)),
-            Some(Job::LetGo) => self.mend_later(at, None),
+            Some(Job::Forgo) => self.mend_later(at, None),
             Some(Job::Journal(_)) | None => {}
         }
     }

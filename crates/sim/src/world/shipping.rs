@@ -70,7 +70,7 @@ impl World {
         let flush = Flush {
             previous: writer.last,
             boundary: writer.boundary,
-            groups: std::iter::once(GroupId::FIRST).chain(others_named).collect(),
+            groups: std::iter::once(GroupId::LEAD).chain(others_named).collect(),
             logged,
         };
         self.checker.flushed(position, flush);
@@ -81,7 +81,7 @@ impl World {
                 Some(Broken::BoundaryIgnored) => end,
                 _ => writer.boundary,
             },
-            first,
+            lead: first,
             others,
             marks: marks(position),
             written_at_us,
@@ -111,7 +111,7 @@ impl World {
         let mut route = layout.look(&record, &mut entries);
         let takes_away = matches!(record.changes[..], [Change::Truncate(_) | Change::Drop]);
         if takes_away && self.broken == Some(Broken::TruncationForgotten) {
-            route.retain(|(group, _)| *group == GroupId::FIRST);
+            route.retain(|(group, _)| *group == GroupId::LEAD);
         }
         entries.push(record.entry());
         (Logged { record, entries }, route)
@@ -164,7 +164,7 @@ fn shares(item: Item, route: &Route) -> (Share, Vec<(GroupId, Share)>) {
             let touches = elsewhere.clone();
             share.elsewhere.push(Elsewhere { end, touches });
         }
-        if *group == GroupId::FIRST {
+        if *group == GroupId::LEAD {
             first = share;
         } else {
             others.push((*group, share));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use units::{Epoch, Lsn, Position, SegmentId};
 use volume::rescue::Rescue;
-use volume::{Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperLimits, VolumeRecord};
+use volume::{Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperLimits, VolumeDescriptor};
 use wire_format::Item;
 use wire_format::message::Response;
 
@@ -83,7 +83,7 @@ pub(crate) struct Writer {
     pub(crate) layout: Option<Layout>,
     /// What it does for groups without a write quorum, while it opens the volume.
     pub(crate) rescue: Option<Box<Rescue>>,
-    /// What it does with the record, while it writes.
+    /// What it does with the descriptor, while it writes.
     pub(crate) holding: Option<Box<Holding>>,
     /// The life of the metadata store that it took its epoch in.
     pub(crate) metadata_life: u64,
@@ -246,7 +246,10 @@ impl World {
             return if ticks { self.rescue(at) } else { Ok(()) };
         };
         self.writers[at].stage = Stage::Over;
-        if !matches!(error, OpeningError::RecordOutdated { .. } | OpeningError::Groups { .. }) {
+        if !matches!(
+            error,
+            OpeningError::DescriptorOutdated { .. } | OpeningError::Groups { .. }
+        ) {
             return Ok(());
         }
         if self.metadata.went_back() {
@@ -264,13 +267,13 @@ impl World {
             }
             match effect {
                 OpeningEffect::Send { segment, request } => self.send(at, segment, request),
-                OpeningEffect::CompareAndSwap(record) => {
-                    let record = match self.broken {
-                        Some(Broken::BranchOffByOne) => broken::branched_too_low(record),
-                        Some(Broken::NewListFenced) => broken::with_groups_of(record, self.metadata.newest()),
-                        _ => record,
+                OpeningEffect::CompareAndSwap(descriptor) => {
+                    let descriptor = match self.broken {
+                        Some(Broken::BranchOffByOne) => broken::branched_too_low(descriptor),
+                        Some(Broken::NewListFenced) => broken::with_groups_of(descriptor, self.metadata.newest()),
+                        _ => descriptor,
                     };
-                    self.ask_to_swap(at, record);
+                    self.ask_to_swap(at, descriptor);
                 }
                 OpeningEffect::Connect(_, members) => {
                     let segments = self.connected_of(at, &members);
@@ -288,7 +291,7 @@ impl World {
     }
 
     /// A swap is on its way to the store.
-    pub(crate) fn ask_to_swap(&mut self, at: usize, record: VolumeRecord) {
+    pub(crate) fn ask_to_swap(&mut self, at: usize, descriptor: VolumeDescriptor) {
         let late = self.strikes(Fault::MetadataLate, 100);
         let pause = match late {
             true => self.random.millis(5, 600),
@@ -297,12 +300,12 @@ impl World {
         if late {
             self.note(Fault::MetadataLate, None);
         }
-        let record = Box::new(record);
-        self.schedule(self.now() + pause, Event::Swap { writer: at, record });
+        let descriptor = Box::new(descriptor);
+        self.schedule(self.now() + pause, Event::Swap { writer: at, descriptor });
     }
 
     /// The swap reaches the store, or is lost on the way there or back.
-    pub(crate) fn swap(&mut self, at: usize, record: &VolumeRecord) -> Result<(), Violation> {
+    pub(crate) fn swap(&mut self, at: usize, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
         let writer = &self.writers[at];
         if writer.metadata_life != self.metadata.life {
             return Ok(());
@@ -312,18 +315,18 @@ impl World {
         if lost {
             self.note(Fault::SwapLost, None);
         }
-        let swapped = !lost && self.metadata.compare_and_swap(epoch, revision, record);
+        let swapped = !lost && self.metadata.compare_and_swap(epoch, revision, descriptor);
         if swapped {
             if self.metadata.went_back() {
                 let what = format!("{epoch:?} opened the volume with an old copy of the metadata store");
                 return Err(Promise::RecordLeads.broken(what));
             }
             self.writers[at].revision = self.metadata.revision();
-            let path = record.path().expect("whoever changes the record keeps its path");
+            let path = descriptor.path().expect("whoever changes the record keeps its path");
             self.checker.recorded(&path)?;
-            self.grouped(record)?;
+            self.grouped(descriptor)?;
         }
-        // Without an answer the record is read again, and that decides.
+        // Without an answer the descriptor is read again, and that decides.
         let unknown = !lost && self.strikes(Fault::OutcomeUnknown, 100);
         if unknown {
             self.note(Fault::OutcomeUnknown, None);
@@ -331,7 +334,7 @@ impl World {
         let event = if lost || unknown {
             Event::ReadAgain {
                 writer: at,
-                record: Box::new(record.clone()),
+                descriptor: Box::new(descriptor.clone()),
             }
         } else {
             Event::News {
@@ -344,12 +347,12 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn read_again(&mut self, at: usize, record: &VolumeRecord) -> Result<(), Violation> {
+    pub(crate) fn read_again(&mut self, at: usize, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
         let writer = &self.writers[at];
         let (epoch, revision) = (writer.epoch, writer.revision);
-        let swapped = self.broken == Some(Broken::UnknownSwapBelieved) || self.metadata.holds(epoch, record);
+        let swapped = self.broken == Some(Broken::UnknownSwapBelieved) || self.metadata.holds(epoch, descriptor);
         if !swapped && self.metadata.is_unchanged(epoch, revision) && writer.alive() {
-            self.ask_to_swap(at, record.clone());
+            self.ask_to_swap(at, descriptor.clone());
             return Ok(());
         }
         self.tell(at, News::Swapped(swapped))
@@ -378,8 +381,8 @@ impl World {
             retained_bytes_max: 200 + self.random.below(20) * 200,
         };
         let (last, branch) = (opened.last, opened.branch);
-        self.rebuilt += self.rebuilt_by(at, &opened.record);
-        let holding = self.new_holding(opened.path.epoch(), opened.record.clone());
+        self.rebuilt += self.rebuilt_by(at, &opened.descriptor);
+        let holding = self.new_holding(opened.path.epoch(), opened.descriptor.clone());
         let shipper = Shipper::of(opened, limits);
         let writer = &mut self.writers[at];
         writer.holding = Some(holding);

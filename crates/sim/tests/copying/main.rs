@@ -181,7 +181,7 @@ impl World {
         let request = Request::CreateSegment {
             volume: VOLUME,
             engine: Toy.id(),
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             segment: id(node),
             kind: units::SegmentKind::Full,
             epoch: self.path.epoch(),
@@ -248,12 +248,12 @@ impl World {
         };
         let batch = EncodedBatch::new(Batch {
             volume: VOLUME,
-            group: GroupId::FIRST,
+            group: GroupId::LEAD,
             epoch: end.epoch,
             end: end.lsn,
             previous: self.last,
             header: Some(FlushHeader {
-                groups: vec![GroupId::FIRST],
+                groups: vec![GroupId::LEAD],
                 boundary: end.lsn,
                 written_at_us: 0,
                 marks: Bytes::new(),

@@ -69,11 +69,11 @@ impl World {
             durable: horizon.durable,
             floor: horizon.floor,
             recycle_through,
-            let_go: horizon.let_go,
+            discarded: horizon.discarded,
         };
         let store = node.store.as_ref().expect("it runs");
         store.set_horizon(id(at), horizon);
-        store.let_journal_go(id(at), segment.journal_unneeded_through());
+        store.release_journal(id(at), segment.journal_unneeded_through());
         self.perform(at, effects);
     }
 

@@ -13,7 +13,7 @@ impl World {
                         self.connect(at, member.segment)?;
                     }
                 }
-                OpeningEffect::CompareAndSwap(record) => self.swap(at, record)?,
+                OpeningEffect::CompareAndSwap(descriptor) => self.swap(at, descriptor)?,
                 OpeningEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
                 OpeningEffect::Opened(opened) => {
                     self.is_whole(opened.last)?;
@@ -29,12 +29,12 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn swap(&mut self, at: usize, record: VolumeRecord) -> Result<(), String> {
+    pub(super) fn swap(&mut self, at: usize, descriptor: VolumeDescriptor) -> Result<(), String> {
         let writer = &self.writers[at];
         let swapped = writer.epoch == self.epoch && writer.revision == self.revision;
         if swapped {
             self.revision += 1;
-            let path = record.path().expect("an opener extends a path");
+            let path = descriptor.path().expect("an opener extends a path");
             for (epoch, durable) in &self.acknowledged {
                 if !path.sees(Position::new(*epoch, *durable)) {
                     return Err(format!(
@@ -44,7 +44,7 @@ impl World {
                 }
             }
             self.opened.insert(path.epoch(), path);
-            self.record = record;
+            self.descriptor = descriptor;
         }
         let mut effects = Vec::new();
         if let Stage::Opening(opening) = &mut self.writers[at].stage

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use segment::{Effect, Read, Segment};
 use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
-use volume::record::{GroupRecord, MemberRecord};
+use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::{
-    FlushParts, GroupMembers, Opening, OpeningEffect, Share, Shipper, ShipperEffect, ShipperLimits, VolumeRecord,
+    FlushParts, GroupMembers, Opening, OpeningEffect, Share, Shipper, ShipperEffect, ShipperLimits, VolumeDescriptor,
     creation,
 };
 use wire_format::message::{Request, Response};
@@ -63,9 +63,9 @@ fn group_of(segment: SegmentId) -> u32 {
     u32::from(segment.bytes()[0] / 16)
 }
 
-fn record() -> VolumeRecord {
+fn descriptor() -> VolumeDescriptor {
     let members = |group: u32| {
-        let member = |copy: u8| MemberRecord {
+        let member = |copy: u8| MemberDescriptor {
             segment: id(group, copy),
             node: format!("storage-{}", copy + 1),
             address: String::new(),
@@ -74,14 +74,14 @@ fn record() -> VolumeRecord {
         };
         (0..COPIES).map(member).collect::<Vec<_>>()
     };
-    let mut record = creation::record(VolumeId::from_bytes([7; 16]), EngineId::POSTGRESQL_15, members(0));
-    record.groups.extend((1..GROUPS).map(|group| GroupRecord {
+    let mut descriptor = creation::descriptor(VolumeId::from_bytes([7; 16]), EngineId::POSTGRESQL_15, members(0));
+    descriptor.groups.extend((1..GROUPS).map(|group| GroupDescriptor {
         group,
         membership_version: 1,
         members: members(group),
         joining: None,
     }));
-    record
+    descriptor
 }
 
 enum Stage {
@@ -121,7 +121,7 @@ struct World {
     random: Random,
     broken: Option<Broken>,
     now: Duration,
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     epoch: Epoch,
     revision: u64,
     copies: BTreeMap<SegmentId, Copy>,
@@ -144,23 +144,30 @@ const LIMITS: ShipperLimits = ShipperLimits {
 
 impl World {
     fn new(seed: u64, broken: Option<Broken>) -> World {
-        let record = record();
-        let path = record.path().expect("a new volume has one timeline");
+        let descriptor = descriptor();
+        let path = descriptor.path().expect("a new volume has one timeline");
         let mut copies = BTreeMap::new();
-        for group in &record.groups {
+        for group in &descriptor.groups {
             for member in &group.members {
-                let request = volume::growth::create_segment(&record, &path, group, member.segment);
+                let request = volume::growth::create_segment(&descriptor, &path, group, member.segment);
                 let segment = Segment::create(&request, &mut Vec::new()).expect("a new segment");
                 let held = BTreeMap::new();
                 copies.insert(member.segment, Copy { segment, held });
             }
         }
-        let mut shipper = Shipper::new(record.volume, path, record.members(), Position::ZERO, Lsn::ZERO, LIMITS);
-        for group in &record.groups[1..] {
+        let mut shipper = Shipper::new(
+            descriptor.volume,
+            path,
+            descriptor.members(),
+            Position::ZERO,
+            Lsn::ZERO,
+            LIMITS,
+        );
+        for group in &descriptor.groups[1..] {
             shipper.add_group(GroupMembers {
                 group: GroupId::from_raw(group.group),
                 membership: group.membership(),
-                members: group.members.iter().map(MemberRecord::member).collect(),
+                members: group.members.iter().map(MemberDescriptor::member).collect(),
                 last: Some(Position::ZERO),
             });
         }
@@ -168,7 +175,7 @@ impl World {
             random: Random(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1),
             broken,
             now: Duration::ZERO,
-            record,
+            descriptor,
             epoch: creation::IMPORT_EPOCH,
             revision: 1,
             copies,
@@ -248,7 +255,7 @@ impl World {
     fn new_writer(&mut self) {
         self.epoch = self.epoch.next();
         self.revision += 1;
-        let opening = Opening::new(self.epoch, self.record.clone()).expect("a record with a path");
+        let opening = Opening::new(self.epoch, self.descriptor.clone()).expect("a record with a path");
         self.add_writer(self.epoch, self.revision, Stage::Opening(Box::new(opening)));
     }
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use segment::{Effect, Link, Read, Segment, SegmentState, Taken};
 use units::{EngineId, Epoch, Lsn, Position, SegmentId, VolumeId, Zone};
+use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::membership::{Change, ChangeEffect};
-use volume::record::{GroupRecord, MemberRecord};
 use volume::{
-    FlushParts, Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperEffect, ShipperLimits, VolumeRecord,
+    FlushParts, Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperEffect, ShipperLimits, VolumeDescriptor,
     creation,
 };
 use wire_format::EncodedBatch;
@@ -45,9 +45,9 @@ fn name(id: SegmentId) -> char {
     char::from(id.bytes()[0])
 }
 
-/// A copy, as the record names it. G stands in the zone of E and F.
-pub fn member(name: char) -> MemberRecord {
-    MemberRecord {
+/// A copy, as the descriptor names it. G stands in the zone of E and F.
+pub fn member(name: char) -> MemberDescriptor {
+    MemberDescriptor {
         segment: id(name),
         node: name.to_string(),
         address: String::new(),
@@ -60,16 +60,16 @@ pub fn member(name: char) -> MemberRecord {
 pub struct Store {
     epoch: Epoch,
     revision: u64,
-    pub record: VolumeRecord,
+    pub descriptor: VolumeDescriptor,
 }
 
 impl Store {
-    /// With the record of a volume whose first reign, of epoch 1, is under way.
+    /// With the descriptor of a volume whose first reign, of epoch 1, is under way.
     pub fn new() -> Store {
         Store {
             epoch: creation::IMPORT_EPOCH,
             revision: 1,
-            record: creation::record(
+            descriptor: creation::descriptor(
                 VolumeId::from_bytes([7; 16]),
                 EngineId::POSTGRESQL_15,
                 ALL.chars().map(member).collect(),
@@ -78,21 +78,21 @@ impl Store {
     }
 
     /// An old copy of the store is put back: what happened since, epochs included, it never knew.
-    pub fn go_back(&mut self, epoch: u64, record: VolumeRecord) {
+    pub fn go_back(&mut self, epoch: u64, descriptor: VolumeDescriptor) {
         self.epoch = Epoch::from_raw(epoch);
         self.revision += 1;
-        self.record = record;
+        self.descriptor = descriptor;
     }
 
     /// Group 0's entry.
-    pub fn group(&self) -> &GroupRecord {
-        &self.record.groups[0]
+    pub fn group(&self) -> &GroupDescriptor {
+        &self.descriptor.groups[0]
     }
 
     /// The holder of the epoch changes group 0's entry.
-    pub fn change(&mut self, group: GroupRecord) {
+    pub fn change(&mut self, group: GroupDescriptor) {
         self.revision += 1;
-        self.record = self.record.with_group(group);
+        self.descriptor = self.descriptor.with_group(group);
     }
 
     /// Takes the next epoch, and begins to open the volume.
@@ -102,7 +102,7 @@ impl Store {
         Opener {
             epoch: self.epoch,
             revision: self.revision,
-            opening: Opening::new(self.epoch, self.record.clone()).expect("a record with a path"),
+            opening: Opening::new(self.epoch, self.descriptor.clone()).expect("a record with a path"),
             reached: BTreeSet::new(),
             effects: Vec::new(),
             lies: None,
@@ -125,7 +125,7 @@ pub struct Six(BTreeMap<char, Copy>);
 impl Six {
     pub fn new(store: &Store) -> Six {
         let copy = |name: char| {
-            let request = creation::create_segment(&store.record, id(name)).expect("a record with a path");
+            let request = creation::create_segment(&store.descriptor, id(name)).expect("a record with a path");
             let segment = Segment::create(&request, &mut Vec::new()).expect("a new segment");
             let copy = Copy {
                 state: segment.state(),
@@ -160,7 +160,8 @@ impl Six {
 
     /// A copy in the making: it belongs to nobody's list yet, and has nothing.
     pub fn create_copy(&mut self, store: &Store, name: char) {
-        let request = creation::create_copy(&store.record, store.group(), &member(name)).expect("a record with a path");
+        let request =
+            creation::create_copy(&store.descriptor, store.group(), &member(name)).expect("a record with a path");
         let segment = Segment::create(&request, &mut Vec::new()).expect("a new segment");
         let copy = Copy {
             state: segment.state(),
@@ -310,14 +311,19 @@ impl Writer {
         seconds: u64,
         six: &mut Six,
         store: &Store,
-    ) -> Option<GroupRecord> {
+    ) -> Option<GroupDescriptor> {
         let mut effects = Vec::new();
         change.tick(Duration::from_secs(seconds), &self.shipper.standing(), &mut effects);
         self.perform_change(effects, six, store)
     }
 
-    /// Does what a change asks for, but for the record: what that is to be is the answer.
-    pub fn perform_change(&mut self, effects: Vec<ChangeEffect>, six: &mut Six, store: &Store) -> Option<GroupRecord> {
+    /// Does what a change asks for, but for the descriptor: what that is to be is the answer.
+    pub fn perform_change(
+        &mut self,
+        effects: Vec<ChangeEffect>,
+        six: &mut Six,
+        store: &Store,
+    ) -> Option<GroupDescriptor> {
         let mut asked = None;
         for effect in effects {
             match effect {
@@ -325,7 +331,7 @@ impl Writer {
                 ChangeEffect::Count { membership, members } => {
                     let mut effects = Vec::new();
                     self.shipper
-                        .change_members(units::GroupId::FIRST, membership, members, &mut effects);
+                        .change_members(units::GroupId::LEAD, membership, members, &mut effects);
                     self.perform(effects);
                 }
                 ChangeEffect::Record(group) => asked = Some(group),
@@ -347,11 +353,11 @@ impl Writer {
 
     /// The first writer of the volume, connected to all.
     pub fn first(store: &Store, six: &mut Six) -> Writer {
-        let (volume, path) = (store.record.volume, store.record.path().expect("a path"));
+        let (volume, path) = (store.descriptor.volume, store.descriptor.path().expect("a path"));
         let shipper = Shipper::new(
             volume,
             path,
-            store.record.members(),
+            store.descriptor.members(),
             Position::ZERO,
             Lsn::ZERO,
             Writer::limits(),

@@ -3,8 +3,8 @@
 
 use crate::cast::{ALL, EVERYBODY, Opener, Six, Store, Writer, begin, id, lsn, member};
 use units::Epoch;
+use volume::descriptor::GroupDescriptor;
 use volume::membership::Change;
-use volume::record::GroupRecord;
 use wire_format::message::{Refusal, Request, Response};
 
 /// A volume with `10@1` on all six, F away since then, and its replacement begun: G exists.
@@ -35,21 +35,21 @@ impl Replacing {
         replacing
     }
 
-    /// One step further: both lists count; what the record is to be.
-    fn counted() -> (Replacing, GroupRecord) {
+    /// One step further: both lists count; what the descriptor is to be.
+    fn counted() -> (Replacing, GroupDescriptor) {
         let mut replacing = Replacing::begin();
         let joint = replacing.act(|change, effects| change.created(effects));
         (replacing, joint.expect("both lists"))
     }
 
-    /// One step further: the record says so.
+    /// One step further: the descriptor says so.
     fn joint() -> Replacing {
         let (mut replacing, joint) = Replacing::counted();
-        replacing.record(joint);
+        replacing.descriptor(joint);
         replacing
     }
 
-    fn tick(&mut self, seconds: u64) -> Option<GroupRecord> {
+    fn tick(&mut self, seconds: u64) -> Option<GroupDescriptor> {
         self.writer
             .tick_change(&mut self.change, seconds, &mut self.six, &self.store)
     }
@@ -57,13 +57,13 @@ impl Replacing {
     fn act(
         &mut self,
         act: impl FnOnce(&mut Change, &mut Vec<volume::membership::ChangeEffect>),
-    ) -> Option<GroupRecord> {
+    ) -> Option<GroupDescriptor> {
         let mut effects = Vec::new();
         act(&mut self.change, &mut effects);
         self.writer.perform_change(effects, &mut self.six, &self.store)
     }
 
-    fn record(&mut self, group: GroupRecord) {
+    fn descriptor(&mut self, group: GroupDescriptor) {
         self.store.change(group);
         let next = self.act(|change, effects| change.recorded(true, effects));
         assert!(next.is_none());
@@ -80,7 +80,7 @@ impl Replacing {
         let mut opener = self.store.take();
         opener.reach(&mut self.six, names).expect("nothing stands in its way");
         let opened = opener
-            .record(&mut self.store, &mut self.six)
+            .descriptor(&mut self.store, &mut self.six)
             .expect("nobody took an epoch");
         Writer::after(opened, &mut self.six)
     }
@@ -154,7 +154,7 @@ fn a_copy_is_replaced_while_log_is_written() {
         last.members.iter().filter(|member| member.segment == id('G')).count(),
         1
     );
-    replacing.record(last);
+    replacing.descriptor(last);
     assert!(replacing.six.is_wiped('F'));
     // G's vote is as good as any other.
     replacing.flush("ABCG");
@@ -171,21 +171,21 @@ fn a_copy_that_returns_in_time_stays() {
     let joint = replacing
         .act(|change, effects| change.created(effects))
         .expect("both lists");
-    replacing.record(joint);
+    replacing.descriptor(joint);
     replacing.flush("ABCDE");
     assert!(replacing.tick(1).is_none());
     replacing.writer.reconnect('F');
     replacing.writer.deliver(&mut replacing.six, ALL);
     let last = replacing.tick(2).expect("F has everything");
     assert_eq!(last.members, Store::new().group().members);
-    replacing.record(last);
+    replacing.descriptor(last);
     assert!(replacing.six.is_wiped('G'));
     replacing.flush("ABCF");
     assert_eq!(replacing.writer.shipper.durable(), lsn(30));
 }
 
 /// The writer dies at each step, and whoever opens hears as few as it may: everything acknowledged is there, and the change
-/// goes on where the record stands.
+/// goes on where the descriptor stands.
 #[test]
 fn a_writer_may_die_at_every_step() {
     for step in 0..5 {

@@ -17,7 +17,7 @@ use wire_format::{Batch, EncodedBatch, FlushHeader};
 fn open(store: &mut Store, six: &mut Six, names: &str) -> Opened {
     let mut opener = store.take();
     opener.reach(six, names).expect("nothing stands in its way");
-    opener.record(store, six).expect("nobody took an epoch meanwhile")
+    opener.descriptor(store, six).expect("nobody took an epoch meanwhile")
 }
 
 #[test]
@@ -27,11 +27,11 @@ fn hole_1_a_step_that_is_not_tied_to_what_its_opener_read() {
     second.reach(&mut six, "ABCD").expect("the first to ask");
     let mut third = store.take();
     assert_eq!(second.candidate(), Some(lsn(10)));
-    assert_eq!(second.record(&mut store, &mut six), Err(OpeningError::Conflict));
+    assert_eq!(second.descriptor(&mut store, &mut six), Err(OpeningError::Conflict));
     third.reach(&mut six, "CDEF").expect("a later epoch");
-    let opened = third.record(&mut store, &mut six).expect("it holds the epoch");
+    let opened = third.descriptor(&mut store, &mut six).expect("it holds the epoch");
     assert_eq!((opened.branch, opened.last), (lsn(10), at(1, 10)));
-    assert_eq!(store.record.timelines.len(), 2, "of two who duelled one reigns");
+    assert_eq!(store.descriptor.timelines.len(), 2, "of two who duelled one reigns");
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn hole_2c_a_durable_position_of_a_timeline_that_was_left() {
     assert_eq!(six.segment('A').horizon().durable, at(1, 40));
     // Somebody went back from 40 to 20.
     let epoch = Epoch::from_raw(2);
-    store.record = store.record.opened_by(epoch, lsn(40));
-    store.record.timelines.last_mut().expect("just opened").branch = lsn(20);
+    store.descriptor = store.descriptor.opened_by(epoch, lsn(40));
+    store.descriptor.timelines.last_mut().expect("just opened").branch = lsn(20);
     store.take();
     let opened = open(&mut store, &mut six, "ABCD");
     assert_eq!((opened.branch, opened.last), (lsn(20), at(1, 20)));
@@ -101,8 +101,8 @@ fn hole_2c_believing_a_stale_reigns_durable_position_is_found() {
         writer.flush();
     }
     writer.deliver(&mut six, ALL);
-    store.record = store.record.opened_by(Epoch::from_raw(2), lsn(40));
-    store.record.timelines.last_mut().expect("just opened").branch = lsn(20);
+    store.descriptor = store.descriptor.opened_by(Epoch::from_raw(2), lsn(40));
+    store.descriptor.timelines.last_mut().expect("just opened").branch = lsn(20);
     store.take();
     let mut opener = store.take();
     opener.lies = Some(|promised| promised.durable = Position::new(promised.path.epoch(), lsn(40)));
@@ -114,13 +114,13 @@ fn hole_2c_believing_a_stale_reigns_durable_position_is_found() {
 fn hole_3_a_part_of_a_flush_that_went_elsewhere_is_not_half_recovered() {
     let (mut store, mut six, _) = begin();
     let torn = EncodedBatch::new(Batch {
-        volume: store.record.volume,
-        group: units::GroupId::FIRST,
+        volume: store.descriptor.volume,
+        group: units::GroupId::LEAD,
         epoch: Epoch::from_raw(1),
         end: lsn(20),
         previous: at(1, 10),
         header: Some(FlushHeader {
-            groups: vec![units::GroupId::FIRST, units::GroupId::from_raw(1)],
+            groups: vec![units::GroupId::LEAD, units::GroupId::from_raw(1)],
             boundary: lsn(20),
             written_at_us: 0,
             marks: bytes::Bytes::new(),
@@ -191,7 +191,7 @@ fn hole_6_whoever_was_looked_at_is_fenced() {
     writer.deliver(&mut six, "DEF");
     assert_eq!(writer.shipper.durable(), lsn(10), "too late for a fourth copy");
     opener.reach(&mut six, "C").expect("a fourth promise");
-    let opened = opener.record(&mut store, &mut six).expect("it holds the epoch");
+    let opened = opener.descriptor(&mut store, &mut six).expect("it holds the epoch");
     assert!(matches!(opened.branch, branch if branch == lsn(10) || branch == lsn(20)));
 }
 
@@ -202,7 +202,7 @@ fn hole_11_one_epoch_is_one_stream_of_bytes() {
     writer.deliver(&mut six, "A");
     let cut_differently = EncodedBatch::new(Batch {
         volume: six.segment('A').volume(),
-        group: units::GroupId::FIRST,
+        group: units::GroupId::LEAD,
         epoch: Epoch::from_raw(1),
         end: lsn(20),
         previous: at(1, 15),
@@ -224,7 +224,7 @@ fn hole_11_one_epoch_is_one_stream_of_bytes() {
 }
 
 #[test]
-fn hole_12_nothing_of_a_reign_before_its_record() {
+fn hole_12_nothing_of_a_reign_before_its_descriptor() {
     let (mut store, mut six, mut writer) = begin();
     writer.flush();
     writer.deliver(&mut six, "ABC");
@@ -236,19 +236,19 @@ fn hole_12_nothing_of_a_reign_before_its_record() {
     // It dies here, and leaves nothing but a used-up epoch.
     let opened = open(&mut store, &mut six, "CDEF");
     assert_eq!(opened.branch, lsn(20), "copied to four, it is missed by nobody");
-    let reigns: Vec<u64> = store.record.timelines.iter().map(|one| one.epoch.raw()).collect();
+    let reigns: Vec<u64> = store.descriptor.timelines.iter().map(|one| one.epoch.raw()).collect();
     assert_eq!(reigns, [1, 3]);
 }
 
 #[test]
 fn hole_13_a_metadata_store_from_an_old_copy() {
     let (mut store, mut six, _) = begin();
-    let old_copy = store.record.clone();
+    let old_copy = store.descriptor.clone();
     open(&mut store, &mut six, ALL);
-    store.record = old_copy;
+    store.descriptor = old_copy;
     let outcome = store.take().reach(&mut six, "ABC");
     assert!(
-        matches!(outcome, Err(OpeningError::RecordOutdated { found, .. }) if found == Epoch::from_raw(2)),
+        matches!(outcome, Err(OpeningError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
         "{outcome:?}"
     );
 }
@@ -257,7 +257,7 @@ fn hole_13_a_metadata_store_from_an_old_copy() {
 #[test]
 fn hole_13_an_old_copy_of_the_store_that_hands_out_an_epoch_again() {
     let (mut store, mut six, _) = begin();
-    let old_copy = store.record.clone();
+    let old_copy = store.descriptor.clone();
     let mut writer = Writer::after(open(&mut store, &mut six, "ABCD"), &mut six);
     writer.flush();
     writer.deliver(&mut six, "ABCD");
@@ -266,7 +266,7 @@ fn hole_13_an_old_copy_of_the_store_that_hands_out_an_epoch_again() {
     let mut again = store.take();
     let outcome = again.reach(&mut six, "DEF");
     assert!(
-        matches!(outcome, Err(OpeningError::RecordOutdated { found, .. }) if found == Epoch::from_raw(2)),
+        matches!(outcome, Err(OpeningError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
         "{outcome:?}"
     );
     assert_eq!(again.candidate(), None);
@@ -276,11 +276,11 @@ fn root(path: &Path) -> Path {
     Path::new(path.branches()[..1].to_vec()).expect("the root is a path")
 }
 
-/// The same with the rule broken: copies say only what the record knows already, in their promises or altogether.
+/// The same with the rule broken: copies say only what the descriptor knows already, in their promises or altogether.
 #[test]
 fn hole_13_not_hearing_of_the_own_epoch_is_found() {
     let (mut store, mut six, _) = begin();
-    let old_copy = store.record.clone();
+    let old_copy = store.descriptor.clone();
     let mut writer = Writer::after(open(&mut store, &mut six, "ABCD"), &mut six);
     writer.flush();
     writer.deliver(&mut six, "ABCD");
@@ -289,7 +289,7 @@ fn hole_13_not_hearing_of_the_own_epoch_is_found() {
     again.lies = Some(|promised| promised.path = root(&promised.path));
     let outcome = again.reach(&mut six, ALL);
     assert!(
-        matches!(outcome, Err(OpeningError::RecordOutdated { .. })),
+        matches!(outcome, Err(OpeningError::DescriptorOutdated { .. })),
         "their acknowledgements tell: {outcome:?}"
     );
     store.go_back(1, old_copy);
@@ -420,7 +420,7 @@ fn hole_28_what_a_restarted_node_answers_with_is_synced_first() {
     writer.deliver(&mut six, "A");
     let request = Request::FetchBatches {
         segment: id('A'),
-        path: store.record.path().expect("a path"),
+        path: store.descriptor.path().expect("a path"),
         after: Position::ZERO,
         through: at(1, 20),
         bytes_max: 1 << 20,
@@ -465,8 +465,8 @@ fn a_sleeper_takes_nothing_before_it_knows_the_path() {
     open(&mut store, &mut six, "ABCD");
     let second = open(&mut store, &mut six, "ABCD");
     let batch = EncodedBatch::new(Batch {
-        volume: store.record.volume,
-        group: units::GroupId::FIRST,
+        volume: store.descriptor.volume,
+        group: units::GroupId::LEAD,
         epoch: Epoch::from_raw(3),
         end: lsn(20),
         previous: second.last,

@@ -2,12 +2,12 @@
 //! are at work at once, and none ever learns in time that it was overtaken: it only fails at its compare-and-swap.
 
 use crate::action::Action;
+use crate::descriptor::{Membership, Timeline};
 use crate::mistake::Mistake;
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, FlushSet, LSNS_MAX, Lsn, Seat, Seats};
-use crate::record::{Membership, Timeline};
 
 /// How far an opener has come.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -17,7 +17,7 @@ pub enum Phase {
     Idle,
     /// Steps 2 and 3: it gathers promises with answers.
     Fencing,
-    /// Steps 4 and 5: it brings a write quorum up to the candidate, then changes the record.
+    /// Steps 4 and 5: it brings a write quorum up to the candidate, then changes the descriptor.
     Copying {
         /// The end of the log that will be.
         candidate: Lsn,
@@ -31,7 +31,7 @@ pub enum Phase {
 pub struct Opener {
     /// How far it has come.
     pub phase: Phase,
-    /// What the record said when the epoch was taken: the last opened timeline …
+    /// What the descriptor said when the epoch was taken: the last opened timeline …
     pub parent: Epoch,
     /// … and the membership; once decided, the one that it will record.
     pub membership: Option<Membership>,
@@ -40,10 +40,10 @@ pub struct Opener {
 impl Model {
     /// Everything that openers can do in this state.
     pub(crate) fn opener_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if usize::from(self.configuration.epochs) > state.record.taken.index() + 1 {
+        if usize::from(self.configuration.epochs) > state.descriptor.taken.index() + 1 {
             actions.push(Action::Take);
         }
-        for epoch in Epoch::up_to(state.record.taken) {
+        for epoch in Epoch::up_to(state.descriptor.taken) {
             match state.opener(epoch).phase {
                 Phase::Idle => {}
                 Phase::Fencing => {
@@ -62,14 +62,14 @@ impl Model {
         }
     }
 
-    /// Step 1: take the next epoch and read the record.
+    /// Step 1: take the next epoch and read the descriptor.
     pub(crate) fn take_epoch(&self, state: &mut State) {
-        let parent = state.record.last_opened();
-        state.record.taken = state.record.taken.next();
-        *state.opener_mut(state.record.taken) = Opener {
+        let parent = state.descriptor.last_opened();
+        state.descriptor.taken = state.descriptor.taken.next();
+        *state.opener_mut(state.descriptor.taken) = Opener {
             phase: Phase::Fencing,
             parent,
-            membership: Some(state.record.membership),
+            membership: Some(state.descriptor.membership),
         };
     }
 
@@ -136,7 +136,7 @@ impl Model {
         let counts = |flush: &Flush| flush.epoch == parent || self.mistake == Some(Mistake::DurableLsnOfAnyEpoch);
         let announced = answered.iter().filter(counts);
         let announced = announced.map(|flush| state.writer(flush.epoch).announced_with(flush.lsn));
-        announced.fold(state.record.branch(parent), Lsn::max)
+        announced.fold(state.descriptor.branch(parent), Lsn::max)
     }
 
     /// Whether some answer names group 1 above what is known to be durable: then it is fenced in the same way.
@@ -212,7 +212,7 @@ impl Model {
         if let Some((leaving, coming)) = replaced {
             *state.segment_mut(coming) = Segment::born(epoch);
             let list = state.opener_membership(epoch).current.with_replaced(leaving, coming);
-            state.opener_mut(epoch).membership = Some(Membership::settled(list));
+            state.opener_mut(epoch).membership = Some(Membership::with_one_list(list));
         }
     }
 
@@ -249,7 +249,7 @@ impl Model {
         let before = actions.len();
         let mut newest = None;
         for lsn in Lsn::ZERO.up_to(through) {
-            let mut flush = state.record.flush_at(timeline, lsn);
+            let mut flush = state.descriptor.flush_at(timeline, lsn);
             if self.mistake == Some(Mistake::CandidateOfAnyEpoch) {
                 let taken_for_it = epoch.below().map(|epoch| Flush { epoch, lsn });
                 let there = |flush: &Flush| state.segments.iter().any(|segment| segment.held.contains(*flush));
@@ -299,14 +299,14 @@ impl Model {
 
     fn open_actions(&self, state: &State, epoch: Epoch, candidate: Lsn, actions: &mut Vec<Action>) {
         // The compare-and-swap: by the holder of the taken epoch, on what it read. If it is refused, nothing happens.
-        let unchanged = state.record.taken == epoch || self.mistake == Some(Mistake::NoCheckOfRecord);
+        let unchanged = state.descriptor.taken == epoch || self.mistake == Some(Mistake::NoCheckOfRecord);
         if !unchanged || !self.is_copied(state, epoch, candidate) {
             return;
         }
         actions.push(Action::Open { epoch, back_to: None });
         if self.configuration.backtrack {
             let parent = state.opener(epoch).parent;
-            for (timeline, opened) in state.record.opened() {
+            for (timeline, opened) in state.descriptor.opened() {
                 let end = if timeline == parent {
                     Some(candidate)
                 } else {
@@ -330,17 +330,17 @@ impl Model {
         let Phase::Copying { candidate, .. } = phase else {
             unreachable!("only enabled once there is a candidate")
         };
-        if let Some(left) = &mut state.record.timelines[parent.index()] {
+        if let Some(left) = &mut state.descriptor.timelines[parent.index()] {
             left.end = Some(candidate);
         }
         let (parent, branch) = back_to.unwrap_or((parent, candidate));
-        state.record.timelines[epoch.index()] = Some(Timeline {
+        state.descriptor.timelines[epoch.index()] = Some(Timeline {
             parent,
             branch,
             end: None,
             backtracks: back_to.is_some(),
         });
-        state.record.membership = membership;
+        state.descriptor.membership = membership;
         if back_to.is_some() {
             // What was complete on the timeline that was left says nothing about the one that begins.
             for segment in &mut state.segments {

@@ -157,7 +157,7 @@ impl Model {
         let in_every_flush = self.configuration.in_group_0(seat);
         let mut complete = Lsn::ZERO;
         for lsn in Lsn::ZERO.up_to(through) {
-            let flush = state.record.flush_at(timeline, lsn);
+            let flush = state.descriptor.flush_at(timeline, lsn);
             if !in_every_flush && !state.wide.contains(flush) {
                 continue;
             }

@@ -3,10 +3,10 @@
 
 use crate::action::Action;
 use crate::configuration::Configuration;
+use crate::descriptor::Membership;
 use crate::mistake::Mistake;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, LSNS_MAX, Lsn};
-use crate::record::Membership;
 
 /// What a writer remembers, apart from the replies of the segments.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -53,7 +53,7 @@ impl Writer {
 impl Model {
     /// Everything that writers can do in this state, and what their messages can.
     pub(crate) fn writer_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for (epoch, timeline) in state.record.opened() {
+        for (epoch, timeline) in state.descriptor.opened() {
             let writer = state.writer(epoch);
             let last = timeline.branch.plus(self.configuration.flushes_of(epoch));
             if writer.sent < last {
@@ -93,9 +93,9 @@ impl Model {
     pub(crate) fn send(&self, state: &mut State, epoch: Epoch, wide: bool) {
         let lsn = state.writer(epoch).sent.next();
         if wide && !self.has_used_group_1(state, epoch) {
-            let branch = state.record.branch(epoch);
+            let branch = state.descriptor.branch(epoch);
             let shown = self.answered(state, epoch, self.configuration.group_1());
-            let visible = shown.intersection(state.record.history(epoch, branch));
+            let visible = shown.intersection(state.descriptor.history(epoch, branch));
             let linked = visible.iter().map(|flush| flush.lsn).max().unwrap_or_default();
             state.writer_mut(epoch).misled = linked != state.last_wide(epoch, branch);
             for seat in self.configuration.group_1().iter() {
@@ -141,7 +141,7 @@ impl Model {
             return false;
         }
         let last = state.last_wide(epoch, lsn);
-        last <= state.record.branch(epoch) || write <= self.configuration.group_1().count_among(complete(last))
+        last <= state.descriptor.branch(epoch) || write <= self.configuration.group_1().count_among(complete(last))
     }
 
     pub(crate) fn acknowledge(&self, state: &mut State, epoch: Epoch) {

@@ -6,11 +6,11 @@ use quorum::Membership;
 use units::{GroupId, Zone};
 use wire_format::{Member, Request};
 
+use crate::descriptor::VolumeDescriptor;
 use crate::heat::HeatMove;
 use crate::membership::{ChangeProgress, Outcome};
 use crate::opened::GroupMembers;
 use crate::placement::Wish;
-use crate::record::VolumeRecord;
 
 /// What the shell has to do, in this order.
 #[derive(Debug)]
@@ -22,9 +22,9 @@ pub enum HolderEffect {
         /// What it is asked.
         request: Request,
     },
-    /// Make this the record, and report the outcome to [`Holder::swapped`](super::Holder::swapped). If the metadata store does not
-    /// tell the outcome, the shell reads the record again until it knows.
-    Swap(VolumeRecord),
+    /// Make this the descriptor, and report the outcome to [`Holder::swapped`](super::Holder::swapped). If the metadata store does not
+    /// tell the outcome, the shell reads the descriptor again until it knows.
+    Swap(VolumeDescriptor),
     /// Have the shipper count so from now on.
     Count {
         /// In this group.
@@ -36,7 +36,7 @@ pub enum HolderEffect {
     },
     /// Have the shipper connect to a group's copies: without them no change of the group comes to an end.
     Wake(GroupId),
-    /// The record names one more group: the shipper takes it on, and it gets stripes.
+    /// The descriptor names one more group: the shipper takes it on, and it gets stripes.
     AddGroup(GroupMembers),
     /// Tell the control process what is left of an operator's order for a node.
     Wish {
@@ -77,7 +77,7 @@ pub enum Notice {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Abdication {
     /// A swap failed.
-    #[error("the volume's record was changed by somebody else")]
+    #[error("the volume's descriptor was changed by somebody else")]
     Superseded,
     /// Only an opening can give this group a write quorum again.
     #[error("group {} has lost its write quorum for good: it gets new copies while the volume is opened anew", .0.raw())]

@@ -1,4 +1,4 @@
-//! The volume gets another group before those that it has are full: six segments first, then the record, then stripes.
+//! The volume gets another group before those that it has are full: six segments first, then the descriptor, then stripes.
 //!
 //! No commit waits for that, or for a failure of it: log goes to the groups that there are, beyond their size if it has to.
 
@@ -9,10 +9,10 @@ use units::{GroupId, SegmentId};
 
 use super::effect::{HolderEffect, Notice};
 use super::{Amendment, Holder};
+use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 use crate::fleet::Fleet;
 use crate::growth;
 use crate::opened::GroupMembers;
-use crate::record::{GroupRecord, MemberRecord};
 
 const HAS_PATH: &str = "the volume was opened along its path";
 
@@ -20,7 +20,7 @@ const HAS_PATH: &str = "the volume was opened along its path";
 #[derive(Default, Debug)]
 pub(super) struct Growth {
     /// The group that is being made, or was tried last: an attempt that is repeated finds the segments that were made.
-    group: Option<GroupRecord>,
+    group: Option<GroupDescriptor>,
     step: Step,
     /// When the attempt is given up, or the next one may begin.
     deadline: Duration,
@@ -71,14 +71,14 @@ impl Holder {
         // Without the control process no group could be recorded either.
         let Some(nodes) = fleet.nodes(now) else { return };
         let fresh = || std::array::from_fn(|_| self.identities.draw());
-        let Some(group) = growth::next_group(&self.record, nodes, self.growth.group.as_ref(), fresh) else {
+        let Some(group) = growth::next_group(&self.descriptor, nodes, self.growth.group.as_ref(), fresh) else {
             let why = "not every zone has two storage nodes that can take a copy: alive, with room, and not to be drained or replaced";
             return self.postpone_group(now, why.to_owned(), effects);
         };
-        let path = self.record.path().expect(HAS_PATH);
+        let path = self.descriptor.path().expect(HAS_PATH);
         effects.extend(group.members.iter().map(|member| HolderEffect::Call {
             node: member.node.clone(),
-            request: growth::create_segment(&self.record, &path, &group, member.segment),
+            request: growth::create_segment(&self.descriptor, &path, &group, member.segment),
         }));
         let missing = group.members.iter().map(|member| (member.segment, member.node.clone()));
         self.growth.step = Step::Creating(missing.collect());
@@ -104,13 +104,13 @@ impl Holder {
         }
     }
 
-    pub(super) fn new_group_recorded(&mut self, entry: &GroupRecord, effects: &mut Vec<HolderEffect>) {
+    pub(super) fn new_group_recorded(&mut self, entry: &GroupDescriptor, effects: &mut Vec<HolderEffect>) {
         self.growth = Growth::default();
         effects.push(HolderEffect::AddGroup(GroupMembers {
             group: GroupId::from_raw(entry.group),
             membership: entry.membership(),
-            members: entry.members.iter().map(MemberRecord::member).collect(),
-            last: Some(self.record.path().expect(HAS_PATH).start()),
+            members: entry.members.iter().map(MemberDescriptor::member).collect(),
+            last: Some(self.descriptor.path().expect(HAS_PATH).start()),
         }));
     }
 }

@@ -8,11 +8,11 @@ use units::{GroupId, SegmentId};
 use super::effect::{Abdication, HolderEffect, Notice};
 use super::{Amendment, Holder, WriterStanding};
 use crate::creation;
+use crate::descriptor::MemberDescriptor;
 use crate::fleet::Fleet;
 use crate::membership::{Change, ChangeEffect, Outcome};
 use crate::outright::{outright, seems_useful, short_groups};
 use crate::placement::{self, Lost, Replacement, StorageNode, Wish, is_wished_away};
-use crate::record::MemberRecord;
 use crate::shipper::CopyStanding;
 
 /// Copies that are being made at once.
@@ -60,7 +60,7 @@ impl Holder {
         standing: &WriterStanding<'_>,
         effects: &mut Vec<HolderEffect>,
     ) {
-        let lost = fleet.find_lost(now, &self.record);
+        let lost = fleet.find_lost(now, &self.descriptor);
         let Some(report) = &fleet.control else { return };
         self.resume_changes(&report.nodes, effects);
         self.call_off_changes(&report.nodes, &lost);
@@ -68,7 +68,7 @@ impl Holder {
         let Some(nodes) = fleet.nodes(now) else { return };
         self.withdraw_fulfilled_wishes(nodes, effects);
         let hopeless = self.find_hopeless_groups(nodes, &lost, standing, effects);
-        let plan = placement::plan(&self.record, nodes, &lost);
+        let plan = placement::plan(&self.descriptor, nodes, &lost);
         let known = std::mem::take(&mut self.without_spare);
         for (group, node, zone) in plan.without_spare {
             self.without_spare.insert(node.clone());
@@ -87,11 +87,14 @@ impl Holder {
         let Some(limits) = report.heat.as_ref().filter(|_| is_calm) else {
             return;
         };
-        let segments = fleet.segments_of(self.record.volume);
+        let segments = fleet.segments_of(self.descriptor.volume);
         let bytes = segments
             .map(|(_, segment, report)| (segment, report.layer_bytes))
             .collect();
-        if let Some(chosen) = self.heat.decide(now, limits, &self.record, nodes, &bytes, &lost.copies) {
+        if let Some(chosen) = self
+            .heat
+            .decide(now, limits, &self.descriptor, nodes, &bytes, &lost.copies)
+        {
             effects.push(HolderEffect::Notice(Notice::Heat(chosen.clone())));
             let replacement = Replacement {
                 group: chosen.group,
@@ -105,12 +108,12 @@ impl Holder {
 
     /// Goes on with what an earlier reign recorded.
     fn resume_changes(&mut self, nodes: &[StorageNode], effects: &mut Vec<HolderEffect>) {
-        let is_drained = |copy: &MemberRecord| {
+        let is_drained = |copy: &MemberDescriptor| {
             nodes
                 .iter()
                 .any(|node| node.name == copy.node && node.wish == Wish::Drain)
         };
-        for entry in &self.record.groups {
+        for entry in &self.descriptor.groups {
             let group = GroupId::from_raw(entry.group);
             if !self.changes.contains_key(&group)
                 && let Some(change) = Change::resume(entry, !entry.leaving().is_some_and(is_drained))
@@ -137,7 +140,7 @@ impl Holder {
     fn withdraw_fulfilled_wishes(&self, nodes: &[StorageNode], effects: &mut Vec<HolderEffect>) {
         for node in nodes {
             if let Wish::Replace(copies) = &node.wish
-                && !self.record.listed().any(|member| copies.contains(&member.segment))
+                && !self.descriptor.listed().any(|member| copies.contains(&member.segment))
             {
                 let (node, wish) = (node.name.clone(), Wish::Keep);
                 effects.push(HolderEffect::Wish { node, wish });
@@ -153,18 +156,22 @@ impl Holder {
         standing: &WriterStanding<'_>,
         effects: &mut Vec<HolderEffect>,
     ) -> BTreeSet<GroupId> {
-        if self.record.listed().all(|member| seems_useful(member, nodes, lost)) {
+        if self.descriptor.listed().all(|member| seems_useful(member, nodes, lost)) {
             self.hopeless_looks = 0;
             return BTreeSet::new();
         }
         // A copy that acknowledges is of use, whatever the control process says of its node.
-        let groups = self.record.groups.iter().map(|entry| GroupId::from_raw(entry.group));
+        let groups = self
+            .descriptor
+            .groups
+            .iter()
+            .map(|entry| GroupId::from_raw(entry.group));
         let counting = groups.flat_map(standing.copies_of).filter(CopyStanding::counts);
         let counting: BTreeSet<SegmentId> = counting.map(|copy| copy.member.segment).collect();
-        let short = short_groups(&self.record, |member| {
+        let short = short_groups(&self.descriptor, |member| {
             counting.contains(&member.segment) || seems_useful(member, nodes, lost)
         });
-        let plan = outright(&self.record, nodes, lost, &short, || self.identities.draw());
+        let plan = outright(&self.descriptor, nodes, lost, &short, || self.identities.draw());
         self.hopeless_looks = if plan.rebuilt.is_empty() {
             0
         } else {
@@ -190,13 +197,13 @@ impl Holder {
             to,
             is_reversible,
         } = replacement;
-        let entry = self.record.group(group).expect(PLANNED);
+        let entry = self.descriptor.group(group).expect(PLANNED);
         let left = entry
             .members
             .iter()
             .find(|member| member.segment == leaving)
             .expect(PLANNED);
-        let joining = MemberRecord {
+        let joining = MemberDescriptor {
             segment: self.identities.draw(),
             node: to.name,
             address: to.address,
@@ -226,8 +233,8 @@ impl Holder {
         for step in steps {
             match step {
                 ChangeEffect::Create(member) => {
-                    let entry = self.record.group(group).expect("groups stay in the record");
-                    let request = creation::create_copy(&self.record, entry, &member);
+                    let entry = self.descriptor.group(group).expect("groups stay in the record");
+                    let request = creation::create_copy(&self.descriptor, entry, &member);
                     let request = request.expect("the volume was opened along its path");
                     effects.push(HolderEffect::Call {
                         node: member.node,

@@ -36,7 +36,7 @@ impl Opening {
             self.named
                 .keys()
                 .chain(self.replaced.keys())
-                .all(|group| self.record.group(*group).is_some()),
+                .all(|group| self.descriptor.group(*group).is_some()),
             "the opener knows recorded groups only"
         );
     }

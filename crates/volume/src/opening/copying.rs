@@ -8,7 +8,7 @@ use units::{Epoch, Position, SegmentId, SegmentKind};
 use wire_format::message::{Promised, Request};
 use wire_format::{EncodedBatch, Member};
 
-use super::group::Group;
+use super::group::AskedGroup;
 use super::replacing::Birth;
 use super::{ANSWER_LIMIT, OpeningEffect, REFUSAL_PAUSE};
 
@@ -17,7 +17,7 @@ const COPY_BYTES_MAX: u32 = 1 << 20;
 
 /// One of the six, as the opener sees it.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct AskedCopy {
     pub(super) member: Member,
     /// How it is made, if this opening makes it in the place of a lost one.
     pub(super) birth: Option<Birth>,
@@ -28,7 +28,7 @@ pub(super) struct Copy {
     /// Copies on their way to it.
     pub(super) incoming: VecDeque<EncodedBatch>,
     pub(super) awaiting: bool,
-    /// It is left alone until then: see [`Copy::rest`].
+    /// It is left alone until then: see [`AskedCopy::rest`].
     pub(super) again_at: Option<Duration>,
     /// Questions in a row that it never answered: others are asked first.
     pub(super) unanswered: u32,
@@ -36,9 +36,9 @@ pub(super) struct Copy {
     pub(super) installed: bool,
 }
 
-impl Copy {
-    pub(super) fn new(member: Member) -> Copy {
-        Copy {
+impl AskedCopy {
+    pub(super) fn new(member: Member) -> AskedCopy {
+        AskedCopy {
             member,
             birth: None,
             connected: false,
@@ -103,8 +103,8 @@ pub(super) struct Context<'a> {
     pub(super) path: &'a Path,
 }
 
-impl Group {
-    fn complete(&self, copy: &Copy) -> bool {
+impl AskedGroup {
+    fn complete(&self, copy: &AskedCopy) -> bool {
         copy.counts() && self.target().lsn <= copy.complete.lsn
     }
 
@@ -137,7 +137,7 @@ impl Group {
 
     /// Asks somebody for what `target` lacks next.
     fn fetch(&mut self, target: SegmentId, after: Position, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
-        let idle = |copy: &&Copy| {
+        let idle = |copy: &&AskedCopy| {
             copy.connected
                 && copy.again_at.is_none()
                 && copy.member.segment != target
@@ -146,7 +146,7 @@ impl Group {
         let next = self.parts.iter().find(|end| after.lsn < end.lsn);
         let holds_next =
             |promised: &Promised| next.is_some_and(|next| promised.held.iter().any(|flush| flush.end == *next));
-        let helps = |copy: &&Copy| {
+        let helps = |copy: &&AskedCopy| {
             let promised = copy.promised.as_ref();
             promised.is_some_and(|promised| after.lsn < copy.complete.lsn || holds_next(promised))
         };

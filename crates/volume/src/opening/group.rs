@@ -10,13 +10,13 @@ use wire_format::Member;
 use wire_format::message::Promised;
 
 use super::ALL_ANSWERS_PAUSE;
-use super::copying::{Copy, Fetch};
-use crate::record::{GroupRecord, MemberRecord};
+use super::copying::{AskedCopy, Fetch};
+use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct AskedGroup {
     pub(super) membership: Membership,
-    pub(super) copies: BTreeMap<SegmentId, Copy>,
+    pub(super) copies: BTreeMap<SegmentId, AskedCopy>,
     /// Since when there are enough promises.
     enough_since: Option<Duration>,
     /// Where its parts of the chain end, oldest first, once the candidate is found.
@@ -27,13 +27,13 @@ pub(super) struct Group {
     pub(super) fetching: BTreeMap<SegmentId, Fetch>,
 }
 
-impl Group {
-    pub(super) fn new(record: &GroupRecord) -> Group {
-        let members = record.all_members();
-        let copies = members.iter().map(MemberRecord::member);
-        Group {
-            membership: record.membership(),
-            copies: copies.map(|member| (member.segment, Copy::new(member))).collect(),
+impl AskedGroup {
+    pub(super) fn new(descriptor: &GroupDescriptor) -> AskedGroup {
+        let members = descriptor.all_members();
+        let copies = members.iter().map(MemberDescriptor::member);
+        AskedGroup {
+            membership: descriptor.membership(),
+            copies: copies.map(|member| (member.segment, AskedCopy::new(member))).collect(),
             enough_since: None,
             parts: Vec::new(),
             known: Position::ZERO,

@@ -7,7 +7,7 @@ use wire_format::message::Request;
 
 use super::{ANSWER_LIMIT, Opened, Opening, OpeningEffect, OpeningError, Phase};
 use crate::GroupMembers;
-use crate::record::{GroupRecord, MemberRecord, RecordError, VolumeRecord};
+use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 
 impl Opening {
     /// The outcome of the compare-and-swap, once it is known.
@@ -18,19 +18,19 @@ impl Opening {
         if !swapped {
             return Err(OpeningError::Conflict);
         }
-        let record = self.next_record();
+        let descriptor = self.next_descriptor();
         let branch = Branch {
             epoch: self.epoch,
             parent: Position::new(self.path.epoch(), self.candidate.branch.lsn),
         };
-        let path = self.path.extended(branch).map_err(RecordError::from)?;
+        let path = self.path.extended(branch).map_err(DescriptorError::from)?;
         self.phase = Phase::Installing {
             path,
-            record,
+            descriptor,
             asked: None,
             is_failed: false,
         };
-        let connected = self.first.copies.values().filter(|copy| copy.connected);
+        let connected = self.lead.copies.values().filter(|copy| copy.connected);
         let connected: Vec<SegmentId> = connected.map(|copy| copy.member.segment).collect();
         for segment in connected {
             self.greet(segment, effects);
@@ -41,7 +41,7 @@ impl Opening {
 
     pub(super) fn installed(&mut self, segment: SegmentId, complete: Position) {
         let branch = self.candidate.branch.lsn;
-        let (Phase::Installing { path, .. }, Some(copy)) = (&self.phase, self.first.copies.get_mut(&segment)) else {
+        let (Phase::Installing { path, .. }, Some(copy)) = (&self.phase, self.lead.copies.get_mut(&segment)) else {
             return;
         };
         copy.installed = path.sees(complete) && branch <= complete.lsn;
@@ -53,7 +53,7 @@ impl Opening {
             return;
         };
         let late = asked.take_if(|(_, asked_at)| *asked_at + ANSWER_LIMIT <= self.now);
-        if let Some(copy) = late.and_then(|(segment, _)| self.first.copies.get_mut(&segment)) {
+        if let Some(copy) = late.and_then(|(segment, _)| self.lead.copies.get_mut(&segment)) {
             copy.unanswered = copy.unanswered.saturating_add(1);
         }
     }
@@ -63,7 +63,7 @@ impl Opening {
         let Phase::Installing { asked, .. } = &mut self.phase else {
             return;
         };
-        let ready = self.first.copies.values().filter(|copy| copy.tells_marks());
+        let ready = self.lead.copies.values().filter(|copy| copy.tells_marks());
         let next = ready.min_by_key(|copy| copy.unanswered);
         if let (None, Some(copy)) = (&asked, next) {
             let segment = copy.member.segment;
@@ -83,12 +83,12 @@ impl Opening {
         if !matches!(self.phase, Phase::Installing { .. }) {
             return;
         }
-        if let Phase::Installing { path, record, .. } = std::mem::replace(&mut self.phase, Phase::Done) {
+        if let Phase::Installing { path, descriptor, .. } = std::mem::replace(&mut self.phase, Phase::Done) {
             effects.push(OpeningEffect::Opened(Box::new(Opened {
-                members: self.first.members(),
-                membership: self.first.membership.clone(),
-                others: self.others(&record),
-                record,
+                members: self.lead.members(),
+                membership: self.lead.membership.clone(),
+                others: self.others(&descriptor),
+                descriptor,
                 path,
                 branch: self.candidate.branch.lsn,
                 last: end,
@@ -98,14 +98,17 @@ impl Opening {
     }
 
     /// The groups other than group 0, and where those end of which the chain has a part.
-    fn others(&self, record: &VolumeRecord) -> Vec<GroupMembers> {
-        let others = record.groups.iter().filter(|group| group.group != GroupId::FIRST.raw());
-        let group = |record: &GroupRecord| {
-            let group = GroupId::from_raw(record.group);
+    fn others(&self, descriptor: &VolumeDescriptor) -> Vec<GroupMembers> {
+        let others = descriptor
+            .groups
+            .iter()
+            .filter(|group| group.group != GroupId::LEAD.raw());
+        let group = |descriptor: &GroupDescriptor| {
+            let group = GroupId::from_raw(descriptor.group);
             GroupMembers {
                 group,
-                membership: record.membership(),
-                members: record.all_members().iter().map(MemberRecord::member).collect(),
+                membership: descriptor.membership(),
+                members: descriptor.all_members().iter().map(MemberDescriptor::member).collect(),
                 last: self.candidate.parts_of(group).last().copied(),
             }
         };

@@ -11,7 +11,7 @@
 //!   flight has a part of the group: what was acknowledged of it may lie on copies that are replaced.
 //! - A new segment is born with this opening's epoch as its promise (hole 9), and counts once it is whole and has everything up
 //!   to the end.
-//! - Until the record is changed, the old list is what the next opener reads: dying here leaves segments that nobody knows.
+//! - Until the descriptor is changed, the old list is what the next opener reads: dying here leaves segments that nobody knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,11 +19,11 @@ use std::time::Duration;
 use units::{GroupId, SegmentId, SegmentKind};
 use wire_format::message::Request;
 
-use super::copying::Copy;
-use super::group::Group;
+use super::copying::AskedCopy;
+use super::group::AskedGroup;
 use super::{Opening, OpeningEffect, Phase};
+use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::outright::Rebuilt;
-use crate::record::{GroupRecord, MemberRecord, RecordError, VolumeRecord};
 
 /// How long a node may take to have made a segment before it is asked again.
 const CREATE_PAUSE: Duration = Duration::from_secs(1);
@@ -44,18 +44,18 @@ pub struct BeingMade {
     /// The node that has lost its copy.
     pub leaving: Option<String>,
     /// The new copy.
-    pub joining: MemberRecord,
+    pub joining: MemberDescriptor,
 }
 
 impl Opening {
     /// Also looks at this group, although no flush in flight may name it: it has lost its write quorum, and is to be given
     /// another one. To be called before anything is heard.
     pub fn look_at(&mut self, id: GroupId, effects: &mut Vec<OpeningEffect>) {
-        let Some(record) = self.record.group(id) else {
+        let Some(descriptor) = self.descriptor.group(id) else {
             return;
         };
-        if id != GroupId::FIRST && matches!(self.phase, Phase::Promising) && self.looked_at.insert(id) {
-            let group = Group::new(record);
+        if id != GroupId::LEAD && matches!(self.phase, Phase::Promising) && self.looked_at.insert(id) {
+            let group = AskedGroup::new(descriptor);
             effects.push(OpeningEffect::Connect(id, group.members()));
             self.named.insert(id, group);
         }
@@ -63,13 +63,13 @@ impl Opening {
     }
 
     /// Groups that are fenced, but have no write quorum among the copies that answer: which of them do. Empty before the end is
-    /// known, and once the record is being changed.
+    /// known, and once the descriptor is being changed.
     pub fn short(&self) -> BTreeMap<GroupId, BTreeSet<SegmentId>> {
         if !matches!(self.phase, Phase::Copying) {
             return BTreeMap::new();
         }
         let groups =
-            std::iter::once((GroupId::FIRST, &self.first)).chain(self.named.iter().map(|(id, group)| (*id, group)));
+            std::iter::once((GroupId::LEAD, &self.lead)).chain(self.named.iter().map(|(id, group)| (*id, group)));
         let counting = groups.map(|(id, group)| {
             let copies = group.copies.values().filter(|copy| copy.connected && copy.counts());
             (
@@ -83,21 +83,21 @@ impl Opening {
     }
 
     /// Replaces copies of a group that is [`Opening::short`] of them, once. What does not fit its membership changes nothing.
-    pub fn replace(&mut self, rebuilt: &Rebuilt, effects: &mut Vec<OpeningEffect>) -> Result<(), RecordError> {
+    pub fn replace(&mut self, rebuilt: &Rebuilt, effects: &mut Vec<OpeningEffect>) -> Result<(), DescriptorError> {
         let id = rebuilt.group;
         let is_replaced = self.replaced.contains_key(&id);
         let Some(entry) = self
-            .record
+            .descriptor
             .group(id)
             .filter(|_| !is_replaced && self.short().contains_key(&id))
         else {
             return Ok(());
         };
         let known: BTreeSet<SegmentId> = entry.all_members().iter().map(|member| member.segment).collect();
-        let is_new = |member: &&MemberRecord| !known.contains(&member.segment);
-        let next = entry.settled(rebuilt.members.clone());
+        let is_new = |member: &&MemberDescriptor| !known.contains(&member.segment);
+        let next = entry.with_one_list(rebuilt.members.clone());
         let group = match id {
-            GroupId::FIRST => Some(&mut self.first),
+            GroupId::LEAD => Some(&mut self.lead),
             _ => self.named.get_mut(&id),
         };
         let Some(group) = group else {
@@ -113,29 +113,34 @@ impl Opening {
             .retain(|source, fetch| copies.contains_key(source) && copies.contains_key(&fetch.target));
         let mut new = Vec::new();
         for member in next.members.iter().filter(is_new) {
-            let gives = |giver: &&MemberRecord| {
+            let gives = |giver: &&MemberDescriptor| {
                 known.contains(&giver.segment) && (member.kind == SegmentKind::Tail || giver.kind == SegmentKind::Full)
             };
             let birth = Birth {
                 node: member.node.clone(),
                 request: Request::CreateSegment {
-                    volume: self.record.volume,
-                    engine: self.record.engine.clone(),
+                    volume: self.descriptor.volume,
+                    engine: self.descriptor.engine.clone(),
                     group: id,
                     segment: member.segment,
                     kind: member.kind,
                     epoch: self.epoch,
                     path: self.path.clone(),
-                    members: next.members.iter().map(MemberRecord::member).collect(),
-                    copy_from: next.members.iter().filter(gives).map(MemberRecord::member).collect(),
+                    members: next.members.iter().map(MemberDescriptor::member).collect(),
+                    copy_from: next
+                        .members
+                        .iter()
+                        .filter(gives)
+                        .map(MemberDescriptor::member)
+                        .collect(),
                 },
                 asked_at: self.now,
             };
             effects.push(birth.effect());
             new.push(member.member());
-            let copy = Copy {
+            let copy = AskedCopy {
                 birth: Some(birth),
-                ..Copy::new(member.member())
+                ..AskedCopy::new(member.member())
             };
             group.copies.insert(member.segment, copy);
         }
@@ -149,8 +154,8 @@ impl Opening {
     pub fn being_made(&self) -> Vec<BeingMade> {
         let mut made = Vec::new();
         for (id, next) in &self.replaced {
-            let entry = self.record.group(*id);
-            let known = entry.map(GroupRecord::all_members).unwrap_or_default();
+            let entry = self.descriptor.group(*id);
+            let known = entry.map(GroupDescriptor::all_members).unwrap_or_default();
             for (at, member) in next.members.iter().enumerate() {
                 if known.iter().all(|known| known.segment != member.segment) {
                     made.push(BeingMade {
@@ -182,13 +187,15 @@ impl Opening {
         }
     }
 
-    /// The record as this opening is to leave it: the new timeline, and the replaced memberships.
-    pub(super) fn next_record(&self) -> VolumeRecord {
-        let opened = self.record.opened_by(self.epoch, self.candidate.branch.lsn);
+    /// The descriptor as this opening is to leave it: the new timeline, and the replaced memberships.
+    pub(super) fn next_descriptor(&self) -> VolumeDescriptor {
+        let opened = self.descriptor.opened_by(self.epoch, self.candidate.branch.lsn);
         self.replaced
             .values()
             .cloned()
-            .fold(opened, |record, group: GroupRecord| record.with_group(group))
+            .fold(opened, |descriptor, group: GroupDescriptor| {
+                descriptor.with_group(group)
+            })
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use units::{GroupId, Lsn, Position, SegmentId};
 use wire_format::message::Request;
 
-use super::copy::Copy;
-use super::group::Group;
+use super::copy::ShippedCopy;
+use super::group::ShippedGroup;
 use super::{STALL_PAUSE, Shipper, ShipperEffect};
 
 /// How often the durable position is announced while nothing is sent.
@@ -38,10 +38,10 @@ impl Shipper {
 
     /// Whether a group is, or is about to be, awake.
     pub fn is_awake(&self, group: GroupId) -> bool {
-        group == GroupId::FIRST || self.others.get(&group).is_some_and(|group| group.awake)
+        group == GroupId::LEAD || self.others.get(&group).is_some_and(|group| group.awake)
     }
 
-    pub(super) fn install(&self, group: &Group, copy: &Copy) -> ShipperEffect {
+    pub(super) fn install(&self, group: &ShippedGroup, copy: &ShippedCopy) -> ShipperEffect {
         ShipperEffect::Send {
             segment: copy.member.segment,
             request: Request::Install {
@@ -97,7 +97,7 @@ impl Shipper {
         }
         let all_complete = self.all_complete();
         let news = self.announced < self.durable || self.announced_complete < all_complete;
-        let behind = self.first.copies.values().any(|copy| copy.complete < self.durable);
+        let behind = self.lead.copies.values().any(|copy| copy.complete < self.durable);
         let pause = if news || behind || !self.loud.is_empty() {
             ANNOUNCE_PAUSE
         } else {
@@ -109,7 +109,7 @@ impl Shipper {
         self.announced_at = now;
         self.announced = self.durable;
         self.announced_complete = all_complete;
-        self.announce(&self.first, self.durable_position(), effects);
+        self.announce(&self.lead, self.durable_position(), effects);
         let loud: Vec<GroupId> = self.loud.iter().copied().collect();
         for id in loud {
             self.announce_to(id, effects);
@@ -163,7 +163,7 @@ impl Shipper {
         }
     }
 
-    fn announce(&self, group: &Group, durable: Position, effects: &mut Vec<ShipperEffect>) {
+    fn announce(&self, group: &ShippedGroup, durable: Position, effects: &mut Vec<ShipperEffect>) {
         let epoch = self.path.epoch();
         for copy in group.copies.values().filter(|copy| copy.takes_log()) {
             effects.push(ShipperEffect::Send {

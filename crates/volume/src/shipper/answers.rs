@@ -5,7 +5,7 @@ use std::time::Duration;
 use units::{GroupId, Lsn, Position, SegmentId};
 use wire_format::message::{Refusal, Response};
 
-use super::group::Group;
+use super::group::ShippedGroup;
 use super::{STALL_PAUSE, Shipper, ShipperEffect};
 
 impl Shipper {
@@ -65,7 +65,7 @@ impl Shipper {
             copy.complete(complete.lsn, flights);
             // Without a vote it would tell nothing.
             copy.vouches |= Lsn::ZERO < complete.lsn;
-            if before < copy.complete && group != GroupId::FIRST {
+            if before < copy.complete && group != GroupId::LEAD {
                 self.loud.insert(group);
             }
         }
@@ -85,12 +85,12 @@ impl Shipper {
         // with what it refused.
         copy.installed = true;
         copy.told = told;
-        if id == GroupId::FIRST {
+        if id == GroupId::LEAD {
             return;
         }
         // Whatever it was told on an earlier connection, it may not have heard.
         self.loud.insert(id);
-        if self.others.get_mut(&id).is_some_and(Group::find_last) {
+        if self.others.get_mut(&id).is_some_and(ShippedGroup::find_last) {
             let durable = self.group_durable(id).unwrap_or(Lsn::ZERO);
             effects.push(ShipperEffect::GroupAdvanced { group: id, durable });
             self.send_waiting(effects);
@@ -106,10 +106,10 @@ impl Shipper {
         group.measure_lag(now);
         let id = group.id;
         self.list(id);
-        let (complete, missing) = (self.first.quorum, self.missing.first());
+        let (complete, missing) = (self.lead.quorum, self.missing.first());
         let whole = |end: Lsn| end <= complete && missing.is_none_or(|(first, _)| end < *first);
-        let at = self.first.sent.partition_point(|sent| whole(sent.end));
-        if let Some(last) = at.checked_sub(1).and_then(|at| self.first.sent.get(at))
+        let at = self.lead.sent.partition_point(|sent| whole(sent.end));
+        if let Some(last) = at.checked_sub(1).and_then(|at| self.lead.sent.get(at))
             && self.durable < last.boundary
         {
             let before = std::mem::replace(&mut self.durable, last.boundary);
@@ -130,8 +130,8 @@ impl Shipper {
         if self.others.is_empty() {
             return;
         }
-        let from = self.first.sent.partition_point(|sent| sent.end <= before);
-        for sent in self.first.sent.range(from..) {
+        let from = self.lead.sent.partition_point(|sent| sent.end <= before);
+        for sent in self.lead.sent.range(from..) {
             if self.durable < sent.end {
                 return;
             }

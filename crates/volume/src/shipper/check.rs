@@ -5,7 +5,7 @@ use super::Shipper;
 impl Shipper {
     pub(super) fn check(&self) {
         assert!(self.announced <= self.durable, "copies hear only of what is durable");
-        assert_eq!(self.first.last, Some(self.last), "group 0 has a part in every flush");
+        assert_eq!(self.lead.last, Some(self.last), "group 0 has a part in every flush");
         if cfg!(test) || units::checks::are_thorough() {
             self.check_batches();
             self.check_copies();
@@ -14,7 +14,7 @@ impl Shipper {
 
     fn check_batches(&self) {
         let mut retained_bytes = 0;
-        for group in std::iter::once(&self.first).chain(self.others.values()) {
+        for group in std::iter::once(&self.lead).chain(self.others.values()) {
             let mut previous = None;
             for sent in &group.sent {
                 assert!(
@@ -52,7 +52,7 @@ impl Shipper {
     }
 
     fn check_copies(&self) {
-        let groups = std::iter::once(&self.first).chain(self.others.values());
+        let groups = std::iter::once(&self.lead).chain(self.others.values());
         let mut flights = vec![0; self.flights.len()];
         for copy in groups.flat_map(|group| group.copies.values()) {
             flights[copy.node] += copy.bytes_in_flight();
@@ -72,6 +72,6 @@ impl Shipper {
     /// A planted mistake: a batch goes without being counted off.
     #[cfg(test)]
     pub(crate) fn lose_a_batch(&mut self) {
-        self.first.sent.pop_front();
+        self.lead.sent.pop_front();
     }
 }

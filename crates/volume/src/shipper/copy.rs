@@ -11,7 +11,7 @@ use wire_format::Member;
 pub(super) type Flights = Vec<u64>;
 
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct ShippedCopy {
     pub(super) member: Member,
     /// Where its node stands in [`Flights`].
     pub(super) node: usize,
@@ -30,9 +30,9 @@ pub(super) struct Copy {
     in_flight: VecDeque<(Lsn, u64)>,
 }
 
-impl Copy {
-    pub(super) fn new(member: Member, node: usize) -> Copy {
-        Copy {
+impl ShippedCopy {
+    pub(super) fn new(member: Member, node: usize) -> ShippedCopy {
+        ShippedCopy {
             member,
             node,
             connected: false,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use units::{GroupId, Lsn, SegmentId, SegmentKind};
 
-use super::group::Group;
+use super::group::ShippedGroup;
 use super::{SMALL_FLUSH_BYTES, Shipper, ShipperEffect};
 
 impl Shipper {
@@ -44,6 +44,6 @@ impl Shipper {
     }
 }
 
-fn needs_no_tail(group: &Group, lag_max: Duration) -> bool {
+fn needs_no_tail(group: &ShippedGroup, lag_max: Duration) -> bool {
     group.full_lag.mean() < lag_max && group.copies_of_kind(SegmentKind::Full).all(|copy| copy.counts())
 }

@@ -7,7 +7,7 @@ use quorum::Membership;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
 use wire_format::{EncodedBatch, Member};
 
-use super::copy::Copy;
+use super::copy::ShippedCopy;
 use super::lag::Lag;
 
 /// A batch that is kept for copies which lack it.
@@ -23,10 +23,10 @@ pub(super) struct Sent {
 
 /// A group, its membership and its chain.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct ShippedGroup {
     pub(super) id: GroupId,
     pub(super) membership: Membership,
-    pub(super) copies: BTreeMap<SegmentId, Copy>,
+    pub(super) copies: BTreeMap<SegmentId, ShippedCopy>,
     pub(super) sent: VecDeque<Sent>,
     /// Whether its copies are told of this reign. A group that nobody writes or reads is left asleep.
     pub(super) awake: bool,
@@ -50,9 +50,14 @@ pub(super) struct Listed {
     pub(super) kept: Option<Lsn>,
 }
 
-impl Group {
-    pub(super) fn new(id: GroupId, membership: Membership, copies: Vec<Copy>, last: Option<Position>) -> Group {
-        Group {
+impl ShippedGroup {
+    pub(super) fn new(
+        id: GroupId,
+        membership: Membership,
+        copies: Vec<ShippedCopy>,
+        last: Option<Position>,
+    ) -> ShippedGroup {
+        ShippedGroup {
             id,
             membership,
             copies: copies.into_iter().map(|copy| (copy.member.segment, copy)).collect(),
@@ -71,7 +76,7 @@ impl Group {
         self.copies.values().map(|copy| copy.member.clone()).collect()
     }
 
-    pub(super) fn copies_of_kind(&self, kind: SegmentKind) -> impl Iterator<Item = &Copy> {
+    pub(super) fn copies_of_kind(&self, kind: SegmentKind) -> impl Iterator<Item = &ShippedCopy> {
         self.copies.values().filter(move |copy| copy.member.kind == kind)
     }
 

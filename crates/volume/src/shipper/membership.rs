@@ -46,7 +46,7 @@ impl Shipper {
             self.starved.remove(&(gone.node, id, segment));
             self.stalled.remove(&(id, segment));
         }
-        if id != GroupId::FIRST {
+        if id != GroupId::LEAD {
             self.homes.extend(kept.into_iter().map(|segment| (segment, id)));
         }
         self.list(id);

@@ -55,14 +55,14 @@ impl Shipper {
         let (end, boundary) = (parts.end, parts.boundary);
         let groups: Box<[GroupId]> = parts.others.iter().map(|(group, _)| *group).collect();
         let header = FlushHeader {
-            groups: std::iter::once(GroupId::FIRST).chain(groups.iter().copied()).collect(),
+            groups: std::iter::once(GroupId::LEAD).chain(groups.iter().copied()).collect(),
             boundary,
             written_at_us: parts.written_at_us,
             marks: parts.marks,
             catalog: parts.catalog,
             page_flags: parts.page_flags,
         };
-        let first = self.batch(GroupId::FIRST, end, self.last, Some(header), parts.first)?;
+        let first = self.batch(GroupId::LEAD, end, self.last, Some(header), parts.lead)?;
         let mut others = Vec::with_capacity(parts.others.len());
         for (group, share) in parts.others {
             let last = self.others.get(&group).and_then(|group| group.last);
@@ -76,12 +76,12 @@ impl Shipper {
             others,
             batch,
         };
-        self.keep(GroupId::FIRST, sent(groups, first), effects);
+        self.keep(GroupId::LEAD, sent(groups, first), effects);
         for (group, batch) in others {
             self.keep(group, sent(Box::default(), batch), effects);
         }
         self.announced = self.durable;
-        self.release(GroupId::FIRST);
+        self.release(GroupId::LEAD);
         Ok(())
     }
 
@@ -121,7 +121,7 @@ impl Shipper {
         group.sent.push_back(sent);
         let copies: Vec<SegmentId> = group.copies.keys().copied().collect();
         self.retained_bytes += bytes;
-        if id != GroupId::FIRST {
+        if id != GroupId::LEAD {
             self.loud.insert(id);
         }
         self.list(id);
@@ -130,9 +130,9 @@ impl Shipper {
         }
     }
 
-    pub(super) fn group_mut(&mut self, id: GroupId) -> Option<&mut super::Group> {
-        if id == GroupId::FIRST {
-            return Some(&mut self.first);
+    pub(super) fn group_mut(&mut self, id: GroupId) -> Option<&mut super::ShippedGroup> {
+        if id == GroupId::LEAD {
+            return Some(&mut self.lead);
         }
         self.others.get_mut(&id)
     }
@@ -164,15 +164,15 @@ impl Shipper {
         let epoch = self.path.epoch();
         let limit = self.limits.retained_bytes_max;
         let (volume_durable, flights) = (self.durable_position(), &mut self.flights);
-        let group = if self.first.copies.contains_key(&segment) {
-            Some(&mut self.first)
+        let group = if self.lead.copies.contains_key(&segment) {
+            Some(&mut self.lead)
         } else {
             self.homes.get(&segment).and_then(|home| self.others.get_mut(home))
         };
         let Some(group) = group else {
             return;
         };
-        let durable = if group.id == GroupId::FIRST {
+        let durable = if group.id == GroupId::LEAD {
             volume_durable
         } else {
             group.durable
@@ -210,7 +210,7 @@ impl Shipper {
         let Some(node) = self.copy_of_mut(segment).map(|(_, copy, _)| copy.node) else {
             return;
         };
-        let first = (node, GroupId::FIRST, SegmentId::from_bytes([0; 16]));
+        let first = (node, GroupId::LEAD, SegmentId::from_bytes([0; 16]));
         while self.flights[node] < self.limits.retained_bytes_max
             && let Some(next) = self.starved.range(first..).next().copied()
             && next.0 == node
@@ -223,26 +223,26 @@ impl Shipper {
     /// Forgets batches that every copy of their group has, of other groups once they are durable: a copy that is new takes from
     /// its peers no more than that. Forgets the oldest durable ones of any group when too many are kept.
     pub(super) fn release(&mut self, id: GroupId) {
-        let (all, missing) = (self.first.all_complete(), self.missing.first());
+        let (all, missing) = (self.lead.all_complete(), self.missing.first());
         // The durable LSN is derived from what is here: a flush that misses a part elsewhere is kept, and so is the last.
         let missing = missing.map_or(Lsn::MAX, |(first, _)| *first);
         let everywhere = |sent: &Sent| sent.end <= all && sent.end < missing;
-        while 1 < self.first.sent.len() && self.first.sent.front().is_some_and(everywhere) {
-            self.let_go(GroupId::FIRST);
+        while 1 < self.lead.sent.len() && self.lead.sent.front().is_some_and(everywhere) {
+            self.release_oldest(GroupId::LEAD);
         }
         if let Some(group) = self.others.get(&id) {
             let all = group.all_complete().min(group.durable.lsn);
             while self.first_kept(id).is_some_and(|end| end <= all) {
-                self.let_go(id);
+                self.release_oldest(id);
             }
         }
         while self.limits.retained_bytes_max < self.retained_bytes {
-            let first = self.first.sent.front().filter(|_| 1 < self.first.sent.len());
-            let first = first.map(|sent| (sent.end, GroupId::FIRST));
+            let first = self.lead.sent.front().filter(|_| 1 < self.lead.sent.len());
+            let first = first.map(|sent| (sent.end, GroupId::LEAD));
             let other = self.kept.first().copied();
             let oldest = first.into_iter().chain(other).min();
             match oldest.filter(|(end, _)| *end <= self.durable) {
-                Some((_, group)) => self.let_go(group),
+                Some((_, group)) => self.release_oldest(group),
                 None => return,
             }
         }
@@ -252,7 +252,7 @@ impl Shipper {
         self.others.get(&id)?.sent.front().map(|sent| sent.end)
     }
 
-    fn let_go(&mut self, id: GroupId) {
+    fn release_oldest(&mut self, id: GroupId) {
         if let Some(sent) = self.group_mut(id).and_then(|group| group.sent.pop_front()) {
             self.retained_bytes -= sent.batch.bytes().len() as u64;
         }

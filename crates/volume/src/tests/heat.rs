@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
+use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::heat::{Heat, HeatLimits, HeatMove, HeatReason};
 use crate::placement::{StorageNode, Wish};
-use crate::record::{GroupRecord, MemberRecord, VolumeRecord};
 
 const LIMITS: HeatLimits = HeatLimits {
     free_percent_min: 10,
@@ -30,7 +30,7 @@ fn segment(group: u32, number: usize) -> SegmentId {
 /// A fleet whose disks have 100 GiB: nodes 0, 3, 6 … stand in zone a, and so on. The six of each group are on the first ones.
 struct Fleet {
     nodes: Vec<StorageNode>,
-    record: VolumeRecord,
+    descriptor: VolumeDescriptor,
     copy_bytes: BTreeMap<SegmentId, u64>,
     lost: BTreeSet<SegmentId>,
     heat: Heat,
@@ -51,11 +51,11 @@ impl Fleet {
             sync_time: Some(Duration::from_millis(2)),
         };
         let nodes: Vec<StorageNode> = free_gib.iter().enumerate().map(node).collect();
-        let group = |group: u32| GroupRecord {
+        let group = |group: u32| GroupDescriptor {
             group,
             membership_version: 1,
             members: (0..6)
-                .map(|at| MemberRecord {
+                .map(|at| MemberDescriptor {
                     segment: segment(group, at),
                     node: nodes[at].name.clone(),
                     address: String::new(),
@@ -65,27 +65,28 @@ impl Fleet {
                 .collect(),
             joining: None,
         };
-        let mut record = creation::record(VolumeId::from_bytes([1; 16]), EngineId::POSTGRESQL_15, Vec::new());
-        record.groups = (0..groups_count).map(group).collect();
-        let members = record.groups.iter().flat_map(|group| &group.members);
+        let mut descriptor = creation::descriptor(VolumeId::from_bytes([1; 16]), EngineId::POSTGRESQL_15, Vec::new());
+        descriptor.groups = (0..groups_count).map(group).collect();
+        let members = descriptor.groups.iter().flat_map(|group| &group.members);
         Fleet {
             copy_bytes: members.map(|member| (member.segment, copy_gib * GIB)).collect(),
             lost: BTreeSet::new(),
             heat: Heat::default(),
             nodes,
-            record,
+            descriptor,
         }
     }
 
     fn decide(&mut self, now: Duration) -> Option<HeatMove> {
         let (nodes, bytes) = (&self.nodes, &self.copy_bytes);
-        self.heat.decide(now, &LIMITS, &self.record, nodes, bytes, &self.lost)
+        self.heat
+            .decide(now, &LIMITS, &self.descriptor, nodes, bytes, &self.lost)
     }
 
     /// The copy has moved.
     fn carry_out(&mut self, chosen: &HeatMove) {
         let bytes = self.copy_bytes[&chosen.leaving];
-        let groups = self.record.groups.iter_mut().flat_map(|group| &mut group.members);
+        let groups = self.descriptor.groups.iter_mut().flat_map(|group| &mut group.members);
         for member in groups.filter(|member| member.segment == chosen.leaving) {
             for node in &mut self.nodes {
                 if node.name == member.node {
@@ -162,7 +163,7 @@ fn a_disk_that_is_slow_for_minutes_loses_its_copies_group_0_first() {
     // A little quicker is not quick.
     fleet.nodes[0].sync_time = Some(Duration::from_millis(11));
     let chosen = fleet.decide(seconds(420)).expect("slow for two minutes");
-    assert_eq!((chosen.group, chosen.leaving), (GroupId::FIRST, segment(0, 0)));
+    assert_eq!((chosen.group, chosen.leaving), (GroupId::LEAD, segment(0, 0)));
     assert_eq!(
         (chosen.to.name.as_str(), chosen.reason),
         ("storage-6", HeatReason::Slow)
@@ -233,7 +234,7 @@ proptest! {
             };
             prop_assert!(moved_at.is_none_or(|at| at + LIMITS.pause <= now));
             (moved_at, moves) = (Some(now), moves + 1);
-            let group = fleet.record.group(chosen.group).expect("its group").clone();
+            let group = fleet.descriptor.group(chosen.group).expect("its group").clone();
             let member = group.members.iter().find(|member| member.segment == chosen.leaving).expect("a copy of it").clone();
             prop_assert_eq!(member.zone, chosen.to.zone);
             prop_assert!(group.members.iter().all(|member| member.node != chosen.to.name));

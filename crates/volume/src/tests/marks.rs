@@ -6,7 +6,7 @@ use bytes::Bytes;
 use units::SegmentKind;
 use wire_format::message::{Refusal, Request, Response};
 
-use super::opening::{Opener, appended, batch, id, lsn, position, promised, record};
+use super::opening::{Opener, appended, batch, descriptor, id, lsn, position, promised};
 use crate::OpeningEffect;
 
 /// An opener of a volume whose record is changed: these copies know the path, and the first was asked for the marks.
@@ -60,7 +60,7 @@ fn the_marks_are_asked_of_another_copy() {
 #[test]
 fn a_copy_that_is_behind_is_brought_up_if_nobody_else_can_tell_the_marks() {
     let tail = |copy: u8| (2..=4).contains(&copy);
-    let mut record = record();
+    let mut record = descriptor();
     for (copy, member) in (1..).zip(&mut record.groups[0].members) {
         if tail(copy) {
             member.kind = SegmentKind::Tail;

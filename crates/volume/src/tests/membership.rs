@@ -10,8 +10,8 @@ use quorum::Membership;
 use units::{Lsn, SegmentId, Zone};
 
 use crate::CopyStanding;
+use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 use crate::membership::{Change, ChangeEffect};
-use crate::record::{GroupRecord, MemberRecord};
 
 const COPIES: &str = "ABCDEF";
 
@@ -19,8 +19,8 @@ fn segment(name: char) -> SegmentId {
     SegmentId::from_bytes([name as u8; 16])
 }
 
-fn member(name: char) -> MemberRecord {
-    MemberRecord {
+fn member(name: char) -> MemberDescriptor {
+    MemberDescriptor {
         segment: segment(name),
         node: format!("storage-{name}"),
         address: String::new(),
@@ -29,8 +29,8 @@ fn member(name: char) -> MemberRecord {
     }
 }
 
-fn group() -> GroupRecord {
-    GroupRecord {
+fn group() -> GroupDescriptor {
+    GroupDescriptor {
         group: 0,
         membership_version: 1,
         members: COPIES.chars().map(member).collect(),
@@ -38,7 +38,7 @@ fn group() -> GroupRecord {
     }
 }
 
-fn names(members: &[MemberRecord]) -> String {
+fn names(members: &[MemberDescriptor]) -> String {
     members.iter().map(|member| member.segment.bytes()[0] as char).collect()
 }
 
@@ -218,7 +218,7 @@ fn it_can_be_called_off_at_every_step_but_the_last() {
 }
 
 #[test]
-fn a_writer_that_cannot_change_the_record_goes_on_counting_both_lists() {
+fn a_writer_that_cannot_change_the_descriptor_goes_on_counting_both_lists() {
     let mut told = Told::new(true);
     told.tick(0, standing("ABCDE", 50, &[]));
     told.change.created(&mut told.effects);
@@ -268,7 +268,7 @@ fn a_copy_of_a_group_that_nobody_wrote_is_replaced_like_any_other() {
 }
 
 #[test]
-fn the_next_reign_goes_on_where_the_record_stands() {
+fn the_next_reign_goes_on_where_the_descriptor_stands() {
     let joint = group().joint(segment('F'), member('G'));
     let change = Change::resume(&joint, true).expect("two lists");
     assert_eq!((change.leaving(), change.joining()), (&member('F'), &member('G')));

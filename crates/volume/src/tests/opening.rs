@@ -1,4 +1,4 @@
-//! The opening: promises, copies, the record, the marks.
+//! The opening: promises, copies, the descriptor, the marks.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use wire_format::message::{HeldFlush, Promised, Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
 use super::marks::recorded;
-use crate::record::MemberRecord;
-use crate::{Opening, OpeningEffect, OpeningError, VolumeRecord, creation};
+use crate::descriptor::MemberDescriptor;
+use crate::{Opening, OpeningEffect, OpeningError, VolumeDescriptor, creation};
 
 /// Late enough that no further answer is waited for.
 pub(super) const LATER: Duration = Duration::from_secs(1);
@@ -26,15 +26,15 @@ pub(super) fn id(copy: u8) -> SegmentId {
     SegmentId::from_bytes([copy; 16])
 }
 
-pub(super) fn record() -> VolumeRecord {
-    let member = |copy: u8| MemberRecord {
+pub(super) fn descriptor() -> VolumeDescriptor {
+    let member = |copy: u8| MemberDescriptor {
         segment: id(copy),
         node: format!("storage-{copy}"),
         address: String::new(),
         zone: Zone::ALL[usize::from(copy - 1) / 2],
         kind: units::SegmentKind::Full,
     };
-    creation::record(
+    creation::descriptor(
         VolumeId::from_bytes([9; 16]),
         EngineId::POSTGRESQL_15,
         (1..=6).map(member).collect(),
@@ -54,13 +54,13 @@ pub(super) fn promised(copy: u8, epoch: u64, complete: u64, durable: u64) -> Pro
         end: position(1, end),
         previous: previous(end),
         boundary: lsn(end),
-        groups: vec![GroupId::FIRST],
+        groups: vec![GroupId::LEAD],
     };
     Promised {
         segment: id(copy),
         epoch: Epoch::from_raw(epoch),
         vouches: true,
-        path: record().path().expect("a path"),
+        path: descriptor().path().expect("a path"),
         complete: position(1, complete),
         durable: position(1, durable),
         held: (1..=complete / 10)
@@ -76,12 +76,12 @@ pub(super) struct Opener {
 
 impl Opener {
     pub(super) fn new(copies: u8) -> Opener {
-        Opener::of(record(), copies)
+        Opener::of(descriptor(), copies)
     }
 
-    pub(super) fn of(record: VolumeRecord, copies: u8) -> Opener {
+    pub(super) fn of(descriptor: VolumeDescriptor, copies: u8) -> Opener {
         let mut opener = Opener {
-            opening: Opening::new(Epoch::from_raw(2), record).expect("a record with a path"),
+            opening: Opening::new(Epoch::from_raw(2), descriptor).expect("a record with a path"),
             effects: Vec::new(),
         };
         for copy in 1..=copies {
@@ -122,9 +122,9 @@ impl Opener {
         asked.map(|(segment, _)| segment).collect()
     }
 
-    pub(super) fn swapped(&self) -> Option<&VolumeRecord> {
+    pub(super) fn swapped(&self) -> Option<&VolumeDescriptor> {
         self.effects.iter().find_map(|effect| match effect {
-            OpeningEffect::CompareAndSwap(record) => Some(record),
+            OpeningEffect::CompareAndSwap(descriptor) => Some(descriptor),
             _ => None,
         })
     }
@@ -141,8 +141,8 @@ impl Opener {
 /// A batch of the import, ten bytes long.
 pub(super) fn batch(end: u64) -> EncodedBatch {
     EncodedBatch::new(Batch {
-        volume: record().volume,
-        group: GroupId::FIRST,
+        volume: descriptor().volume,
+        group: GroupId::LEAD,
         epoch: Epoch::from_raw(1),
         end: lsn(end),
         previous: position(1, end - 10),
@@ -173,9 +173,9 @@ fn the_first_flush_of_a_volume_is_found_without_a_known_durable_position() {
                 .expect("a promise");
         }
         opener.later();
-        let record = opener.swapped().expect("four are complete");
+        let descriptor = opener.swapped().expect("four are complete");
         assert_eq!(
-            record.last().map(|last| last.branch),
+            descriptor.last().map(|last| last.branch),
             Some(lsn(30)),
             "durable known: {durable}"
         );
@@ -202,7 +202,7 @@ fn two_promises_open_nothing() {
 
 /// `docs/protocol.md`, opening, step 4: three copies have the end, the fourth gets it before anything is recorded.
 #[test]
-fn a_fourth_copy_is_made_before_the_record_changes() {
+fn a_fourth_copy_is_made_before_the_descriptor_changes() {
     let mut opener = Opener::new(4);
     for (copy, complete) in [(1, 30), (2, 30), (3, 30), (4, 10)] {
         opener
@@ -236,17 +236,17 @@ fn a_later_epoch_ends_an_opening() {
 
 /// protocol.md, hole 13.
 #[test]
-fn a_copy_that_knows_more_than_the_record_stops_the_opening() {
+fn a_copy_that_knows_more_than_the_descriptor_stops_the_opening() {
     let branch = Branch {
         epoch: Epoch::from_raw(2),
         parent: position(1, 30),
     };
-    let path = record()
+    let path = descriptor()
         .path()
         .and_then(|path: Path| Ok(path.extended(branch)?))
         .expect("a path");
     let mut opener = Opener::new(6);
-    opener.opening = Opening::new(Epoch::from_raw(3), record()).expect("a record with a path");
+    opener.opening = Opening::new(Epoch::from_raw(3), descriptor()).expect("a record with a path");
     let knows_more = Promised {
         path,
         ..promised(1, 3, 30, 0)
@@ -279,8 +279,8 @@ fn what_a_damaged_copy_believes_to_be_durable_counts_for_nothing() {
     };
     opener.hear(5, Response::Promised(damaged)).expect("an answer");
     opener.later();
-    let record = opener.swapped().expect("four are complete");
-    assert_eq!(record.last().map(|last| last.branch), Some(lsn(30)));
+    let descriptor = opener.swapped().expect("four are complete");
+    assert_eq!(descriptor.last().map(|last| last.branch), Some(lsn(30)));
 }
 
 /// Found by simulation: the others were asked only for what they hold above what one copy knew to be durable, which then turned
@@ -314,8 +314,8 @@ fn what_a_copy_told_while_it_vouched_stays_known() {
         opener.hear(copy, Response::Promised(nothing_above)).expect("a promise");
     }
     opener.later();
-    let record = opener.swapped().expect("four are complete");
-    assert_eq!(record.last().map(|last| last.branch), Some(lsn(30)));
+    let descriptor = opener.swapped().expect("four are complete");
+    assert_eq!(descriptor.last().map(|last| last.branch), Some(lsn(30)));
 }
 
 /// A node that lost its breath for a moment is asked again; nobody else may be able to answer.
@@ -389,7 +389,7 @@ fn a_copy_that_knows_the_own_epoch_before_it_was_told_stops_the_opening() {
             epoch: Epoch::from_raw(2),
             parent: position(1, branch),
         };
-        let path = record().path().expect("a path");
+        let path = descriptor().path().expect("a path");
         path.extended(branch).expect("a path")
     };
     let knows = |copy, branch| {
@@ -399,7 +399,7 @@ fn a_copy_that_knows_the_own_epoch_before_it_was_told_stops_the_opening() {
         })
     };
     let outdated = |found: u64| {
-        Err(OpeningError::RecordOutdated {
+        Err(OpeningError::DescriptorOutdated {
             found: Epoch::from_raw(found),
             recorded: Epoch::from_raw(1),
         })
@@ -424,7 +424,10 @@ fn a_copy_that_is_complete_on_another_path_does_not_count() {
     opener.later();
     let elsewhere = appended(4, position(2, 40));
     let error = opener.hear(4, elsewhere);
-    assert!(matches!(error, Err(OpeningError::RecordOutdated { .. })), "{error:?}");
+    assert!(
+        matches!(error, Err(OpeningError::DescriptorOutdated { .. })),
+        "{error:?}"
+    );
     assert_eq!(opener.swapped(), None);
 }
 

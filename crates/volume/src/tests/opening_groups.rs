@@ -6,9 +6,9 @@ use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
 use wire_format::message::{HeldFlush, Promised, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
+use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 use crate::outright::Rebuilt;
-use crate::record::{GroupRecord, MemberRecord};
-use crate::{Opening, OpeningEffect, VolumeRecord, creation};
+use crate::{Opening, OpeningEffect, VolumeDescriptor, creation};
 
 fn lsn(raw: u64) -> Lsn {
     Lsn::from_raw(raw)
@@ -22,8 +22,8 @@ fn id(group: u32, copy: u8) -> SegmentId {
     SegmentId::from_bytes([group as u8 * 16 + copy; 16])
 }
 
-fn members(group: u32) -> Vec<MemberRecord> {
-    let member = |copy: u8| MemberRecord {
+fn members(group: u32) -> Vec<MemberDescriptor> {
+    let member = |copy: u8| MemberDescriptor {
         segment: id(group, copy),
         node: format!("storage-{copy}"),
         address: String::new(),
@@ -34,15 +34,15 @@ fn members(group: u32) -> Vec<MemberRecord> {
 }
 
 /// Three groups.
-fn record() -> VolumeRecord {
-    let mut record = creation::record(VolumeId::from_bytes([9; 16]), EngineId::POSTGRESQL_15, members(0));
-    record.groups.extend((1..=2).map(|group| GroupRecord {
+fn descriptor() -> VolumeDescriptor {
+    let mut descriptor = creation::descriptor(VolumeId::from_bytes([9; 16]), EngineId::POSTGRESQL_15, members(0));
+    descriptor.groups.extend((1..=2).map(|group| GroupDescriptor {
         group,
         membership_version: 1,
         members: members(group),
         joining: None,
     }));
-    record
+    descriptor
 }
 
 /// Flushes that end at 10, 20, 30 and so on; the groups beside group 0 of each.
@@ -73,7 +73,7 @@ fn promised(flushes: Flushes<'_>, group: u32, copy: u8, count: usize, durable: u
         segment: id(group, copy),
         epoch: Epoch::from_raw(2),
         vouches: true,
-        path: record().path().expect("a path"),
+        path: descriptor().path().expect("a path"),
         complete: held.last().map_or(Position::ZERO, |flush| flush.end),
         durable: position(1, durable),
         held,
@@ -90,7 +90,7 @@ impl Opener {
     /// Four copies of group 0 hold all the flushes; the first is known to be durable.
     fn new(flushes: Flushes<'_>) -> Opener {
         let mut opener = Opener {
-            opening: Opening::new(Epoch::from_raw(2), record()).expect("a record with a path"),
+            opening: Opening::new(Epoch::from_raw(2), descriptor()).expect("a record with a path"),
             effects: Vec::new(),
             now: Duration::ZERO,
         };
@@ -129,7 +129,7 @@ impl Opener {
 
     fn branch(&self) -> Option<Lsn> {
         self.effects.iter().find_map(|effect| match effect {
-            OpeningEffect::CompareAndSwap(record) => record.last().map(|last| last.branch),
+            OpeningEffect::CompareAndSwap(descriptor) => descriptor.last().map(|last| last.branch),
             _ => None,
         })
     }
@@ -200,7 +200,7 @@ fn the_parts_of_every_named_group_are_brought_to_four_copies() {
     opener.later();
     assert_eq!(opener.branch(), None);
     let batch = EncodedBatch::new(Batch {
-        volume: record().volume,
+        volume: descriptor().volume,
         group: GroupId::from_raw(1),
         epoch: Epoch::from_raw(1),
         end: lsn(20),

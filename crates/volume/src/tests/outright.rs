@@ -6,21 +6,21 @@ use std::time::Duration;
 use units::{GroupId, Position, SegmentId, Zone};
 use wire_format::message::{Promised, Request, Response};
 
-use super::opening::{LATER, Opener, appended, batch, id, lsn, position, promised, record};
+use super::opening::{LATER, Opener, appended, batch, descriptor, id, lsn, position, promised};
 use crate::OpeningEffect;
+use crate::descriptor::MemberDescriptor;
 use crate::outright::{Outright, Rebuilt, outright, short_groups};
 use crate::placement::{Lost, StorageNode, Wish};
-use crate::record::MemberRecord;
 
 /// The list of a group in which copies 1, 2 and 3 are replaced by 11, 12 and 13: a zone and one more.
 fn rebuilt() -> Rebuilt {
-    let mut members = record().groups[0].members.clone();
+    let mut members = descriptor().groups[0].members.clone();
     for (at, member) in members.iter_mut().enumerate().take(3) {
         member.segment = id(11 + at as u8);
         member.node = format!("storage-{}", 11 + at);
     }
     Rebuilt {
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         members,
         new: (11..=13).map(id).collect(),
     }
@@ -71,7 +71,7 @@ fn a_zone_and_one_more_are_replaced_once_the_rest_is_fenced() {
     opener.later();
     assert_eq!(opener.swapped(), None, "three of six write nothing");
     let left: BTreeSet<SegmentId> = (4..=6).map(id).collect();
-    assert_eq!(opener.opening.short(), BTreeMap::from([(GroupId::FIRST, left.clone())]));
+    assert_eq!(opener.opening.short(), BTreeMap::from([(GroupId::LEAD, left.clone())]));
     opener.effects.clear();
     opener
         .opening
@@ -143,7 +143,7 @@ fn the_new_list_is_recorded_once_a_new_copy_is_complete() {
         next.last().map(|last| (last.epoch.raw(), last.branch)),
         Some((2, lsn(30)))
     );
-    let expected = record().groups[0].settled(rebuilt().members);
+    let expected = descriptor().groups[0].with_one_list(rebuilt().members);
     assert_eq!(next.groups[0], expected);
     // And that is what it is opened with.
     opener.opening.recorded(true, &mut opener.effects).expect("recorded");
@@ -178,10 +178,10 @@ fn node(number: u8) -> StorageNode {
 fn done(numbers: &[u8], lost: &Lost, change: impl Fn(&mut StorageNode)) -> (Vec<Vec<String>>, usize) {
     let mut nodes: Vec<StorageNode> = numbers.iter().map(|number| node(*number)).collect();
     nodes.iter_mut().for_each(change);
-    let is_useful = |member: &MemberRecord| (4..=6).any(|copy| member.segment == id(copy));
-    let short = short_groups(&record(), is_useful);
+    let is_useful = |member: &MemberDescriptor| (4..=6).any(|copy| member.segment == id(copy));
+    let short = short_groups(&descriptor(), is_useful);
     let mut identities = 100..;
-    let Outright { rebuilt, without_spare } = outright(&record(), &nodes, lost, &short, || {
+    let Outright { rebuilt, without_spare } = outright(&descriptor(), &nodes, lost, &short, || {
         id(identities.next().expect("enough"))
     });
     let names = |rebuilt: Rebuilt| rebuilt.members.into_iter().map(|member| member.node).collect();
@@ -259,17 +259,17 @@ fn lost_copies_are_made_anew_in_their_zone_if_somebody_wants_it_or_in_time() {
 /// A change was under way when the copies were lost: either list has what was acknowledged, and the one with more left stays.
 #[test]
 fn of_two_lists_the_one_with_more_left_stays() {
-    let mut record = record();
-    let joining = MemberRecord {
+    let mut descriptor = descriptor();
+    let joining = MemberDescriptor {
         segment: id(7),
         node: "storage-7".to_owned(),
-        ..record.groups[0].members[0].clone()
+        ..descriptor.groups[0].members[0].clone()
     };
-    record.groups[0] = record.groups[0].joint(id(1), joining);
-    let useful = |member: &MemberRecord| (4..=7).any(|copy| member.segment == id(copy));
-    let short = short_groups(&record, useful);
+    descriptor.groups[0] = descriptor.groups[0].joint(id(1), joining);
+    let useful = |member: &MemberDescriptor| (4..=7).any(|copy| member.segment == id(copy));
+    let short = short_groups(&descriptor, useful);
     assert_eq!(short.len(), 1, "the old list has three");
-    let plan = outright(&record, &[], &Lost::default(), &short, || id(100));
+    let plan = outright(&descriptor, &[], &Lost::default(), &short, || id(100));
     let [rebuilt] = &plan.rebuilt[..] else {
         panic!("{plan:?}");
     };

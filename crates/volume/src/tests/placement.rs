@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
+use crate::descriptor::{MemberDescriptor, VolumeDescriptor};
 use crate::placement::{Lost, Plan, StorageNode, Wish, plan, strays};
-use crate::record::{MemberRecord, VolumeRecord};
 
 fn segment(number: u8) -> SegmentId {
     SegmentId::from_bytes([number; 16])
@@ -32,15 +32,15 @@ fn node(number: u8) -> StorageNode {
 }
 
 /// A volume on storage-1 to storage-6.
-fn volume() -> VolumeRecord {
-    let member = |number: u8| MemberRecord {
+fn volume() -> VolumeDescriptor {
+    let member = |number: u8| MemberDescriptor {
         segment: segment(number),
         node: format!("storage-{number}"),
         address: String::new(),
         zone: zone(number),
         kind: units::SegmentKind::Full,
     };
-    creation::record(
+    creation::descriptor(
         VolumeId::from_bytes([1; 16]),
         EngineId::POSTGRESQL_15,
         (1..=6).map(member).collect(),
@@ -72,11 +72,14 @@ fn named(name: &'static str, change: impl Fn(&mut StorageNode)) -> impl Fn(&mut 
 
 #[test]
 fn nothing_moves_while_all_is_well() {
-    let record = volume();
-    assert_eq!(plan(&record, &nodes(&[7], |_| ()), &Lost::default()), Plan::default());
+    let descriptor = volume();
+    assert_eq!(
+        plan(&descriptor, &nodes(&[7], |_| ()), &Lost::default()),
+        Plan::default()
+    );
     let asleep = nodes(&[7], named("storage-1", |node| node.is_alive = false));
     assert_eq!(
-        plan(&record, &asleep, &Lost::default()),
+        plan(&descriptor, &asleep, &Lost::default()),
         Plan::default(),
         "not for long enough"
     );
@@ -103,7 +106,7 @@ fn a_spare_of_the_same_zone_takes_over() {
     );
     assert_eq!(
         planned.without_spare,
-        [(GroupId::FIRST, "storage-2".to_owned(), Zone::A)]
+        [(GroupId::LEAD, "storage-2".to_owned(), Zone::A)]
     );
 }
 
@@ -168,25 +171,25 @@ fn a_node_that_lost_its_copy_gets_a_new_one_if_nobody_else_can() {
 
 #[test]
 fn one_copy_of_a_group_moves_at_a_time_and_copies_are_spread() {
-    let mut record = volume();
-    let mut second = record.groups[0].clone();
+    let mut descriptor = volume();
+    let mut second = descriptor.groups[0].clone();
     second.group = 1;
     for member in &mut second.members {
         member.segment = segment(member.segment.bytes()[0] + 100);
     }
-    record.groups.push(second);
+    descriptor.groups.push(second);
     let both = nodes(&[7, 13], |node| {
         if node.zone == Zone::A && node.name.len() == "storage-1".len() && node.name != "storage-7" {
             node.wish = Wish::Drain;
         }
     });
-    let planned = plan(&record, &both, &Lost::default());
+    let planned = plan(&descriptor, &both, &Lost::default());
     assert_eq!(
         moves(&planned),
         [(segment(1), "storage-7"), (segment(101), "storage-13")]
     );
-    record.groups[0] = record.groups[0].joint(segment(1), record.groups[0].members[0].clone());
-    let planned = plan(&record, &both, &Lost::default());
+    descriptor.groups[0] = descriptor.groups[0].joint(segment(1), descriptor.groups[0].members[0].clone());
+    let planned = plan(&descriptor, &both, &Lost::default());
     assert_eq!(planned.replacements.len(), 1, "group 0 has a change under way");
 }
 
@@ -224,17 +227,17 @@ fn a_replacement_waits_while_the_copies_that_stay_are_no_write_quorum() {
 
 #[test]
 fn what_no_list_names_and_nobody_makes_is_a_stray_whoever_left_for_it() {
-    let mut record = volume();
-    let joining = MemberRecord {
+    let mut descriptor = volume();
+    let joining = MemberDescriptor {
         segment: segment(7),
         node: "storage-7".to_owned(),
-        ..record.groups[0].members[0].clone()
+        ..descriptor.groups[0].members[0].clone()
     };
-    let group = record.groups[0].joint(segment(1), joining);
-    record.groups[0] = group;
+    let group = descriptor.groups[0].joint(segment(1), joining);
+    descriptor.groups[0] = group;
     let (kept_by_a_list, made, others) = ((1..=7).map(segment), segment(8), [segment(9), segment(10)]);
     let held = kept_by_a_list.chain([made]).chain(others);
     let held = held.map(|segment| ("storage-1", segment));
-    let found = strays(&record, held, |segment| segment == made);
+    let found = strays(&descriptor, held, |segment| segment == made);
     assert_eq!(found, others.map(|segment| ("storage-1", segment)));
 }

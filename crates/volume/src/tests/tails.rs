@@ -3,14 +3,14 @@
 use units::{Lsn, Position, SegmentId, SegmentKind};
 use wire_format::message::{Refusal, Request, Response};
 
-use super::opening::{Opener, appended, id, position, promised, record};
+use super::opening::{Opener, appended, descriptor, id, position, promised};
 use super::shipper::{Writer, limits};
+use crate::descriptor::MemberDescriptor;
 use crate::membership::Change;
-use crate::record::MemberRecord;
-use crate::{SegmentKinds, ShipperEffect, VolumeRecord, creation};
+use crate::{SegmentKinds, ShipperEffect, VolumeDescriptor, creation};
 
-fn mixed() -> VolumeRecord {
-    creation::with_segments(record(), SegmentKinds::FullAndTail)
+fn mixed() -> VolumeDescriptor {
+    creation::with_segments(descriptor(), SegmentKinds::FullAndTail)
 }
 
 fn promise(opener: &mut Opener, copies: &[(u8, u64)]) {
@@ -50,7 +50,7 @@ fn a_full_copy_gets_what_only_tails_have() {
         .expect("an acknowledgement");
     let branch = opener
         .swapped()
-        .and_then(|record| record.last().map(|last| last.branch));
+        .and_then(|descriptor| descriptor.last().map(|last| last.branch));
     assert_eq!(branch, Some(Lsn::from_raw(30)));
     opener
         .opening
@@ -155,16 +155,16 @@ fn log_is_durable_on_every_full_copy_or_on_four_and_tails_hear_what_every_full_o
 /// Like by like: the new list has as many full copies as the old one.
 #[test]
 fn a_tail_takes_only_the_place_of_a_tail() {
-    let record = mixed();
-    let group = &record.groups[0];
-    let joining = |kind| MemberRecord {
+    let descriptor = mixed();
+    let group = &descriptor.groups[0];
+    let joining = |kind| MemberDescriptor {
         segment: id(9),
         kind,
         ..group.members[0].clone()
     };
     assert!(Change::new(group, id(1), joining(SegmentKind::Tail), true).is_none());
     assert!(Change::new(group, id(2), joining(SegmentKind::Tail), true).is_some());
-    let request = creation::create_copy(&record, group, &joining(SegmentKind::Full)).expect("a path");
+    let request = creation::create_copy(&descriptor, group, &joining(SegmentKind::Full)).expect("a path");
     let Request::CreateSegment { kind, copy_from, .. } = request else {
         panic!("{request:?}");
     };

@@ -306,7 +306,7 @@ fn a_segment_is_in_one_word_what_matters_most() {
     let sound = SegmentStatus {
         segment: SegmentId::from_bytes([1; 16]),
         volume: VolumeId::from_bytes([2; 16]),
-        group: GroupId::FIRST,
+        group: GroupId::LEAD,
         kind: SegmentKind::Full,
         promised: Epoch::from_raw(1),
         complete: position(7),

@@ -1,6 +1,6 @@
 //! What the segments of a simulated node decide in a turn, with the mistakes that are planted around that.
 
-use node_core::Standing;
+use node_core::StoreNotice;
 use page_store::JournalEntry;
 use segment::{Forgets, MendStep, PartId};
 use units::{GroupId, Position, SegmentId};
@@ -48,7 +48,7 @@ impl World {
         let looks = is_known && matches!(request, Request::Promise { .. });
         let is_unfenced = |group: GroupId| match broken {
             Some(Broken::LookWithoutFencing) => looks,
-            Some(Broken::OtherGroupNotFenced) => looks && group != GroupId::FIRST,
+            Some(Broken::OtherGroupNotFenced) => looks && group != GroupId::LEAD,
             _ => false,
         };
         // The answer will be that of a segment that promised; but the one that goes on has not.
@@ -153,7 +153,7 @@ impl World {
 }
 
 /// What the store hears of a segment that is complete up to here, if a rule does not hold.
-fn misunderstood(broken: Option<Broken>, mut standing: Standing, complete: Position) -> Standing {
+fn misunderstood(broken: Option<Broken>, mut standing: StoreNotice, complete: Position) -> StoreNotice {
     let horizon = &mut standing.horizon;
     match broken {
         Some(Broken::RecyclesTooEarly) => horizon.recycle_through = complete,

@@ -11,7 +11,7 @@ pub struct Opener {
     pub(super) effects: Vec<OpeningEffect>,
     /// What becomes of every promise on its way, if a rule is broken.
     pub lies: Option<fn(&mut Promised)>,
-    pub(super) swap: Option<VolumeRecord>,
+    pub(super) swap: Option<VolumeDescriptor>,
     pub(super) opened: Option<Opened>,
     pub(super) now: Duration,
 }
@@ -58,7 +58,7 @@ impl Opener {
                     self.opening.response(self.now, segment, response, &mut self.effects)?;
                 }
                 OpeningEffect::Send { .. } => {}
-                OpeningEffect::CompareAndSwap(record) => self.swap = Some(record),
+                OpeningEffect::CompareAndSwap(descriptor) => self.swap = Some(descriptor),
                 OpeningEffect::Connect(..) => unreachable!("there is one group"),
                 OpeningEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
                 OpeningEffect::Opened(opened) => self.opened = Some(*opened),
@@ -71,16 +71,16 @@ impl Opener {
     pub fn candidate(&self) -> Option<Lsn> {
         self.swap
             .as_ref()
-            .and_then(|record| record.last().map(|last| last.branch))
+            .and_then(|descriptor| descriptor.last().map(|last| last.branch))
     }
 
-    /// Changes the record, if it is still what was read; then the reign begins.
-    pub fn record(&mut self, store: &mut Store, six: &mut Six) -> Result<Opened, OpeningError> {
-        let record = self.swap.take().expect("there is a candidate on a write quorum");
+    /// Changes the descriptor, if it is still what was read; then the reign begins.
+    pub fn descriptor(&mut self, store: &mut Store, six: &mut Six) -> Result<Opened, OpeningError> {
+        let descriptor = self.swap.take().expect("there is a candidate on a write quorum");
         let swapped = (store.epoch, store.revision) == (self.epoch, self.revision);
         if swapped {
             store.revision += 1;
-            store.record = record;
+            store.descriptor = descriptor;
         }
         self.opening.recorded(swapped, &mut self.effects)?;
         self.go_on(six)?;

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Seven copies, the record, and writers that follow each other. What a copy has not acknowledged an opener may miss.
+/// Seven copies, the descriptor, and writers that follow each other. What a copy has not acknowledged an opener may miss.
 struct Model {
     /// Up to where each of A to G is complete; G counts only once it is whole.
     complete: [u64; 7],
@@ -12,9 +12,9 @@ struct Model {
     whole: bool,
     sent: u64,
     acknowledged: u64,
-    record: GroupRecord,
-    /// A change of the record that is on its way, and whether the store has made it.
-    asked: Option<(GroupRecord, bool)>,
+    descriptor: GroupDescriptor,
+    /// A change of the descriptor that is on its way, and whether the store has made it.
+    asked: Option<(GroupDescriptor, bool)>,
     counting: Membership,
     change: Option<Change>,
     now: u64,
@@ -29,7 +29,7 @@ impl Model {
             whole: false,
             sent: 1,
             acknowledged: 1,
-            record: group(),
+            descriptor: group(),
             asked: None,
             counting: group().membership(),
             change: Change::new(&group(), segment('F'), member('G'), true),
@@ -72,7 +72,7 @@ impl Model {
             6 => self.answer(),
             7 => {
                 if let Some((group, done @ false)) = &mut self.asked {
-                    (self.record, *done) = (group.clone(), true);
+                    (self.descriptor, *done) = (group.clone(), true);
                 }
             }
             8 if copy == 0 => self.next_reign(),
@@ -125,16 +125,16 @@ impl Model {
                     }
                 }
                 ChangeEffect::Ended(_) => {
-                    self.change = Change::new(&self.record, segment('F'), member('G'), true);
+                    self.change = Change::new(&self.descriptor, segment('F'), member('G'), true);
                 }
             }
         }
     }
 
-    /// The writer dies; what it asked of the store is done or not. The next one fences by the record, finds the end from the
+    /// The writer dies; what it asked of the store is done or not. The next one fences by the descriptor, finds the end from the
     /// copies that promise, and brings a writable set up to it: as many as are there, or nothing happens.
     fn next_reign(&mut self) {
-        let fence = self.record.membership();
+        let fence = self.descriptor.membership();
         let promising: BTreeSet<SegmentId> = (0..7)
             .filter(|copy| self.present[*copy] && 0 < self.vote(*copy))
             .map(|copy| segment(char::from(b'A' + copy as u8)))
@@ -154,13 +154,13 @@ impl Model {
             self.complete[copy] = end;
         }
         (self.sent, self.asked, self.counting) = (end, None, fence);
-        self.change = Change::resume(&self.record, true);
+        self.change = Change::resume(&self.descriptor, true);
         self.acknowledge();
     }
 
-    /// Every set of copies that an opener may hear, by the record as it is, includes one with everything acknowledged.
+    /// Every set of copies that an opener may hear, by the descriptor as it is, includes one with everything acknowledged.
     fn check(&self) {
-        let fence = self.record.membership();
+        let fence = self.descriptor.membership();
         for chosen in 0_u32..1 << 7 {
             let heard: Vec<usize> = (0..7)
                 .filter(|copy| chosen >> copy & 1 == 1 && 0 < self.vote(*copy))
@@ -176,7 +176,7 @@ impl Model {
                     "{} was acknowledged, but {heard:?} know only {found} of it; votes {:?}, record {:?}",
                     self.acknowledged,
                     (0..7).map(|copy| self.vote(copy)).collect::<Vec<_>>(),
-                    self.record,
+                    self.descriptor,
                 );
             }
         }
@@ -200,7 +200,7 @@ proptest! {
     }
 }
 
-/// The model finds a change that is wrong: counting the new list alone while the record still names the old one.
+/// The model finds a change that is wrong: counting the new list alone while the descriptor still names the old one.
 #[test]
 #[should_panic(expected = "was acknowledged, but")]
 fn the_model_notices_a_list_that_counts_too_early() {

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use units::{SegmentKind, Zone};
 
-use crate::record::MemberRecord;
+use crate::descriptor::MemberDescriptor;
 
 /// The kinds of a group's six segments.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -27,11 +27,11 @@ impl SegmentKinds {
 
     /// Gives the segments of a new group their kinds. Where the two of a zone differ, the full one goes to the node that has
     /// fewer of them: `full_copies` tells how many.
-    pub(crate) fn assign(self, members: &mut [MemberRecord], full_copies: impl Fn(&str) -> usize) {
+    pub(crate) fn assign(self, members: &mut [MemberDescriptor], full_copies: impl Fn(&str) -> usize) {
         if self.is_full() {
             return;
         }
-        let mut of_zone: BTreeMap<Zone, Vec<&mut MemberRecord>> = BTreeMap::new();
+        let mut of_zone: BTreeMap<Zone, Vec<&mut MemberDescriptor>> = BTreeMap::new();
         for member in members {
             of_zone.entry(member.zone).or_default().push(member);
         }

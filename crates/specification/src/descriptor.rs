@@ -1,4 +1,4 @@
-//! The volume's record in the metadata store, as far as the model needs it: taken epoch, opened timelines with their ends,
+//! The volume's descriptor in the metadata store, as far as the model needs it: taken epoch, opened timelines with their ends,
 //! group 0's membership. Every change is a compare-and-swap; who may change it, the openers and writers decide.
 //!
 //! A compare-and-swap whose outcome is unknown is read again before the next step. In the model that is one step which takes
@@ -17,7 +17,7 @@ pub struct Membership {
 
 impl Membership {
     /// One list.
-    pub fn settled(current: Seats) -> Membership {
+    pub fn with_one_list(current: Seats) -> Membership {
         Membership { current, joining: None }
     }
 
@@ -51,9 +51,9 @@ pub struct Timeline {
     pub backtracks: bool,
 }
 
-/// The volume's record.
+/// The volume's descriptor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Record {
+pub struct Descriptor {
     /// The last epoch that was taken.
     pub taken: Epoch,
     /// The timelines that were opened, by epoch.
@@ -62,9 +62,9 @@ pub struct Record {
     pub membership: Membership,
 }
 
-impl Record {
+impl Descriptor {
     /// A new volume: epoch 1 has opened its first timeline.
-    pub fn new(members: Seats) -> Record {
+    pub fn new(members: Seats) -> Descriptor {
         let mut timelines = [None; EPOCHS_MAX];
         timelines[Epoch::FIRST.index()] = Some(Timeline {
             parent: Epoch::NONE,
@@ -72,10 +72,10 @@ impl Record {
             end: None,
             backtracks: false,
         });
-        Record {
+        Descriptor {
             taken: Epoch::FIRST,
             timelines,
-            membership: Membership::settled(members),
+            membership: Membership::with_one_list(members),
         }
     }
 
@@ -140,15 +140,15 @@ mod tests {
     #[test]
     fn a_history_follows_the_path_to_the_root() {
         let [one, two, four] = [Epoch::FIRST, Epoch::FIRST.next(), Epoch::FIRST.next().next().next()];
-        let mut record = Record::new(Seats::range(0, 4));
-        record.taken = four;
-        record.timelines[two.index()] = opened(one, 2, false);
+        let mut descriptor = Descriptor::new(Seats::range(0, 4));
+        descriptor.taken = four;
+        descriptor.timelines[two.index()] = opened(one, 2, false);
         // Epoch 3 was used up. Epoch 4 goes back below the branch of epoch 2.
-        record.timelines[four.index()] = opened(two, 1, true);
-        let at = |timeline, lsn| record.flush_at(timeline, Lsn::ZERO.plus(lsn)).epoch;
+        descriptor.timelines[four.index()] = opened(two, 1, true);
+        let at = |timeline, lsn| descriptor.flush_at(timeline, Lsn::ZERO.plus(lsn)).epoch;
         assert_eq!([at(two, 1), at(two, 2), at(two, 3)], [one, one, two]);
         assert_eq!([at(four, 1), at(four, 2), at(four, 3)], [one, four, four]);
-        assert_eq!(record.last_opened(), four);
+        assert_eq!(descriptor.last_opened(), four);
     }
 
     /// protocol.md, hole 7: one of the lists is not enough.

@@ -1,4 +1,4 @@
-//! The volume's record: the one entry it has in the metadata store.
+//! The volume's descriptor: the one entry it has in the metadata store.
 //!
 //! Changed only by compare-and-swap on its revision, by the holder of the taken epoch. It is small JSON text, so that a
 //! person can read it in an emergency; ids and LSNs are strings as everywhere else.
@@ -12,22 +12,22 @@ use timeline::{Branch, InvalidPath, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::Member;
 
-use crate::record::segment_kinds::SegmentKinds;
+use crate::descriptor::segment_kinds::SegmentKinds;
 use crate::stripes::Geometry;
 
-/// Version of the record.
-pub const RECORD_VERSION: u32 = 2;
+/// Version of the descriptor.
+pub const DESCRIPTOR_VERSION: u32 = 2;
 
-/// Text that is no volume's record.
+/// Text that is no volume's descriptor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
+pub enum DescriptorError {
     /// It cannot be understood.
-    #[error("the volume's record cannot be understood: {0}")]
+    #[error("the volume's descriptor cannot be understood: {0}")]
     Malformed(String),
     /// It is of another build.
-    #[error("the volume's record has format version {found}, this build reads versions up to {RECORD_VERSION}")]
+    #[error("the volume's descriptor has format version {found}, this build reads versions up to {DESCRIPTOR_VERSION}")]
     Version {
-        /// The record's.
+        /// The descriptor's.
         found: u32,
     },
     /// A list of copies makes no quorums.
@@ -125,10 +125,10 @@ pub struct OpenedTimeline {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seal(#[serde(with = "text")] pub Lsn);
 
-/// A copy, as the record names it.
+/// A copy, as the descriptor names it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MemberRecord {
+pub struct MemberDescriptor {
     /// Its identity.
     #[serde(with = "text")]
     pub segment: SegmentId,
@@ -148,7 +148,7 @@ fn is_full(kind: &SegmentKind) -> bool {
     *kind == SegmentKind::Full
 }
 
-impl MemberRecord {
+impl MemberDescriptor {
     /// As messages name it.
     pub fn member(&self) -> Member {
         Member {
@@ -164,22 +164,22 @@ impl MemberRecord {
 /// A protection group and its copies.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct GroupRecord {
+pub struct GroupDescriptor {
     /// Its number.
     pub group: u32,
     /// Raised by every change of its members.
     pub membership_version: u64,
     /// The six.
-    pub members: Vec<MemberRecord>,
+    pub members: Vec<MemberDescriptor>,
     /// The list that is to follow, while a member is replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub joining: Option<Vec<MemberRecord>>,
+    pub joining: Option<Vec<MemberDescriptor>>,
 }
 
-impl GroupRecord {
+impl GroupDescriptor {
     /// Which copies count: both lists while a member is replaced.
     pub fn membership(&self) -> Membership {
-        let segments = |list: &[MemberRecord]| list.iter().map(|member| member.segment).collect();
+        let segments = |list: &[MemberDescriptor]| list.iter().map(|member| member.segment).collect();
         let membership = match &self.joining {
             Some(joining) => Membership::joint(segments(&self.members), segments(joining)),
             None => Membership::new(segments(&self.members)),
@@ -190,7 +190,7 @@ impl GroupRecord {
     }
 
     /// Whether the sets of copies that count can be made of its lists.
-    fn check(&self) -> Result<(), RecordError> {
+    fn check(&self) -> Result<(), DescriptorError> {
         let lists = std::iter::once(&self.members).chain(&self.joining);
         for list in lists {
             let tails = list.iter().filter(|member| member.kind == SegmentKind::Tail).count();
@@ -198,21 +198,21 @@ impl GroupRecord {
             let is_sound = tails == 0 || (full, tails) == (FULL_COPIES_MIN, COPIES_COUNT - FULL_COPIES_MIN);
             if !is_sound {
                 let group = GroupId::from_raw(self.group);
-                return Err(RecordError::Copies { group, full, tails });
+                return Err(DescriptorError::Copies { group, full, tails });
             }
         }
         Ok(())
     }
 
     /// Every copy that has a part in it, of either list, each once: those that a writer and an opener connect to.
-    pub fn all_members(&self) -> Vec<MemberRecord> {
+    pub fn all_members(&self) -> Vec<MemberDescriptor> {
         let joining = self.joining.iter().flatten();
         let new = joining.filter(|member| self.members.iter().all(|known| known.segment != member.segment));
         self.members.iter().chain(new).cloned().collect()
     }
 
     /// The copy that is being replaced.
-    pub fn leaving(&self) -> Option<&MemberRecord> {
+    pub fn leaving(&self) -> Option<&MemberDescriptor> {
         let next = self.joining.as_ref()?;
         self.members
             .iter()
@@ -220,12 +220,12 @@ impl GroupRecord {
     }
 
     /// The next version, in which both lists count: `joining` is to take the place of `leaving`.
-    pub fn joint(&self, leaving: SegmentId, joining: MemberRecord) -> GroupRecord {
-        let place = |member: &MemberRecord| match member.segment == leaving {
+    pub fn joint(&self, leaving: SegmentId, joining: MemberDescriptor) -> GroupDescriptor {
+        let place = |member: &MemberDescriptor| match member.segment == leaving {
             true => joining.clone(),
             false => member.clone(),
         };
-        GroupRecord {
+        GroupDescriptor {
             membership_version: self.membership_version + 1,
             joining: Some(self.members.iter().map(place).collect()),
             ..self.clone()
@@ -233,8 +233,8 @@ impl GroupRecord {
     }
 
     /// The next version, in which only `members` count.
-    pub fn settled(&self, members: Vec<MemberRecord>) -> GroupRecord {
-        GroupRecord {
+    pub fn with_one_list(&self, members: Vec<MemberDescriptor>) -> GroupDescriptor {
+        GroupDescriptor {
             group: self.group,
             membership_version: self.membership_version + 1,
             members,
@@ -246,8 +246,8 @@ impl GroupRecord {
 /// Everything that the metadata store knows of a volume.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct VolumeRecord {
-    /// [`RECORD_VERSION`].
+pub struct VolumeDescriptor {
+    /// [`DESCRIPTOR_VERSION`].
     pub format_version: u32,
     /// Its identity.
     #[serde(with = "text")]
@@ -258,7 +258,7 @@ pub struct VolumeRecord {
     /// Every timeline that was opened, oldest first.
     pub timelines: Vec<OpenedTimeline>,
     /// Its protection groups, group 0 first.
-    pub groups: Vec<GroupRecord>,
+    pub groups: Vec<GroupDescriptor>,
     /// For how long old versions of pages, and the log, are kept: see [`crate::retention`].
     #[serde(default)]
     pub retention_seconds: u64,
@@ -279,7 +279,7 @@ fn migrate_from_version_1(fields: &mut Map<String, Value>) -> serde_json::Result
     fields.retain(|name, _| !["floor", "log_floor", "pins"].contains(&name.as_str()));
     let engine = engine::serialize(&EngineId::POSTGRESQL_15, serde_json::value::Serializer)?;
     fields.insert("engine".to_owned(), engine);
-    fields.insert("format_version".to_owned(), RECORD_VERSION.into());
+    fields.insert("format_version".to_owned(), DESCRIPTOR_VERSION.into());
     Ok(())
 }
 
@@ -291,27 +291,27 @@ fn stripe_blocks() -> u32 {
     Geometry::DEFAULT.stripe_blocks
 }
 
-impl VolumeRecord {
-    /// The record in `text`.
-    pub fn parse(text: &str) -> Result<VolumeRecord, RecordError> {
-        let malformed = |error: serde_json::Error| RecordError::Malformed(error.to_string());
+impl VolumeDescriptor {
+    /// The descriptor in `text`.
+    pub fn parse(text: &str) -> Result<VolumeDescriptor, DescriptorError> {
+        let malformed = |error: serde_json::Error| DescriptorError::Malformed(error.to_string());
         let mut fields: Map<String, Value> = serde_json::from_str(text).map_err(malformed)?;
         let version = fields.get("format_version").unwrap_or(&Value::Null);
         match u32::deserialize(version).map_err(malformed)? {
             1 => migrate_from_version_1(&mut fields).map_err(malformed)?,
-            RECORD_VERSION => {}
-            found => return Err(RecordError::Version { found }),
+            DESCRIPTOR_VERSION => {}
+            found => return Err(DescriptorError::Version { found }),
         }
-        let record: VolumeRecord = serde_json::from_value(fields.into()).map_err(malformed)?;
-        if record.groups.is_empty() {
-            return Err(RecordError::Malformed("it names no protection group".to_owned()));
+        let descriptor: VolumeDescriptor = serde_json::from_value(fields.into()).map_err(malformed)?;
+        if descriptor.groups.is_empty() {
+            return Err(DescriptorError::Malformed("it names no protection group".to_owned()));
         }
-        if record.stripe_blocks == 0 {
-            return Err(RecordError::Malformed("its stripes have no pages".to_owned()));
+        if descriptor.stripe_blocks == 0 {
+            return Err(DescriptorError::Malformed("its stripes have no pages".to_owned()));
         }
-        record.groups.iter().try_for_each(GroupRecord::check)?;
-        record.path()?;
-        Ok(record)
+        descriptor.groups.iter().try_for_each(GroupDescriptor::check)?;
+        descriptor.path()?;
+        Ok(descriptor)
     }
 
     /// Its text.
@@ -333,7 +333,7 @@ impl VolumeRecord {
     }
 
     /// The path from the root to the last opened timeline.
-    pub fn path(&self) -> Result<Path, RecordError> {
+    pub fn path(&self) -> Result<Path, DescriptorError> {
         let mut branches = Vec::new();
         let mut wanted = self.last().map(|timeline| timeline.epoch);
         for timeline in self.timelines.iter().rev() {
@@ -350,18 +350,18 @@ impl VolumeRecord {
     }
 
     /// One of its groups.
-    pub fn group(&self, group: GroupId) -> Option<&GroupRecord> {
-        self.groups.iter().find(|record| record.group == group.raw())
+    pub fn group(&self, group: GroupId) -> Option<&GroupDescriptor> {
+        self.groups.iter().find(|descriptor| descriptor.group == group.raw())
     }
 
     /// Every copy that a list names. One that is in both lists of its group comes twice.
-    pub fn listed(&self) -> impl Iterator<Item = &MemberRecord> {
+    pub fn listed(&self) -> impl Iterator<Item = &MemberDescriptor> {
         let groups = self.groups.iter();
         groups.flat_map(|group| group.members.iter().chain(group.joining.iter().flatten()))
     }
 
-    /// The record with another entry for a group that it has.
-    pub fn with_group(&self, group: GroupRecord) -> VolumeRecord {
+    /// The descriptor with another entry for a group that it has.
+    pub fn with_group(&self, group: GroupDescriptor) -> VolumeDescriptor {
         let mut next = self.clone();
         for entry in next.groups.iter_mut().filter(|entry| entry.group == group.group) {
             *entry = group.clone();
@@ -371,14 +371,14 @@ impl VolumeRecord {
 
     /// Group 0's copies, of both lists while one of them is replaced.
     pub fn members(&self) -> Vec<Member> {
-        let group = self.group(GroupId::FIRST);
+        let group = self.group(GroupId::LEAD);
         group.map_or(Vec::new(), |group| {
-            group.all_members().iter().map(MemberRecord::member).collect()
+            group.all_members().iter().map(MemberDescriptor::member).collect()
         })
     }
 
-    /// The record after `epoch` opened the volume at `branch`: the last timeline is sealed there, and a new one begins.
-    pub fn opened_by(&self, epoch: Epoch, branch: Lsn) -> VolumeRecord {
+    /// The descriptor after `epoch` opened the volume at `branch`: the last timeline is sealed there, and a new one begins.
+    pub fn opened_by(&self, epoch: Epoch, branch: Lsn) -> VolumeDescriptor {
         let mut next = self.clone();
         let mut parent = Epoch::ZERO;
         if let Some(last) = next.timelines.last_mut() {
@@ -400,23 +400,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_of_version_1_is_postgresqls_and_is_written_as_version_2() {
+    fn a_descriptor_of_version_1_is_postgresqls_and_is_written_as_version_2() {
         let stored = r#"{ "format_version": 1, "volume": "0123456789abcdef0123456789abcdef",
             "timelines": [{ "epoch": 1, "parent": 0, "branch": "0/0" }],
             "groups": [{ "group": 0, "membership_version": 1, "members": [] }],
             "floor": "0/0", "log_floor": "0/0", "pins": [], "retention_seconds": 60 }"#;
-        let record = VolumeRecord::parse(stored).expect("version 1 is read");
+        let descriptor = VolumeDescriptor::parse(stored).expect("version 1 is read");
         assert_eq!(
-            (&record.engine, record.retention_seconds),
+            (&descriptor.engine, descriptor.retention_seconds),
             (&EngineId::POSTGRESQL_15, 60)
         );
-        let text = record.to_text();
+        let text = descriptor.to_text();
         assert!(
             text.contains("\"format_version\": 2") && !text.contains("floor"),
             "{text}"
         );
-        assert_eq!(VolumeRecord::parse(&text), Ok(record));
-        let odd_pages = VolumeRecord::parse(&text.replace("8192", "8000"));
-        assert!(matches!(odd_pages, Err(RecordError::Malformed(_))));
+        assert_eq!(VolumeDescriptor::parse(&text), Ok(descriptor));
+        let odd_pages = VolumeDescriptor::parse(&text.replace("8192", "8000"));
+        assert!(matches!(odd_pages, Err(DescriptorError::Malformed(_))));
     }
 }
