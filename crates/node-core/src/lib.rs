@@ -9,6 +9,7 @@
 //! - A segment that is to be removed decides nothing more.
 
 mod engines;
+pub mod mender;
 pub mod reads;
 mod segments;
 mod turn;

@@ -80,11 +80,6 @@ impl Mend {
         Some(self.at.clone().unwrap_or_else(|| piece.cursor()))
     }
 
-    /// Layers that are written anew.
-    pub fn layers_count(&self) -> usize {
-        self.rotten.len()
-    }
-
     /// Up to where whoever gives must have everything along a history, for nothing of it to be missing. `None`: whole layers are
     /// gone, and nobody here knows what they had.
     pub fn needs_through(&self, path: &Path) -> Option<Lsn> {

@@ -2,21 +2,12 @@
 //! Follows `brin_redo` in `access/brin/brin_xlog.c`, and `brin_pageops.c` and `brin_revmap.c` for what it calls.
 
 use units::{Lsn, PAGE_BYTES};
+use wal::data::brin::{BrinRecord, Range, Summary};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
-use crate::fault::{Applied, Fault, u16_at, u32_at};
+use crate::fault::{Applied, Fault};
 use crate::heap_tuple::{TUPLE_ID_BYTES, TupleId};
-
-const CREATE_INDEX: u8 = 0x00;
-const INSERT: u8 = 0x10;
-const UPDATE: u8 = 0x20;
-const SAMEPAGE_UPDATE: u8 = 0x30;
-const REVMAP_EXTEND: u8 = 0x40;
-const DESUMMARIZE: u8 = 0x50;
-const OPERATION_MASK: u8 = 0x70;
-/// `XLOG_BRIN_INIT_PAGE`: the tuple is the first of its page.
-const INIT_PAGE: u8 = 0x80;
 
 /// `sizeof(BrinSpecialSpace)`: flags and the kind of the page are the last things on it.
 const SPECIAL_BYTES: usize = 8;
@@ -57,22 +48,14 @@ impl PageMut<'_> {
     }
 }
 
-/// What `xl_brin_insert` and `xl_brin_desummarize` begin with: which item of the range map they set.
-struct Range {
-    heap_block: u32,
-    pages_per_range: u32,
-}
-
-impl Range {
-    /// `brinSetHeapBlockItemptr`.
-    fn set(&self, page: &mut PageMut<'_>, to: TupleId) -> Applied {
-        page.expect_brin(REVMAP)?;
-        let range = self.heap_block.checked_div(self.pages_per_range);
-        let range = range.ok_or(Fault::Mismatch("the record's ranges have no pages"))?;
-        let at = HEADER_BYTES + TUPLE_ID_BYTES * (range % REVMAP_ITEMS) as usize;
-        page.bytes_mut()[at..at + TUPLE_ID_BYTES].copy_from_slice(&to.encode());
-        Ok(())
-    }
+/// `brinSetHeapBlockItemptr`.
+fn map_range(range: Range, page: &mut PageMut<'_>, to: TupleId) -> Applied {
+    page.expect_brin(REVMAP)?;
+    let range = range.heap_block.checked_div(range.pages_per_range);
+    let range = range.ok_or(Fault::Mismatch("the record's ranges have no pages"))?;
+    let at = HEADER_BYTES + TUPLE_ID_BYTES * (range % REVMAP_ITEMS) as usize;
+    page.bytes_mut()[at..at + TUPLE_ID_BYTES].copy_from_slice(&to.encode());
+    Ok(())
 }
 
 pub(crate) fn redo(
@@ -81,32 +64,29 @@ pub(crate) fn redo(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    let operation = record.operation() & OPERATION_MASK;
-    // xl_brin_update is an insertion behind the offset number of the old tuple.
-    let insertion_at = if operation == UPDATE { 4 } else { 0 };
-    match (operation, block.id) {
-        (CREATE_INDEX, 0) => create_index(record, page)?,
-        (INSERT | UPDATE, 0) => insert(block, page, u16_at(record.data, insertion_at + 8)?, record)?,
-        (INSERT | UPDATE, 1) => map_insertion(record, insertion_at, page)?,
-        (UPDATE, 2) => delete(page, u16_at(record.data, 0)?)?,
-        (SAMEPAGE_UPDATE, 0) => {
+    match (BrinRecord::decode(record)?, block.id) {
+        (
+            BrinRecord::CreateIndex {
+                pages_per_range,
+                version,
+            },
+            0,
+        ) => create_index(pages_per_range, version, page),
+        (BrinRecord::Insert { new } | BrinRecord::Update { new, .. }, 0) => insert(block, page, new)?,
+        (BrinRecord::Insert { new } | BrinRecord::Update { new, .. }, 1) => map_insertion(record, new, page)?,
+        (BrinRecord::Update { old_number, .. }, 2) => delete(page, old_number)?,
+        (BrinRecord::SamePageUpdate { number }, 0) => {
             page.expect_brin(REGULAR)?;
-            page.overwrite_index_tuple(u16_at(record.data, 0)?, block.data)?;
+            page.overwrite_index_tuple(number, block.data)?;
         }
-        (REVMAP_EXTEND, 0) => {
+        (BrinRecord::ExtendMap { last_block }, 0) => {
             page.expect_brin(META)?;
-            page.set_u32(LAST_REVMAP_PAGE_AT, u32_at(record.data, 0)?);
+            page.set_u32(LAST_REVMAP_PAGE_AT, last_block);
             page.set_lower(HEADER_BYTES + META_BYTES);
         }
-        (REVMAP_EXTEND, 1) => page.init_brin(REVMAP),
-        (DESUMMARIZE, 0) => {
-            let range = Range {
-                pages_per_range: u32_at(record.data, 0)?,
-                heap_block: u32_at(record.data, 4)?,
-            };
-            range.set(page, TupleId::INVALID)?;
-        }
-        (DESUMMARIZE, 1) => delete(page, u16_at(record.data, 8)?)?,
+        (BrinRecord::ExtendMap { .. }, 1) => page.init_brin(REVMAP),
+        (BrinRecord::Desummarize { range, .. }, 0) => map_range(range, page, TupleId::INVALID)?,
+        (BrinRecord::Desummarize { number, .. }, 1) => delete(page, number)?,
         _ => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
@@ -114,39 +94,31 @@ pub(crate) fn redo(
 }
 
 /// `brin_xlog_createidx`: the metapage. That zero is the last page of the range map means that there is none yet.
-fn create_index(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let pages_per_range = u32_at(record.data, 0)?;
-    let version = u16_at(record.data, 4)?;
+fn create_index(pages_per_range: u32, version: u16, page: &mut PageMut<'_>) {
     page.init_brin(META);
     let fields = [META_MAGIC, u32::from(version), pages_per_range, 0];
     for (at, field) in (HEADER_BYTES..).step_by(4).zip(fields) {
         page.set_u32(at, field);
     }
     page.set_lower(HEADER_BYTES + META_BYTES);
-    Ok(())
 }
 
 /// `brin_xlog_insert_update`: the summary.
-fn insert(block: &BlockReference<'_>, page: &mut PageMut<'_>, number: u16, record: &DecodedRecord<'_>) -> Applied {
-    if record.operation() & INIT_PAGE != 0 {
+fn insert(block: &BlockReference<'_>, page: &mut PageMut<'_>, new: Summary) -> Applied {
+    if new.is_on_new_page {
         page.init_brin(REGULAR);
     }
     page.expect_brin(REGULAR)?;
-    page.add_item(block.data, number, true)
+    page.add_item(block.data, new.number, true)
 }
 
 /// `brin_xlog_insert_update`: the range map leads to the summary.
-fn map_insertion(record: &DecodedRecord<'_>, insertion_at: usize, page: &mut PageMut<'_>) -> Applied {
-    let range = Range {
-        heap_block: u32_at(record.data, insertion_at)?,
-        pages_per_range: u32_at(record.data, insertion_at + 4)?,
-    };
-    let number = u16_at(record.data, insertion_at + 8)?;
+fn map_insertion(record: &DecodedRecord<'_>, new: Summary, page: &mut PageMut<'_>) -> Applied {
     let summary = record
         .block(0)
         .ok_or(Fault::Mismatch("the record names no regular page"))?;
-    let block = summary.key.block;
-    range.set(page, TupleId { block, number })
+    let (block, number) = (summary.key.block, new.number);
+    map_range(new.range, page, TupleId { block, number })
 }
 
 /// What `brin_xlog_update` and `brin_xlog_desummarize_page` do to the page of a summary that goes.

@@ -9,6 +9,12 @@ pub(crate) enum Fault {
     Mismatch(&'static str),
 }
 
+impl From<wal::data::TooShort> for Fault {
+    fn from(_: wal::data::TooShort) -> Fault {
+        Fault::Mismatch("the record is too short")
+    }
+}
+
 pub(crate) type Applied = Result<(), Fault>;
 
 /// Little-endian numbers out of a record's bytes.

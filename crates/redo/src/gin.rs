@@ -2,10 +2,11 @@
 //! `access/gin/ginxlog.c`.
 
 use units::Lsn;
+use wal::data::gin::{GinRecord, META_BYTES, UpdateMeta};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
-use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
+use crate::fault::{Applied, Fault, slice_at, u16_at};
 use crate::ginblock::{
     COMPRESSED, DATA, DATA_AT, DATA_BYTES_MAX, DELETED, FULL_ROWS, INCOMPLETE_SPLIT, LEAF, LIST, META, NO_BLOCK,
     POSTING_ITEM_BYTES, block_id,
@@ -13,24 +14,7 @@ use crate::ginblock::{
 use crate::gindatapage::recompress;
 use crate::itup::{Spacing, index_tuples};
 
-const CREATE_PTREE: u8 = 0x10;
-const INSERT: u8 = 0x20;
-const SPLIT: u8 = 0x30;
-const VACUUM_PAGE: u8 = 0x40;
-const DELETE_PAGE: u8 = 0x50;
-const UPDATE_META_PAGE: u8 = 0x60;
-const INSERT_LISTPAGE: u8 = 0x70;
-const DELETE_LISTPAGE: u8 = 0x80;
-const VACUUM_DATA_LEAF_PAGE: u8 = 0x90;
-
-/// Flags of `ginxlogInsert` and `ginxlogSplit`.
-const IS_DATA: u16 = 1 << 0;
-const IS_LEAF: u16 = 1 << 1;
-
 const TOO_FEW_TUPLES: Fault = Fault::Mismatch("the record has fewer index tuples than it says");
-
-/// `sizeof(GinMetaPageData)`.
-const META_BYTES: usize = 56;
 
 pub(crate) fn redo(
     record: &DecodedRecord<'_>,
@@ -38,24 +22,26 @@ pub(crate) fn redo(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    match (record.operation(), block.id) {
-        (CREATE_PTREE, 0) => create_posting_tree(record, page)?,
-        (INSERT, 0) => insert(record, block, page)?,
+    match (GinRecord::decode(record)?, block.id) {
+        (GinRecord::CreatePostingTree { segments }, 0) => create_posting_tree(segments, page)?,
+        (GinRecord::Insert { is_data, right_child }, 0) => insert(is_data, right_child, block, page)?,
         // The left child of what was inserted, whose split is thereby complete.
-        (INSERT, 1) | (SPLIT, 3) => page.change_gin_flags(INCOMPLETE_SPLIT, 0)?,
-        (SPLIT, 0..=2) | (VACUUM_PAGE, 0) => return Err(Fault::Mismatch("the record has no image of the page")),
-        (VACUUM_DATA_LEAF_PAGE, 0) => recompress(page, block.data)?,
-        (DELETE_PAGE, 0) => delete(page, u32_at(record.data, 8)?)?,
-        (DELETE_PAGE, 1) => page.delete_posting_item(u16_at(record.data, 0)?)?,
-        (DELETE_PAGE, 2) => {
-            page.expect_gin_flags(DATA, DATA)?;
-            page.set_gin_right(u32_at(record.data, 4)?)?;
+        (GinRecord::Insert { .. }, 1) | (GinRecord::Split, 3) => page.change_gin_flags(INCOMPLETE_SPLIT, 0)?,
+        (GinRecord::Split, 0..=2) | (GinRecord::VacuumPage, 0) => {
+            return Err(Fault::Mismatch("the record has no image of the page"));
         }
-        (UPDATE_META_PAGE, 0) => meta(page, slice_at(record.data, 16, META_BYTES)?),
-        (UPDATE_META_PAGE, 1) => pending_tail(record, block, page)?,
-        (INSERT_LISTPAGE, 0) => insert_list_page(record, block, page)?,
-        (DELETE_LISTPAGE, 0) => meta(page, slice_at(record.data, 0, META_BYTES)?),
-        (DELETE_LISTPAGE, _) => page.init_gin(DELETED),
+        (GinRecord::VacuumDataLeaf, 0) => recompress(page, block.data)?,
+        (GinRecord::DeletePage { transaction, .. }, 0) => delete(page, transaction)?,
+        (GinRecord::DeletePage { downlink, .. }, 1) => page.delete_posting_item(downlink)?,
+        (GinRecord::DeletePage { right, .. }, 2) => {
+            page.expect_gin_flags(DATA, DATA)?;
+            page.set_gin_right(right)?;
+        }
+        (GinRecord::UpdateMeta(update), 0) => meta(page, update.metadata),
+        (GinRecord::UpdateMeta(update), 1) => pending_tail(update, block, page)?,
+        (GinRecord::InsertListPage { right, tuples }, 0) => insert_list_page(right, tuples, block, page)?,
+        (GinRecord::DeleteListPages { metadata }, 0) => meta(page, metadata),
+        (GinRecord::DeleteListPages { .. }, _) => page.init_gin(DELETED),
         _ => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
@@ -63,9 +49,8 @@ pub(crate) fn redo(
 }
 
 /// `ginRedoCreatePTree`: a leaf that is the root of a new posting tree.
-fn create_posting_tree(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let bytes = u32_at(record.data, 0)? as usize;
-    let segments = slice_at(record.data, 4, bytes)?;
+fn create_posting_tree(segments: &[u8], page: &mut PageMut<'_>) -> Applied {
+    let bytes = segments.len();
     if DATA_BYTES_MAX < bytes {
         return Err(Fault::Mismatch("a posting list is longer than a page"));
     }
@@ -76,27 +61,18 @@ fn create_posting_tree(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Ap
 }
 
 /// `ginRedoInsert`.
-fn insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let flags = u16_at(record.data, 0)?;
-    let is_leaf = flags & IS_LEAF != 0;
-    let is_data = flags & IS_DATA != 0;
+fn insert(is_data: bool, right: Option<u32>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let is_leaf = right.is_none();
     page.expect_gin_flags(
         DATA | LEAF,
         if is_data { DATA } else { 0 } | if is_leaf { LEAF } else { 0 },
     )?;
     // An inner page gets the downlink to the left child; the one that is there leads to the right child from now on.
-    let right = if is_leaf { None } else { Some(right_child(record)?) };
     match (is_data, right) {
         (true, None) => recompress(page, block.data),
         (true, Some(right)) => insert_posting_item(block, page, right),
         (false, right) => insert_entry(block, page, right),
     }
-}
-
-/// The second of the two `BlockIdData` behind the flags of `ginxlogInsert`.
-fn right_child(record: &DecodedRecord<'_>) -> Result<u32, Fault> {
-    let (high, low) = (u16_at(record.data, 6)?, u16_at(record.data, 8)?);
-    Ok(u32::from(high) << 16 | u32::from(low))
 }
 
 /// `ginRedoInsertData` on an inner page.
@@ -144,16 +120,13 @@ fn meta(page: &mut PageMut<'_>, metadata: &[u8]) {
 
 /// `ginRedoUpdateMetapage`, the last page of the pending list: it gets the tuples of one more row, or a list of pages that
 /// were filled apart follows it.
-fn pending_tail(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let previous_tail = u32_at(record.data, 72)?;
-    let new_right = u32_at(record.data, 76)?;
-    let tuples = u32_at(record.data, 80)? as i32;
-    if 0 < tuples {
-        add_tuples(page, block.data, tuples)?;
+fn pending_tail(update: UpdateMeta<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    if 0 < update.tuples {
+        add_tuples(page, block.data, update.tuples)?;
         let rows = page.gin_count()?;
         page.set_gin_count(rows.wrapping_add(1))
-    } else if previous_tail != NO_BLOCK {
-        page.set_gin_right(new_right)
+    } else if update.previous_tail != NO_BLOCK {
+        page.set_gin_right(update.new_right)
     } else {
         Err(Fault::Mismatch(
             "the record does nothing to the last page of the pending list",
@@ -162,9 +135,7 @@ fn pending_tail(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &m
 }
 
 /// `ginRedoInsertListPage`: a page of the pending list is made anew. The last of a sublist ends with its row.
-fn insert_list_page(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let right = u32_at(record.data, 0)?;
-    let tuples = u32_at(record.data, 4)? as i32;
+fn insert_list_page(right: u32, tuples: i32, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     let is_tail = right == NO_BLOCK;
     page.init_gin(if is_tail { LIST | FULL_ROWS } else { LIST });
     page.set_gin_right(right)?;

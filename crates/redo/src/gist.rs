@@ -6,10 +6,11 @@
 //! not, and no version looks at the mark. Here it stays as it is.
 
 use units::{Lsn, PAGE_BYTES};
+use wal::data::gist::{GistRecord, Split};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
-use crate::fault::{Applied, Fault, slice_at, u8_at, u16_at, u32_at};
+use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
 use crate::itup::{ItemNumbers, Spacing, index_tuples};
 
 /// `sizeof(GISTPageOpaqueData)`, and what stands in it.
@@ -34,11 +35,6 @@ const HAS_GARBAGE: u16 = 1 << 4;
 const ROOT: u32 = 0;
 /// `InvalidBlockNumber`.
 const NONE: u32 = u32::MAX;
-
-const PAGE_UPDATE: u8 = 0x00;
-const DELETE: u8 = 0x10;
-const PAGE_SPLIT: u8 = 0x30;
-const PAGE_DELETE: u8 = 0x60;
 
 const COUNT_DIFFERS: Fault = Fault::Mismatch("the record has not as many tuples as it says");
 
@@ -77,15 +73,15 @@ pub(crate) fn redo(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    match (record.operation(), block.id) {
-        (PAGE_UPDATE, 0) => update(record, block, page)?,
-        (PAGE_UPDATE, 1) | (PAGE_SPLIT, 0) => clear_follow_right(end, page)?,
-        (DELETE, 0) => delete(record, page)?,
-        (PAGE_SPLIT, _) => split(record, block, page)?,
-        (PAGE_DELETE, 0) => delete_page(record, page)?,
-        (PAGE_DELETE, 1) => {
+    match (GistRecord::decode(record)?, block.id) {
+        (GistRecord::Update { deleted, inserted }, 0) => update(deleted, inserted, block, page)?,
+        (GistRecord::Update { .. }, 1) | (GistRecord::Split(_), 0) => clear_follow_right(end, page)?,
+        (GistRecord::Delete { count, numbers }, 0) => delete(count.into(), numbers, page)?,
+        (GistRecord::Split(original), _) => split(record, original, block, page)?,
+        (GistRecord::DeletePage { transaction, .. }, 0) => delete_page(&transaction.to_le_bytes(), page)?,
+        (GistRecord::DeletePage { downlink, .. }, 1) => {
             page.gist_opaque(0)?;
-            page.delete_index_tuple(u16_at(record.data, 8)?)?;
+            page.delete_index_tuple(downlink)?;
         }
         _ => return Err(Fault::Unsupported),
     }
@@ -100,8 +96,8 @@ pub(crate) fn complete_image(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    match (record.operation(), block.id) {
-        (PAGE_UPDATE, 1) | (PAGE_SPLIT, 0) => redo(record, end, block, page),
+    match (GistRecord::decode(record)?, block.id) {
+        (GistRecord::Update { .. }, 1) | (GistRecord::Split(_), 0) => redo(record, end, block, page),
         _ => Ok(()),
     }
 }
@@ -115,9 +111,8 @@ fn clear_follow_right(end: Lsn, page: &mut PageMut<'_>) -> Applied {
 }
 
 /// `gistRedoPageUpdateRecord`: the page itself.
-fn update(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn update(deleted: u16, inserted: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.gist_opaque(0)?;
-    let (deleted, inserted) = (u16_at(record.data, 0)?, u16_at(record.data, 2)?);
     let numbers_bytes = 2 * usize::from(deleted);
     let numbers = slice_at(block.data, 0, numbers_bytes)?;
     let mut tuples = index_tuples(&block.data[numbers_bytes..], Spacing::Exact);
@@ -156,11 +151,7 @@ fn append<'a>(
 }
 
 /// `gistRedoDeleteRecord`.
-fn delete(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    /// `SizeOfGistxlogDelete`: a transaction and a count.
-    const HEADER_BYTES: usize = 6;
-    let count = usize::from(u16_at(record.data, 4)?);
-    let numbers = &record.data[HEADER_BYTES..];
+fn delete(count: usize, numbers: &[u8], page: &mut PageMut<'_>) -> Applied {
     page.gist_opaque(0)?;
     if !numbers.is_empty() {
         let gone = ItemNumbers::at_head(numbers, count)?;
@@ -171,31 +162,25 @@ fn delete(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
 
 /// `gistRedoPageSplitRecord`: one of the pages that a page became. If that was the root, it comes first and is no part of
 /// the chain that the others are.
-fn split(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let right_of_all = u32_at(record.data, 0)?;
-    let nsn = Lsn::from_raw(u64::from(u32_at(record.data, 12)?) << 32 | u64::from(u32_at(record.data, 8)?));
-    let is_leaf = u8_at(record.data, 16)? != 0;
-    let pages_count = u16_at(record.data, 18)?;
-    let marks = u8_at(record.data, 20)? != 0;
-    let (mut flags, mut right) = (if is_leaf { LEAF } else { 0 }, right_of_all);
+fn split(record: &DecodedRecord<'_>, original: Split, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let (mut flags, mut right) = (if original.is_leaf { LEAF } else { 0 }, original.right);
     if block.key.block == ROOT {
         (flags, right) = (0, NONE);
-    } else if u16::from(block.id) < pages_count {
+    } else if u16::from(block.id) < original.pages_count {
         let next = record.block(block.id + 1);
         right = next.ok_or(Fault::Mismatch("the record names too few pages"))?.key.block;
         let is_root_split = record.block(1).is_some_and(|first| first.key.block == ROOT);
-        if marks && !is_root_split {
+        if original.marks_follow_right && !is_root_split {
             flags |= FOLLOW_RIGHT;
         }
     }
-    page.init_gist(flags, nsn, right);
+    page.init_gist(flags, Lsn::from_raw(original.nsn), right);
     let count = u32_at(block.data, 0)?;
     append(page, index_tuples(&block.data[4..], Spacing::Exact), count)
 }
 
 /// `gistRedoPageDelete`: an empty leaf keeps nothing but the last transaction that could see it (`GistPageSetDeleted`).
-fn delete_page(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let transaction = slice_at(record.data, 0, 8)?;
+fn delete_page(transaction: &[u8], page: &mut PageMut<'_>) -> Applied {
     page.change_gist_flags(0, DELETED)?;
     if page.pointers() != 0 {
         return Err(Fault::Mismatch("the page to delete is not empty"));

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use units::Lsn;
+use wal::data::heap::{Delete, HeapRecord, Insert, Lock, MultiInsert, Update};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{DEAD, PageMut, Pointer, State, UNUSED};
@@ -17,44 +18,28 @@ const MULTI_TUPLE_HEADER_BYTES: usize = 7;
 /// `FrozenTransactionId`.
 const FROZEN: u32 = 2;
 
-const ALL_VISIBLE_CLEARED: u8 = 1 << 0;
-const ALL_FROZEN_SET: u8 = 1 << 5;
-
 pub(crate) fn redo(
     record: &DecodedRecord<'_>,
     end: Lsn,
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    match record.operation() & 0x70 {
-        0x00 => insert(record, block, page)?,
-        0x10 => delete(record, block, page)?,
-        0x20 => update(record, block, page, false)?,
-        0x40 => update(record, block, page, true)?,
-        0x50 => confirm(record, block, page)?,
-        0x60 => lock(record, block, page)?,
-        0x70 => inplace(record, block, page)?,
-        // A truncation is logged by the storage manager as well; this record is for logical decoding.
-        _ => return Ok(()),
-    }
-    page.set_lsn(end);
-    Ok(())
-}
-
-pub(crate) fn redo2(
-    record: &DecodedRecord<'_>,
-    end: Lsn,
-    block: &BlockReference<'_>,
-    page: &mut PageMut<'_>,
-) -> Applied {
-    match record.operation() & 0x70 {
-        0x10 => prune(record, block, page)?,
-        0x20 => vacuum(record, block, page)?,
-        0x30 => freeze(record, block, page)?,
-        0x40 => return visible(record, end, block, page),
-        0x50 => multi_insert(record, block, page)?,
-        0x60 => lock_updated(record, page)?,
-        _ => return Err(Fault::Unsupported),
+    match HeapRecord::decode(record)? {
+        HeapRecord::Insert(inserted) => insert(record, inserted, block, page)?,
+        HeapRecord::MultiInsert(inserted) => multi_insert(record, inserted, block, page)?,
+        HeapRecord::Delete(deleted) => delete(record, deleted, block, page)?,
+        HeapRecord::Update(updated) => update(record, &updated, block, page)?,
+        HeapRecord::Confirm { number } => confirm(number, block, page)?,
+        HeapRecord::Lock(locked) => lock(locked, block, page)?,
+        HeapRecord::Inplace { number } => inplace(number, block, page)?,
+        HeapRecord::Prune {
+            redirected_count,
+            dead_count,
+        } => prune(redirected_count.into(), dead_count.into(), block, page)?,
+        HeapRecord::Vacuum { count } => vacuum(count.into(), block, page)?,
+        HeapRecord::Freeze { count } => freeze(count.into(), block, page)?,
+        HeapRecord::Visible { bits } => return visible(record, bits, end, block, page),
+        HeapRecord::Other => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
     Ok(())
@@ -69,9 +54,8 @@ fn new_tuple(bytes: &[u8]) -> Result<(u16, u16, u8, &[u8]), Fault> {
 }
 
 /// `heap_xlog_insert`.
-fn insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let number = u16_at(record.data, 0)?;
-    let flags = u8_at(record.data, 2)?;
+fn insert(record: &DecodedRecord<'_>, inserted: Insert, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let number = inserted.number;
     if block.will_init {
         page.init(0);
     }
@@ -88,25 +72,28 @@ fn insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pag
         },
     };
     header.add_to(page, data)?;
-    if flags & ALL_VISIBLE_CLEARED != 0 {
+    if inserted.clears_all_visible {
         page.set_all_visible(false);
     }
     Ok(())
 }
 
 /// `heap_xlog_multi_insert`.
-fn multi_insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let flags = u8_at(record.data, 0)?;
-    let count = usize::from(u16_at(record.data, 2)?);
+fn multi_insert(
+    record: &DecodedRecord<'_>,
+    inserted: MultiInsert<'_>,
+    block: &BlockReference<'_>,
+    page: &mut PageMut<'_>,
+) -> Applied {
     if block.will_init {
         page.init(0);
     }
     let mut at = 0usize;
-    for tuple in 0..count {
+    for tuple in 0..usize::from(inserted.count) {
         let number = if block.will_init {
             tuple as u16 + 1
         } else {
-            u16_at(record.data, 4 + 2 * tuple)?
+            u16_at(inserted.numbers, 2 * tuple)?
         };
         at = at.next_multiple_of(2);
         let bytes = usize::from(u16_at(block.data, at)?);
@@ -128,32 +115,28 @@ fn multi_insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &m
     if at != block.data.len() {
         return Err(Fault::Mismatch("its tuples are not as long as its data"));
     }
-    if flags & ALL_VISIBLE_CLEARED != 0 {
+    if inserted.clears_all_visible {
         page.set_all_visible(false);
     }
-    if flags & ALL_FROZEN_SET != 0 {
+    if inserted.sets_all_frozen {
         page.set_all_visible(true);
     }
     Ok(())
 }
 
 /// `heap_xlog_delete`.
-fn delete(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    const IS_SUPER: u8 = 1 << 3;
-    const IS_PARTITION_MOVE: u8 = 1 << 4;
-    let xmax = u32_at(record.data, 0)?;
-    let number = u16_at(record.data, 4)?;
-    let (bits, flags) = (u8_at(record.data, 6)?, u8_at(record.data, 7)?);
+fn delete(record: &DecodedRecord<'_>, deleted: Delete, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let number = deleted.number;
     let mut tuple = Tuple::of(page, number)?;
     tuple.set_hot_updated(false);
-    tuple.set_xmax_bits(bits);
-    if flags & IS_SUPER == 0 {
-        tuple.set_xmax(xmax);
+    tuple.set_xmax_bits(deleted.xmax_bits);
+    if !deleted.was_speculative {
+        tuple.set_xmax(deleted.xmax);
     } else {
         tuple.set_xmin(0);
     }
     tuple.clear_command();
-    tuple.set_ctid(if flags & IS_PARTITION_MOVE != 0 {
+    tuple.set_ctid(if deleted.moves_partition {
         TupleId::MOVED_PARTITIONS
     } else {
         TupleId {
@@ -162,14 +145,11 @@ fn delete(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pag
         }
     });
     page.set_prunable(record.header.transaction);
-    if flags & ALL_VISIBLE_CLEARED != 0 {
+    if deleted.clears_all_visible {
         page.set_all_visible(false);
     }
     Ok(())
 }
-
-const PREFIX_FROM_OLD: u8 = 1 << 5;
-const SUFFIX_FROM_OLD: u8 = 1 << 6;
 
 /// Where on the page the old version lies, from which a new one may take its ends; nowhere if it takes nothing.
 #[derive(Default)]
@@ -181,15 +161,15 @@ struct OldVersion {
 }
 
 /// `heap_xlog_update`: the page is the new version's, the old one's, or both.
-fn update(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>, hot: bool) -> Applied {
+fn update(record: &DecodedRecord<'_>, updated: &Update, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     let new_block = record.block(0).ok_or(Fault::Mismatch("the record names no new page"))?;
     let new_id = TupleId {
         block: new_block.key.block,
-        number: u16_at(record.data, 12)?,
+        number: updated.new_number,
     };
     let same_page = record.block(1).is_none();
     let old = if same_page || block.id == 1 {
-        update_old_version(record, page, hot, new_id)?
+        update_old_version(record, updated, page, new_id)?
     } else {
         OldVersion::default()
     };
@@ -199,29 +179,28 @@ fn update(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pag
     if new_block.will_init && !same_page {
         page.init(0);
     }
-    add_new_version(record, new_block.data, page, &old, new_id)
+    add_new_version(record, updated, new_block.data, page, &old, new_id)
 }
 
 /// The old version ends and leads to the new one.
 fn update_old_version(
     record: &DecodedRecord<'_>,
+    updated: &Update,
     page: &mut PageMut<'_>,
-    hot: bool,
     new_id: TupleId,
 ) -> Result<OldVersion, Fault> {
-    let flags = u8_at(record.data, 7)?;
-    let mut tuple = Tuple::of(page, u16_at(record.data, 4)?)?;
-    tuple.set_hot_updated(hot);
-    tuple.set_xmax_bits(u8_at(record.data, 6)?);
-    tuple.set_xmax(u32_at(record.data, 0)?);
+    let mut tuple = Tuple::of(page, updated.old_number)?;
+    tuple.set_hot_updated(updated.is_hot);
+    tuple.set_xmax_bits(updated.old_xmax_bits);
+    tuple.set_xmax(updated.old_xmax);
     tuple.clear_command();
     tuple.set_ctid(new_id);
     let mut old = OldVersion::default();
-    if flags & (PREFIX_FROM_OLD | SUFFIX_FROM_OLD) != 0 {
+    if updated.shares_prefix || updated.shares_suffix {
         (old.whole, old.data_at) = tuple.place()?;
     }
     page.set_prunable(record.header.transaction);
-    if flags & ALL_VISIBLE_CLEARED != 0 {
+    if updated.clears_old_all_visible {
         page.set_all_visible(false);
     }
     Ok(old)
@@ -230,23 +209,22 @@ fn update_old_version(
 /// The new version: what the record says of it, between what it shares with the old one.
 fn add_new_version(
     record: &DecodedRecord<'_>,
+    updated: &Update,
     logged: &[u8],
     page: &mut PageMut<'_>,
     old: &OldVersion,
     new_id: TupleId,
 ) -> Applied {
-    const NEW_ALL_VISIBLE_CLEARED: u8 = 1 << 1;
-    let flags = u8_at(record.data, 7)?;
     let mut at = 0;
-    let mut shared = |flag: u8| -> Result<usize, Fault> {
-        if flags & flag == 0 {
+    let mut shared = |is_shared: bool| -> Result<usize, Fault> {
+        if !is_shared {
             return Ok(0);
         }
         at += 2;
         Ok(usize::from(u16_at(logged, at - 2)?))
     };
-    let prefix = shared(PREFIX_FROM_OLD)?;
-    let suffix = shared(SUFFIX_FROM_OLD)?;
+    let prefix = shared(updated.shares_prefix)?;
+    let suffix = shared(updated.shares_suffix)?;
     let tuple = logged
         .get(at..)
         .ok_or(Fault::Mismatch("the record's tuple is too short"))?;
@@ -256,7 +234,7 @@ fn add_new_version(
         infomask,
         header_bytes,
         xmin: record.header.transaction,
-        xmax: u32_at(record.data, 8)?,
+        xmax: updated.new_xmax,
         ctid: new_id,
     };
     // The null bitmap and what fills it up come from the record; the prefix stands behind them.
@@ -300,7 +278,7 @@ fn add_new_version(
     add(Part::Old(prefix));
     add(Part::New(own));
     add(Part::Old(suffix));
-    if flags & NEW_ALL_VISIBLE_CLEARED != 0 {
+    if updated.clears_new_all_visible {
         page.set_all_visible(false);
     }
     Ok(())
@@ -313,8 +291,7 @@ enum Part<'a> {
 }
 
 /// `heap_xlog_confirm`.
-fn confirm(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let number = u16_at(record.data, 0)?;
+fn confirm(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     Tuple::of(page, number)?.set_ctid(TupleId {
         block: block.key.block,
         number,
@@ -322,12 +299,15 @@ fn confirm(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pa
     Ok(())
 }
 
-/// `heap_xlog_lock`.
-fn lock(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let xmax = u32_at(record.data, 0)?;
-    let number = u16_at(record.data, 4)?;
+/// `heap_xlog_lock` and `heap_xlog_lock_updated`.
+fn lock(locked: Lock, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let number = locked.number;
     let mut tuple = Tuple::of(page, number)?;
-    tuple.set_xmax_bits(u8_at(record.data, 6)?);
+    tuple.set_xmax_bits(locked.xmax_bits);
+    tuple.set_xmax(locked.xmax);
+    if locked.is_later_version {
+        return Ok(());
+    }
     if tuple.is_locked_only() {
         tuple.set_hot_updated(false);
         tuple.set_ctid(TupleId {
@@ -335,22 +315,13 @@ fn lock(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageM
             number,
         });
     }
-    tuple.set_xmax(xmax);
     tuple.clear_command();
     Ok(())
 }
 
-/// `heap_xlog_lock_updated`.
-fn lock_updated(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let mut tuple = Tuple::of(page, u16_at(record.data, 4)?)?;
-    tuple.set_xmax_bits(u8_at(record.data, 6)?);
-    tuple.set_xmax(u32_at(record.data, 0)?);
-    Ok(())
-}
-
 /// `heap_xlog_inplace`.
-fn inplace(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let mut tuple = Tuple::of(page, u16_at(record.data, 0)?)?;
+fn inplace(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let mut tuple = Tuple::of(page, number)?;
     let data = tuple.data_mut()?;
     if data.len() != block.data.len() {
         return Err(Fault::Mismatch("the tuple's length is another"));
@@ -360,10 +331,8 @@ fn inplace(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pa
 }
 
 /// `heap_xlog_prune` and `heap_page_prune_execute`.
-fn prune(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn prune(redirected: usize, dead: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.check()?;
-    let redirected = usize::from(u16_at(record.data, 4)?);
-    let dead = usize::from(u16_at(record.data, 6)?);
     let mut numbers = u16s_at(block.data, 0, block.data.len() / 2)?;
     if numbers.len() < 2 * redirected + dead {
         return Err(Fault::Mismatch("the record is too short"));
@@ -388,9 +357,8 @@ fn prune(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Page
 }
 
 /// `heap_xlog_vacuum`.
-fn vacuum(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn vacuum(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.check()?;
-    let count = usize::from(u16_at(record.data, 0)?);
     for number in u16s_at(block.data, 0, count)? {
         page.pointer(number)?;
         page.set_pointer(number, UNUSED);
@@ -399,12 +367,11 @@ fn vacuum(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pag
 }
 
 /// `heap_xlog_freeze_page` and `heap_execute_freeze_tuple`.
-fn freeze(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn freeze(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     const FREEZE_XVAC: u8 = 0x02;
     const INVALID_XVAC: u8 = 0x04;
     /// `sizeof(xl_heap_freeze_tuple)`.
     const TUPLE_BYTES: usize = 12;
-    let count = usize::from(u16_at(record.data, 4)?);
     let tuples = slice_at(block.data, 0, TUPLE_BYTES * count)?;
     for frozen in tuples.chunks_exact(TUPLE_BYTES) {
         let mut tuple = Tuple::of(page, u16_at(frozen, 4)?)?;
@@ -422,7 +389,13 @@ fn freeze(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut Pag
 }
 
 /// `heap_xlog_visible`: block 0 is the map's page, block 1 the heap's, whose LSN stays (no checksums, no logged hints).
-fn visible(record: &DecodedRecord<'_>, end: Lsn, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn visible(
+    record: &DecodedRecord<'_>,
+    bits: u8,
+    end: Lsn,
+    block: &BlockReference<'_>,
+    page: &mut PageMut<'_>,
+) -> Applied {
     if block.id == 1 {
         page.check()?;
         page.set_all_visible(true);
@@ -431,6 +404,6 @@ fn visible(record: &DecodedRecord<'_>, end: Lsn, block: &BlockReference<'_>, pag
     let heap = record
         .block(1)
         .ok_or(Fault::Mismatch("the record names no heap page"))?;
-    maps::set_visibility(page, heap.key.block, u8_at(record.data, 4)?, end);
+    maps::set_visibility(page, heap.key.block, bits, end);
     Ok(())
 }

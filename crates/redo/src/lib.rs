@@ -117,8 +117,7 @@ fn apply(record: &DecodedRecord<'_>, end: Lsn, key: PageKey, page: &mut PageMut<
     match record.header.resource_manager {
         // A reference without an image to apply is there for a consistency check.
         resource_manager::XLOG => Ok(()),
-        resource_manager::HEAP => heapam::redo(record, end, block, page),
-        resource_manager::HEAP2 => heapam::redo2(record, end, block, page),
+        resource_manager::HEAP | resource_manager::HEAP2 => heapam::redo(record, end, block, page),
         resource_manager::BTREE => nbtree::redo(record, end, block, page),
         resource_manager::GIN => gin::redo(record, end, block, page),
         resource_manager::HASH => hash::redo(record, end, block, page),

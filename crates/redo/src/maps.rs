@@ -1,7 +1,8 @@
 //! Visibility map and free space map. Follows `access/heap/visibilitymap.c` and `storage/freespace`.
 
 use units::{Lsn, PAGE_BYTES, PageKey};
-use wal::{DecodedRecord, resource_manager};
+use wal::DecodedRecord;
+use wal::data::heap::HeapRecord;
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
 use crate::fault::{Applied, Fault, u32_at};
@@ -39,10 +40,7 @@ pub(crate) fn set_visibility(page: &mut PageMut<'_>, heap_block: u32, flags: u8,
 pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &mut PageMut<'_>) -> Applied {
     let cleared = wal::cleared_visibility(record).map_err(|_| Fault::Mismatch("its flags cannot be read"))?;
     // Locks take only the frozen bit.
-    let is_lock = matches!(
-        (record.header.resource_manager, record.operation() & 0x70),
-        (resource_manager::HEAP | resource_manager::HEAP2, 0x60)
-    );
+    let is_lock = matches!(HeapRecord::decode(record)?, HeapRecord::Lock(_));
     let bits = if is_lock { ALL_FROZEN } else { VALID_BITS };
     for heap_page in cleared.into_iter().flatten() {
         if wal::visibility_page(heap_page) == key {

@@ -1,10 +1,11 @@
 //! Btrees. Follows `btree_redo` in `access/nbtree/nbtxlog.c`.
 
 use units::{Lsn, PAGE_BYTES};
+use wal::data::btree::{BtreeRecord, Split, Unlink};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, aligned};
-use crate::fault::{Applied, Fault, slice_at, u16_at, u16s_at, u32_at};
+use crate::fault::{Applied, Fault, slice_at, u16_at, u16s_at};
 use crate::nbtree_tuple::{IndexTuple, NewTuple, TupleIds};
 use crate::numbers::Numbers;
 
@@ -27,8 +28,6 @@ const HAS_FULL_XID: u16 = 1 << 8;
 
 /// `P_HIKEY`.
 const HIGH_KEY: u16 = 1;
-
-const SPLIT_L: u8 = 0x30;
 
 struct Opaque {
     previous: u32,
@@ -82,41 +81,35 @@ pub(crate) fn redo(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    let operation = record.operation();
-    match (operation, block.id) {
-        (0x00 | 0x10 | 0x20, 0) => insert(record, block, page)?,
-        (0x50, 0) => insert_into_posting(record, block, page)?,
+    match (BtreeRecord::decode(record)?, block.id) {
+        (BtreeRecord::InsertLeaf { number } | BtreeRecord::InsertUpper { number }, 0) => insert(number, block, page)?,
+        (BtreeRecord::InsertIntoPosting { number }, 0) => insert_into_posting(number, block, page)?,
         // The left child of what was inserted, whose split is thereby complete.
-        (0x10 | 0x20, 1) | (0x30 | 0x40, 3) | (0xA0, 1) => page.change_flags(INCOMPLETE_SPLIT, 0)?,
-        (0x20, 2) | (0xA0, 2) | (0x90, 4) | (0xE0, 0) => meta(block, page)?,
-        (0x30 | 0x40, 0) => split_left(record, block, page)?,
-        (0x30 | 0x40, 1) => split_right(record, block, page)?,
-        (0x30 | 0x40, 2) => {
+        (BtreeRecord::InsertUpper { .. } | BtreeRecord::NewRoot { .. }, 1) | (BtreeRecord::Split(_), 3) => {
+            page.change_flags(INCOMPLETE_SPLIT, 0)?
+        }
+        (BtreeRecord::InsertUpper { .. } | BtreeRecord::NewRoot { .. }, 2)
+        | (BtreeRecord::Unlink(_), 4)
+        | (BtreeRecord::MetaCleanup, 0) => meta(block, page)?,
+        (BtreeRecord::Split(split), 0) => split_left(record, split, block, page)?,
+        (BtreeRecord::Split(split), 1) => split_right(record, split.level, block, page)?,
+        (BtreeRecord::Split(_), 2) => {
             let right = record
                 .block(1)
                 .ok_or(Fault::Mismatch("the record names no right page"))?;
             page.set_sibling(PREVIOUS_AT, right.key.block)?;
         }
-        (0x60, 0) => deduplicate(record, block, page)?,
-        (0x70, 0) => delete(block, page, u16_at(record.data, 4)?, u16_at(record.data, 6)?)?,
-        (0xC0, 0) => delete(block, page, u16_at(record.data, 0)?, u16_at(record.data, 2)?)?,
-        (0xB0, 0) => half_dead(
-            page,
-            u32_at(record.data, 8)?,
-            u32_at(record.data, 12)?,
-            u32_at(record.data, 16)?,
-        )?,
-        (0xB0, 1) => half_dead_parent(page, u16_at(record.data, 0)?)?,
-        (0x80 | 0x90, 0) => unlink_target(record, page)?,
-        (0x80 | 0x90, 1) => page.set_sibling(NEXT_AT, u32_at(record.data, 4)?)?,
-        (0x80 | 0x90, 2) => page.set_sibling(PREVIOUS_AT, u32_at(record.data, 0)?)?,
-        (0x80 | 0x90, 3) => half_dead(
-            page,
-            u32_at(record.data, 24)?,
-            u32_at(record.data, 28)?,
-            u32_at(record.data, 32)?,
-        )?,
-        (0xA0, 0) => new_root(record, block, page)?,
+        (BtreeRecord::Deduplicate { runs_count }, 0) => deduplicate(runs_count.into(), block, page)?,
+        (BtreeRecord::Delete { deleted, updated } | BtreeRecord::Vacuum { deleted, updated }, 0) => {
+            delete(block, page, deleted, updated)?
+        }
+        (BtreeRecord::HalfDead(leaf), 0) => half_dead(page, leaf.left, leaf.right, leaf.top_parent)?,
+        (BtreeRecord::HalfDead(leaf), 1) => half_dead_parent(page, leaf.parent_number)?,
+        (BtreeRecord::Unlink(unlink), 0) => unlink_target(unlink, page),
+        (BtreeRecord::Unlink(unlink), 1) => page.set_sibling(NEXT_AT, unlink.right)?,
+        (BtreeRecord::Unlink(unlink), 2) => page.set_sibling(PREVIOUS_AT, unlink.left)?,
+        (BtreeRecord::Unlink(unlink), 3) => half_dead(page, unlink.leaf_left, unlink.leaf_right, unlink.top_parent)?,
+        (BtreeRecord::NewRoot { level }, 0) => new_root(level, block, page)?,
         _ => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
@@ -124,15 +117,14 @@ pub(crate) fn redo(
 }
 
 /// `btree_xlog_insert`, without a posting list.
-fn insert(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn insert(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.opaque(0)?;
-    page.add_item(block.data, u16_at(record.data, 0)?, false)
+    page.add_item(block.data, number, false)
 }
 
 /// `btree_xlog_insert` of a tuple that falls into the posting list before it.
-fn insert_into_posting(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+fn insert_into_posting(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.opaque(0)?;
-    let number = u16_at(record.data, 0)?;
     let at = u16_at(block.data, 0)?;
     let mut new = NewTuple::of(IndexTuple::at_head(slice_at(block.data, 2, block.data.len() - 2)?)?.bytes())?;
     let before = number
@@ -188,8 +180,7 @@ fn restore_items(page: &mut PageMut<'_>, data: &[u8]) -> Applied {
 }
 
 /// `btree_xlog_split`: the new right page.
-fn split_right(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let level = u32_at(record.data, 0)?;
+fn split_right(record: &DecodedRecord<'_>, level: u32, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     let left = record
         .block(0)
         .ok_or(Fault::Mismatch("the record names no left page"))?;
@@ -203,11 +194,11 @@ fn split_right(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mu
 }
 
 /// `btree_xlog_split`: the original page becomes the left one. Built anew, so that its items lie as PostgreSQL lays them.
-fn split_left(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let level = u32_at(record.data, 0)?;
-    let (first_right, new_number) = (u16_at(record.data, 4)?, u16_at(record.data, 6)?);
-    let posting_at = u16_at(record.data, 8)?;
-    let new_on_left = record.operation() == SPLIT_L;
+fn split_left(record: &DecodedRecord<'_>, split: Split, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
+    let level = split.level;
+    let (first_right, new_number) = (split.first_right_number, split.new_number);
+    let posting_at = split.place_in_posting;
+    let new_on_left = split.is_new_on_left;
     let right = record
         .block(1)
         .ok_or(Fault::Mismatch("the record names no right page"))?;
@@ -265,8 +256,7 @@ fn split_left(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut
 }
 
 /// `btree_xlog_dedup`: runs of equal tuples become posting lists.
-fn deduplicate(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let count = usize::from(u16_at(record.data, 0)?);
+fn deduplicate(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     let mut numbers = u16s_at(block.data, 0, 2 * count)?;
     let mut intervals = std::iter::from_fn(|| Some((numbers.next()?, numbers.next()?))).peekable();
     let first = page.first_data_key()?;
@@ -354,23 +344,21 @@ fn half_dead_parent(page: &mut PageMut<'_>, number: u16) -> Applied {
 }
 
 /// `btree_xlog_unlink_page`: the page itself, empty and deleted (`BTPageSetDeleted`).
-fn unlink_target(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let level = u32_at(record.data, 8)?;
-    let safe_xid = slice_at(record.data, 16, 8)?;
+fn unlink_target(unlink: Unlink, page: &mut PageMut<'_>) {
+    let level = unlink.level;
+    let safe_xid = &unlink.safe_transaction.to_le_bytes();
     page.init_btree(&Opaque {
-        previous: u32_at(record.data, 0)?,
-        next: u32_at(record.data, 4)?,
+        previous: unlink.left,
+        next: unlink.right,
         level,
         flags: DELETED | HAS_FULL_XID | if level == 0 { LEAF } else { 0 },
     });
     page.set_lower(HEADER_BYTES + safe_xid.len());
     page.bytes_mut()[HEADER_BYTES..HEADER_BYTES + safe_xid.len()].copy_from_slice(safe_xid);
-    Ok(())
 }
 
 /// `btree_xlog_newroot`.
-fn new_root(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let level = u32_at(record.data, 4)?;
+fn new_root(level: u32, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.init_btree(&Opaque {
         previous: 0,
         next: 0,

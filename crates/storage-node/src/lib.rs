@@ -157,15 +157,7 @@ pub async fn run(
             .enable_all()
             .build()
             .map_err(StorageError::Thread)?;
-        let mend = move || {
-            let mender = mend::Mender {
-                node: &node,
-                caller,
-                work,
-                stop,
-            };
-            mend::run(mender, runtime);
-        };
+        let mend = move || runtime.block_on(mend::run(&node, &caller, &work, &stop));
         named("mend").spawn(mend).map_err(StorageError::Thread)?;
     }
     // The journal thread ends with the last of its connections, but not before it has said farewell.

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use node_core::{Engines, Segments};
-use page_store::{LostBatch, Opened, PageStore};
-use segment::{Effect, Needs, Segment};
+use page_store::{Opened, PageStore};
+use segment::{Effect, Segment};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use units::SegmentId;
 use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, SegmentStatus};
@@ -78,28 +78,6 @@ impl Node {
                 segment.damaged();
             }
         }
-    }
-
-    /// Along which history, and whom, a segment may ask for what it lost; `None`: it is gone.
-    pub(crate) fn sources(&self, segment: SegmentId) -> Option<Needs> {
-        self.segments().get(&segment).map(Segment::sources)
-    }
-
-    /// The same for a batch that the journal lost; `None`: the segment does not claim to have it.
-    pub(crate) fn sources_of(&self, lost: LostBatch) -> Option<Needs> {
-        let segments = self.segments();
-        let segment = segments.get(&lost.segment)?;
-        segment.claims(lost.position).then(|| segment.sources())
-    }
-
-    /// Segments that have lost something. None whose loss only a new segment in its place can mend.
-    pub(crate) fn without_vote(&self) -> Vec<SegmentId> {
-        let segments = self.segments();
-        let without_vote = segments.values().filter(|segment| segment.is_to_be_mended());
-        let mut without_vote: Vec<_> = without_vote.map(Segment::id).collect();
-        drop(segments);
-        without_vote.retain(|segment| self.store.is_mendable(*segment));
-        without_vote
     }
 
     pub(crate) fn segment_count(&self) -> usize {

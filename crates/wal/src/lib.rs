@@ -9,6 +9,7 @@
 //! - A record's LSN is its end, as PostgreSQL's `EndRecPtr`: a multiple of eight, and a page boundary stays one.
 
 mod checkpoint;
+pub mod data;
 mod fields;
 mod kind;
 mod last_page;

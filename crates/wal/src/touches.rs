@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 use engine::Touch;
 use units::{ForkKey, PageKey, RelationKey, fork};
 
+use crate::data::TooShort;
+use crate::data::heap::HeapRecord;
 use crate::fields::Fields;
 use crate::status_page::{
     commit_timestamp_page, multixact_member_page, multixact_offset_page, next_multixact, status_page,
@@ -56,36 +58,24 @@ pub fn touches(record: &DecodedRecord<'_>, touches: &mut Vec<Touch>) -> Result<(
 /// The heap pages (two at most) for which the record clears bits of the visibility map without a reference to it:
 /// `heap_xlog_insert` and its neighbours in `access/heap/heapam.c`.
 pub fn cleared_visibility(record: &DecodedRecord<'_>) -> Result<[Option<PageKey>; 2], RecordError> {
-    /// Bits of the records' flags: `XLH_*_ALL_VISIBLE_CLEARED`, for locks `XLH_LOCK_ALL_FROZEN_CLEARED`.
-    const CLEARED: u8 = 1 << 0;
-    const UPDATE_NEW_CLEARED: u8 = 1 << 1;
-    // Where the flags stand in xl_heap_insert, _delete, _update, _lock, _multi_insert and _lock_updated.
-    let flags_at = match (record.header.resource_manager, record.operation() & 0x70) {
-        (resource_manager::HEAP, 0x00) => 2,
-        (resource_manager::HEAP, 0x10 | 0x20 | 0x40 | 0x60) => 7,
-        (resource_manager::HEAP2, 0x50) => 0,
-        (resource_manager::HEAP2, 0x60) => 7,
-        _ => return Ok([None, None]),
+    let page = |id| record.block(id).map(|block| block.key);
+    let clears = match HeapRecord::decode(record) {
+        Ok(HeapRecord::Insert(insert)) => insert.clears_all_visible,
+        Ok(HeapRecord::MultiInsert(insert)) => insert.clears_all_visible,
+        Ok(HeapRecord::Delete(delete)) => delete.clears_all_visible,
+        Ok(HeapRecord::Lock(lock)) => lock.clears_all_frozen,
+        Ok(HeapRecord::Update(update)) => {
+            // Without a second reference the old row stood on the same page.
+            let old = update.clears_old_all_visible.then(|| page(1).or_else(|| page(0)));
+            return Ok([old.flatten(), update.clears_new_all_visible.then(|| page(0)).flatten()]);
+        }
+        Ok(_) => false,
+        Err(TooShort) => {
+            let (kind, field) = (record.kind()?, "main data");
+            return Err(RecordError::Short { kind, field });
+        }
     };
-    let Some(flags) = record.data.get(flags_at) else {
-        let kind = record.kind()?;
-        return Err(RecordError::Short { kind, field: "flags" });
-    };
-    if flags & (CLEARED | UPDATE_NEW_CLEARED) == 0 {
-        return Ok([None, None]);
-    }
-    let new = record.block(0).map(|block| block.key);
-    let is_update =
-        record.header.resource_manager == resource_manager::HEAP && matches!(record.operation() & 0x70, 0x20 | 0x40);
-    let (first, second) = if is_update {
-        // Without a second reference the old row stood on the same page.
-        let old = record.block(1).map(|block| block.key).or(new);
-        let new_cleared = flags & UPDATE_NEW_CLEARED != 0;
-        (old.filter(|_| flags & CLEARED != 0), new.filter(|_| new_cleared))
-    } else {
-        (new.filter(|_| flags & CLEARED != 0), None)
-    };
-    Ok([first, second])
+    Ok([clears.then(|| page(0)).flatten(), None])
 }
 
 /// The page of the visibility map with the bits of this heap page: `HEAPBLK_TO_MAPBLOCK`.

@@ -24,7 +24,7 @@ use crate::tally::Fault;
 use crate::told::Told;
 use crate::world::World;
 use crate::world::event::Event;
-use crate::world::mending::Mender;
+use crate::world::mending::Mending;
 use crate::world::network::Asked;
 use crate::{Broken, reads};
 
@@ -110,7 +110,7 @@ pub(crate) struct Node {
     /// What its segments told others, and a power cut must not take.
     pub(crate) told: BTreeMap<SegmentId, Told>,
     /// Gets back what copies here lost.
-    pub(crate) mender: Mender,
+    pub(crate) mending: Mending,
     /// Since when it is down.
     pub(crate) down_since: Option<Duration>,
 }
@@ -130,7 +130,7 @@ impl Node {
             layered: BTreeMap::new(),
             clock_began: Duration::ZERO,
             told: BTreeMap::new(),
-            mender: Mender::new(random.fork()),
+            mending: Mending::new(random.fork()),
             down_since: None,
         }
     }
@@ -228,7 +228,7 @@ impl World {
         node.slow_until = Duration::ZERO;
         // What it was about to put in place stays where it is.
         node.disk.stop_after(0);
-        node.mender.forget();
+        node.mending.forget();
         self.cut_power(at, power_cut);
         self.break_links_of(at);
     }
@@ -349,7 +349,7 @@ impl World {
         let more = !node.arrivals.is_empty();
         node.busy = more;
         let boot = node.boot;
-        let kept = node.mender.kept.take();
+        let kept = node.mending.kept.take();
         self.send_answers(at)?;
         if more {
             self.schedule(self.now(), Event::Turn { node: at, boot });

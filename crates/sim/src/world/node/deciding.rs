@@ -115,7 +115,7 @@ impl World {
         if mended.is_ok() && is_last {
             node.disk.has_all_again(id);
         }
-        node.mender.kept = Some(mended.is_ok());
+        node.mending.kept = Some(mended.is_ok());
     }
 
     pub(super) fn tick_segments(&mut self, at: usize, forgets: Forgets) {
@@ -181,7 +181,7 @@ impl Node {
         self.turn.entries.clear();
         self.turn.removed.clear();
         self.turn.refuse_all(error);
-        if let Some(kept) = &mut self.mender.kept {
+        if let Some(kept) = &mut self.mending.kept {
             *kept = false;
         }
     }
