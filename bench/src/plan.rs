@@ -105,7 +105,7 @@ const ALONE: [Part; 8] = [
     Part::Sysbench,
     Part::Dump,
 ];
-/// What fits into twenty minutes where the data is ten times as large as stock's buffers,
+/// What fits into half an hour where the data is ten times as large as stock's buffers,
 const SHORT_HOST: [Part; 5] = [Part::Select, Part::Scan, Part::Index, Part::Update, Part::TpcB];
 /// and where it is in no cache.
 const SHORT_EMPTY: [Part; 2] = [Part::Select, Part::Scan];
@@ -117,7 +117,7 @@ const fn minutes(count: u64) -> Duration {
 }
 
 impl Plan {
-    /// At most twenty minutes on two cores.
+    /// About half an hour on two cores.
     pub fn short() -> Plan {
         let extent = |title, database, scale, caches, parts: &[Part], until| Extent {
             title,
@@ -132,15 +132,15 @@ impl Plan {
             seconds_reading: 1,
             seconds_writing: 2,
             extents: vec![
-                extent("in the buffers", "small", 7, Caches::Buffers, &ALONE, 4),
-                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 11),
-                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 14),
+                extent("in the buffers", "small", 7, Caches::Buffers, &ALONE, 6),
+                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 20),
+                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 27),
             ],
-            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 19)),
+            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 35)),
             sent_transactions: 4_000,
             with_standbys: true,
             with_crash: true,
-            crashes_until: minutes(12),
+            crashes_until: minutes(22),
             after_crash: Duration::from_secs(10),
             report: Some("bench"),
         }

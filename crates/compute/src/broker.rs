@@ -285,7 +285,7 @@ impl Broker {
         announced.drain(..announced.len().saturating_sub(ANNOUNCED_MAX));
     }
 
-    /// Reads pages that follow each other and count as on their way, for whoever asks for them.
+    /// Reads pages that follow each other and count as on their way, for the backend that asks for them.
     fn fetch(self: &Rc<Broker>, keys: Vec<PageKey>) {
         READ_AHEAD_PAGES.add(keys.len() as u64);
         let broker = self.clone();
@@ -294,7 +294,7 @@ impl Broker {
             let complete = broker.source.durable();
             let read = broker.source.read(keys[0], keys.len() as u32, complete).await;
             let pages = read.unwrap_or_else(|error| {
-                // Nobody was promised these pages; whoever asks for one gets the error of its own read.
+                // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
                 tracing::debug!(%error, "page.read_ahead");
                 Vec::new()
             });

@@ -119,7 +119,7 @@ impl Copies {
     }
 }
 
-/// The members in an order in which neighbours stand in different zones: whoever turns from one copy to the next leaves the
+/// The members in an order in which neighbours stand in different zones: a reader that turns from one copy to the next leaves the
 /// zone that has failed.
 fn ring(members: &[Member]) -> Vec<&Member> {
     let mut counts: BTreeMap<Zone, usize> = BTreeMap::new();

@@ -6,7 +6,7 @@
 //! next attempt's timeline does not see.
 //!
 //! Invariant: a storage node that holds anything of another volume is never written to. Then the metadata store was lost, and
-//! the other volume may be somebody's only copy.
+//! the other volume may be a user's only copy.
 
 use std::time::Duration;
 

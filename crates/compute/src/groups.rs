@@ -15,7 +15,7 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// Whoever has all batches of the group up to here has everything durable of it.
+    /// A copy that has all batches of the group up to here has everything durable of it.
     pub(crate) fn advanced(&self, group: GroupId, durable: Lsn) {
         self.durable.borrow_mut().insert(group, durable);
     }

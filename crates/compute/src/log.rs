@@ -102,7 +102,7 @@ impl LogReader {
     pub fn group(&mut self, group: GroupId) -> Result<&StateReader, LogError> {
         if !self.groups.contains_key(&group) {
             let members = self.members.get(&group).ok_or(LogError::UnknownGroup(group))?;
-            // A tail has let go what every full copy has.
+            // A tail has discarded what every full copy has.
             let full = members.iter().filter(|member| member.kind == SegmentKind::Full);
             let copies = full.map(|member| self.copy(group, member)).collect();
             self.know(group, copies);

@@ -14,7 +14,7 @@ const PAUSE_SHORT_MAX: Duration = Duration::from_secs(2);
 pub const PAUSE_LONG_MAX: Duration = Duration::from_secs(60);
 /// A reign that lasted so long was sound: the next begins at once.
 const SOUND_AFTER: Duration = Duration::from_secs(5);
-/// So many times in a row a server that had started may end young, as if somebody had killed it. Beyond it, it does not work.
+/// So many times in a row a server that had started may end young, as if an operator had killed it. Beyond it, it does not work.
 const KILLED_MAX: u32 = 20;
 
 /// How far a reign came.

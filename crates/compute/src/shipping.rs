@@ -57,7 +57,7 @@ impl Shipping {
         Ok(shipping)
     }
 
-    /// The durable LSN, for whoever waits for it.
+    /// The durable LSN, for tasks that wait for it.
     pub(crate) fn durable(&self) -> watch::Receiver<Lsn> {
         self.durable.subscribe()
     }
@@ -110,7 +110,7 @@ impl Shipping {
         self.perform()
     }
 
-    /// Wakes the groups that somebody wants to read.
+    /// Wakes the groups that a backend wants to read.
     pub(crate) fn wake_wanted(&mut self) -> Result<(), Ended> {
         for group in self.groups.take_wanted() {
             self.shipper.wake(group, &mut self.effects);
@@ -217,7 +217,7 @@ impl Shipping {
 /// Flushes that are not durable yet, and since when. Times come from clocks that were read anyway: the wall clock's when a
 /// flush was made, ours when an answer came; every tick tells how far they are apart.
 struct InFlight {
-    /// Each with the wall clock when it was made, oldest first. As many as the shipper's window lets go.
+    /// Each with the wall clock when it was made, oldest first. As many as the shipper's window admits.
     flushes: VecDeque<(Lsn, u64)>,
     now: Duration,
     /// The wall clock at our clock's zero, in microseconds.

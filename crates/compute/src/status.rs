@@ -217,7 +217,7 @@ pub async fn serve(socket: &Path, status: SharedStatus) -> io::Result<()> {
         };
         let mut line = serde_json::to_vec(&*status.borrow())?;
         line.push(b'\n');
-        // Whoever asked may have gone; that is its own business.
+        // The command may have gone; that is its own business.
         if let Err(error) = stream.write_all(&line).await {
             tracing::debug!(%error, "status.answer");
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum ControlRequest {
     /// The volume as it stands.
     Read,
-    /// Keep the plan of a volume that is to be made, unless there is a plan, or the volume. Whoever makes it, in however many
+    /// Keep the plan of a volume that is to be made, unless there is a plan, or the volume. The instance that makes it, in however many
     /// attempts, goes by the one plan, so that no attempt leaves anything behind that the next one does not find.
     Plan {
         /// The volume's descriptor as it is to be.
@@ -52,7 +52,7 @@ pub enum ControlRequest {
         /// The window.
         seconds: u64,
     },
-    /// Somebody wants something of a storage node. Kept until somebody wants something else; the instance that holds the epoch
+    /// An operator's order for a storage node. Kept until the next one; the instance that holds the epoch
     /// does it, since nobody else may change where copies are.
     Wish {
         /// The node.
@@ -88,7 +88,7 @@ pub struct Heartbeat {
     pub sync_us: Option<u64>,
 }
 
-/// What somebody wants of a storage node.
+/// What an operator wants of a storage node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StorageWish {
@@ -109,7 +109,7 @@ pub struct StorageNode {
     pub zone: String,
     /// Where it listens.
     pub address: String,
-    /// What somebody wants of it.
+    /// What an operator wants of it.
     pub wish: StorageWish,
     /// It was heard of just now.
     pub is_alive: bool,

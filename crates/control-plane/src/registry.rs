@@ -1,4 +1,4 @@
-//! The storage nodes: who there is, who was heard of lately, and what somebody wants of them.
+//! The storage nodes: who there is, who was heard of lately, and what an operator wants of them.
 //!
 //! Name, zone, address and wish are kept in the store. How long a node has been silent is counted in time that the control
 //! process itself was awake for: a machine that sleeps for an hour has not lost its nodes.
@@ -106,7 +106,7 @@ impl Registry {
         Ok(true)
     }
 
-    /// Somebody wants something of a node. `false`: there is no such node.
+    /// An operator wants something of a node. `false`: there is no such node.
     pub(crate) fn wish(&mut self, store: &Store, name: &str, wish: StorageWish) -> Result<bool, StoreError> {
         let Some(node) = self.nodes.get_mut(name) else {
             return Ok(false);

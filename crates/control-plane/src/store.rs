@@ -104,7 +104,7 @@ impl Store {
         if !file.try_exists().map_err(io(file))? {
             make(file)?;
         }
-        // Again for one that was there: whoever made it may not have come so far.
+        // Again for one that was there: the process that made it may not have come so far.
         sync_name(file)?;
         let store = Store {
             database: Database::open(file).map_err(database)?,
@@ -231,7 +231,7 @@ impl Store {
         })
     }
 
-    /// For how long somebody wants old versions to be kept.
+    /// For how long an operator wants old versions to be kept.
     pub(crate) fn retention_seconds(&self) -> Result<Option<u64>, StoreError> {
         self.number(RETENTION_SECONDS)
     }

@@ -20,7 +20,7 @@ pub struct Question {
     pub part: Option<PartId>,
 }
 
-/// Everything that a turn holds. `R` names the way back to whoever asked.
+/// Everything that a turn holds. `R` names the way back to the caller.
 #[derive(Clone, Debug)]
 pub struct Turn<R> {
     /// To be journaled, in this order.
@@ -72,7 +72,7 @@ impl<R> Turn<R> {
         });
     }
 
-    /// The journal did not take the entries: whoever waits for an answer is told that.
+    /// The journal did not take the entries: every answer becomes a refusal.
     pub fn refuse_all(&mut self, reason: &str) {
         for (_, response) in &mut self.answers {
             *response = Response::Refused(Refusal::Stopped {

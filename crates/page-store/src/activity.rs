@@ -1,4 +1,4 @@
-//! What a store has done since it was opened, for whoever measures it.
+//! What a store has done since it was opened, for the metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -42,7 +42,7 @@ impl PageStore {
         })
     }
 
-    /// A file of the journal does not say any more what was written there: whoever has something in it loses its vote.
+    /// A file of the journal does not say any more what was written there: each segment that has something in it loses its vote.
     pub(crate) fn note_journal_loss(&self, start: u64, segments: &[Arc<SegmentStore>], error: &ReadError) {
         let is_news = |segment: &&Arc<SegmentStore>| !segment.damage().journal_files.contains(&start);
         let news: Vec<_> = segments.iter().filter(is_news).collect();

@@ -130,7 +130,7 @@ impl<'a> Folder<'a> {
                 };
                 versions.splice(..old, [image]);
             }
-            // The deltas stay as they are: whoever asks for the page gets the same error.
+            // The deltas stay as they are: a reader that asks for the page gets the same error.
             Err(error) => tracing::debug!(segment = %self.segment.id, %page, %error, "store.fold"),
         }
     }

@@ -47,13 +47,13 @@ impl Horizon {
         through.is_some_and(|through| position.lsn <= through.lsn)
     }
 
-    /// Of versions of one key those that somebody wants. For a full segment all.
+    /// Of versions of one key those that a reader or peer wants. For a full segment all.
     pub(crate) fn keep_wanted(&self, versions: &mut Vec<Version>) {
         versions.retain(|version| !self.has_discarded(version.position));
     }
 
     /// Whether the journal may lose what it holds of the segment in one file, although no layer has it. A record that came in
-    /// pieces may end above what was let go: its pieces stay until they are in a layer.
+    /// pieces may end above what was discarded: its pieces stay until they are in a layer.
     pub(crate) fn needs_no_journal(&self, held: &Held) -> bool {
         let is_discarded = self.discarded.is_some_and(|through| held.highest_lsn <= through.lsn);
         is_discarded && !held.has_pieces

@@ -19,7 +19,7 @@ use crate::store::PageStore;
 
 /// Bytes in one layer, about: a layer of a long pass is finished, and another begun.
 const LAYER_BYTES: u64 = 1 << 30;
-/// Bytes written to a layer before they are made durable: whoever syncs the journal meanwhile does not wait for more.
+/// Bytes written to a layer before they are made durable: the thread that syncs the journal meanwhile does not wait for more.
 const UNSYNCED_BYTES_MAX: u64 = 8 << 20;
 
 /// A part of a pass over the versions of peers.

@@ -59,7 +59,7 @@ pub(crate) struct JournalEnd {
     pub(crate) next_start: u64,
 }
 
-/// The journal's end. Whoever holds it may be writing or syncing; what others need to know is in [`JournalFiles`].
+/// The journal's end. The thread that holds it may be writing or syncing; what others need to know is in [`JournalFiles`].
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
     file_bytes: u64,

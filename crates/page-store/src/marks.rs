@@ -16,7 +16,7 @@ use crate::lock::locked;
 /// Forks whose marks are remembered at most.
 const FORKS_MAX: usize = 4096;
 
-/// The marks of one fork, whoever sees them, each kind in the order of positions.
+/// The marks of one fork, on every path, each kind in the order of positions.
 #[derive(Default)]
 pub(crate) struct Marks {
     /// Its truncations, and the drops of its database.
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(found(fork(2), &[]), 0, "another fork's are its own");
         memory.note_more();
         assert_eq!(found(fork(1), &[5, 6]), 2);
-        // One more comes while somebody looks: what was found is not remembered.
+        // One more comes while a reader looks: what was found is not remembered.
         let meanwhile = memory.of(fork(3), || {
             memory.note_more();
             Ok::<_, ()>(cut_at(&[5]))

@@ -1,7 +1,7 @@
 //! Mending layers: what is lost of them comes from peers, and takes its place by one change of the manifest.
 //!
 //! A layer that has lost blocks is written anew without them, and what peers have under their keys becomes layers beside it:
-//! whoever reads has both, and of what both have one stands for the other. What peers give is folded up to their floor, so the
+//! a reader has both, and of what both have one stands for the other. What peers give is folded up to their floor, so the
 //! segment has to refuse reads below that before [`PageStore::end_mend`] puts it in place.
 //!
 //! Invariants:
@@ -80,7 +80,7 @@ impl Mend {
         Some(self.at.clone().unwrap_or_else(|| piece.cursor()))
     }
 
-    /// Up to where whoever gives must have everything along a history, for nothing of it to be missing. `None`: whole layers are
+    /// Up to where a peer that gives must have everything along a history, for nothing of it to be missing. `None`: whole layers are
     /// gone, and nobody here knows what they had.
     pub fn needs_through(&self, path: &Path) -> Option<Lsn> {
         let newest = |(layer, _): &(Arc<Layer>, Lost)| layer.extent.reach(path);

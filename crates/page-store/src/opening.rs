@@ -147,7 +147,7 @@ fn save(disk: &dyn Disk, manifest: &Manifest) -> Result<bool, OpenError> {
     }
 }
 
-/// Hands the batches that are in no layer to their segments. They are indexed when there is time, or when somebody reads.
+/// Hands the batches that are in no layer to their segments. They are indexed when there is time, or by the first read.
 fn hand_over(
     disk: &dyn Disk,
     files: &JournalFiles,

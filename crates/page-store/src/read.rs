@@ -43,7 +43,7 @@ pub(crate) type PageCache = Cache<(SegmentId, PageKey), Arc<MadePage>>;
 pub(crate) struct Reading<'a> {
     pub(crate) blocks: &'a BlockCache,
     pub(crate) pages: &'a PageCache,
-    /// Whether somebody is shown what it makes: pages stay in the cache, and are refused if versions that they need may be folded.
+    /// Whether a reader gets what it makes: pages stay in the cache, and are refused if versions that they need may be folded.
     /// What background work makes would only push out others, and it folds itself.
     pub(crate) is_readers: bool,
     pub(crate) path: &'a Path,

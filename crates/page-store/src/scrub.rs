@@ -87,7 +87,7 @@ impl PageStore {
     }
 
     /// The first file of the journal from an offset on, read again: where to go on, and how many bytes are sound. If they are
-    /// not, whoever has a batch there loses its vote: what it acknowledged would not survive a restart.
+    /// not, each segment that has a batch there loses its vote: what it acknowledged would not survive a restart.
     fn check_journal(&self, from: u64) -> Option<(u64, Result<u64, ReadError>)> {
         // No file is given up meanwhile, and none begins another life.
         let _alone = (self.merging.lock(), self.recycling.lock());

@@ -54,7 +54,7 @@ pub(crate) struct SegmentStore {
     pub(crate) page_bytes: usize,
     /// Whether something that it once held is lost: it makes no pages then.
     damaged: AtomicBool,
-    /// What. Changed by whoever holds the manifest.
+    /// What. Changed by the thread that holds the manifest.
     damage: Mutex<Damage>,
     /// It is not wanted any more: nothing of it is written down again.
     removed: AtomicBool,
@@ -64,7 +64,7 @@ pub(crate) struct SegmentStore {
     pub(crate) arrivals: Mutex<Vec<(u64, Arc<Batch>)>>,
     /// About how much memory the arrivals take.
     pub(crate) arrived_bytes: AtomicUsize,
-    /// Held while arrivals are indexed: whoever holds it next finds all of them in the table. After a panic meanwhile nobody
+    /// Held while arrivals are indexed: the thread that holds it next finds all of them in the table. After a panic meanwhile nobody
     /// does: see [`SegmentStore::indexed`].
     indexed: Ranked<Indexed>,
     pub(crate) tables: RwLock<Tables>,
@@ -165,7 +165,7 @@ impl SegmentStore {
     }
 
     /// What was taken to be indexed when a panic came is in no table: every page made without it would be wrong, and the
-    /// journal that still has it must not go. So the panic spreads to whoever comes next.
+    /// journal that still has it must not go. So the panic spreads to the next thread.
     pub(crate) fn indexed(&self) -> RankedGuard<'_, Indexed> {
         let indexed = self.indexed.lock();
         assert!(!self.indexed.is_poisoned(), "no batch was lost while it was indexed");

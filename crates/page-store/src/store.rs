@@ -83,7 +83,7 @@ pub struct PageStore {
     /// Whether the manifest on the disk knows of everything that was found lost.
     pub(crate) damage_saved: AtomicBool,
     pub(crate) counters: Counters,
-    /// Held while a table is written out, by whoever does it: one at a time.
+    /// Held while a table is written out, by any thread: one at a time.
     pub(crate) writing: Ranked<()>,
     /// Held while layers are merged or journal files removed.
     pub(crate) merging: Ranked<()>,
@@ -253,7 +253,7 @@ impl PageStore {
             Ok(batch) => Ok(Some(batch)),
             Err(error) => {
                 let error = ReadError::corrupt(&file, &error.to_string());
-                // Whoever opens the volume must not count on log that this copy holds, but cannot give.
+                // An opener must not count on log that this copy holds, but cannot give.
                 if let Some(start) = self.journal_file_of(segment, position) {
                     self.note_journal_loss(start, &[self.segment(segment)?], &error);
                 }

@@ -2,7 +2,7 @@
 //!
 //! The six are full (log and pages), or three of them are tails (log only). Log is durable on four of six, or on every full
 //! copy if some are tails. A promise counts on three of six of which one is full: pages can be made only there. While a
-//! membership changes, both lists count (`docs/protocol.md`). The rules stand in one place: whoever asks [`Membership`] hears
+//! membership changes, both lists count (`docs/protocol.md`). The rules stand in one place: code that asks [`Membership`] hears
 //! of sets, never of numbers.
 //!
 //! Invariants, for every set of copies, tested one by one (`tests.rs`):
@@ -24,7 +24,7 @@ pub const READ_QUORUM: usize = 3;
 pub const FULL_COPIES_MIN: usize = 3;
 
 const _: () = {
-    // Every read quorum meets every write quorum: whoever asks three copies meets one with everything acknowledged.
+    // Every read quorum meets every write quorum: an opener that asks three copies meets one with everything acknowledged.
     assert!(COPIES_COUNT < READ_QUORUM + WRITE_QUORUM);
     // Two write quorums meet: two writers cannot both succeed in one epoch.
     assert!(COPIES_COUNT < 2 * WRITE_QUORUM);

@@ -14,7 +14,7 @@ use crate::segment::copying::ANSWER_LIMIT;
 
 /// Segments that copy at once.
 pub const SLOTS: usize = 2;
-/// By then every question of a segment is answered or lost: whoever gets its slot comes alone.
+/// By then every question of a segment is answered or lost: the segment that gets its slot comes alone.
 const PATIENCE: Duration = ANSWER_LIMIT;
 
 /// The slots of a node.

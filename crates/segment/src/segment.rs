@@ -39,7 +39,7 @@ pub struct Segment {
     floor_kept: Position,
     /// The floor that a synced state remembers: what is folded under it is not read below it after a restart either.
     floor_synced: Position,
-    /// What a synced state says to be let go.
+    /// What a synced state says to be discarded.
     discarded_synced: Position,
     vouches: bool,
     /// The shell has no room for log that nobody will ever acknowledge or read.

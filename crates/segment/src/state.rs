@@ -46,7 +46,7 @@ pub struct SegmentState {
     pub all_complete: Position,
     /// Where all full copies were.
     pub on_every_full: Position,
-    /// It holds nothing at or below this: a tail lets go of log that every full copy has.
+    /// It holds nothing at or below this: a tail discards log that every full copy has.
     pub discarded: Position,
     /// It was born as a copy of others and is not whole yet: it neither votes nor acknowledges.
     pub copying: bool,

@@ -13,7 +13,7 @@ use volume::descriptor::MemberDescriptor;
 use wire_format::CatalogEntry;
 
 use crate::disk::Disk;
-use crate::names::node_named;
+use crate::names::{WriterId, node_named};
 use crate::outcome::Promise;
 use crate::toy::Record;
 
@@ -60,7 +60,7 @@ pub(crate) struct Checker {
     pub(crate) flushes: BTreeMap<Position, Flush>,
     acknowledged: BTreeMap<Epoch, Lsn>,
     /// Whose the acknowledgements of each reign are.
-    acknowledged_by: BTreeMap<Epoch, usize>,
+    acknowledged_by: BTreeMap<Epoch, WriterId>,
     /// Up to where readers were shown what each reign wrote.
     shown: BTreeMap<Epoch, Lsn>,
     /// Timelines in the volume's descriptor: from that moment on they are history.
@@ -86,14 +86,14 @@ impl Checker {
     /// A writer acknowledged everything up to `durable`.
     pub(crate) fn acknowledged(
         &mut self,
-        writer: usize,
+        writer: WriterId,
         epoch: Epoch,
         durable: Lsn,
         disks: &[&Disk],
     ) -> Result<(), Violation> {
         let first = *self.acknowledged_by.entry(epoch).or_insert(writer);
         if first != writer {
-            let what = format!("two writers acknowledge log of {epoch:?}: the {first}th and the {writer}th");
+            let what = format!("two writers acknowledge log of {epoch:?}: {first:?} and {writer:?}");
             return Err(Promise::OneWriterAnEpoch.broken(what));
         }
         let before = self.acknowledged.insert(epoch, durable).unwrap_or(Lsn::ZERO);

@@ -30,3 +30,7 @@ pub(crate) fn node_named(name: &str) -> usize {
 pub(crate) fn storage_node(node: usize) -> StorageNode {
     StorageNode::new(node_name(node), Zone::ALL[zone_of(node)], String::new())
 }
+
+/// Which writer, in the order of their beginnings. A node is a plain number.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct WriterId(pub(crate) usize);

@@ -25,7 +25,7 @@ use volume::{Opening, VolumeDescriptor};
 
 use crate::checker::{Checker, Violation};
 use crate::metadata::Metadata;
-use crate::names::{NODES, SPARES, node_name, node_named, storage_node, zone_of};
+use crate::names::{NODES, SPARES, WriterId, node_name, node_named, storage_node, zone_of};
 use crate::outcome::Report;
 use crate::random::Random;
 use crate::tally::{Fault, Tally};
@@ -67,7 +67,7 @@ pub(crate) struct World {
     pub(crate) births: BTreeMap<SegmentId, Bytes>,
     segments_made: u64,
     pub(crate) writers: Vec<Writer>,
-    pub(crate) links: BTreeMap<(usize, usize), Link>,
+    pub(crate) links: BTreeMap<(WriterId, usize), Link>,
     /// Who is not heard by whom, and until when.
     pub(crate) cuts: BTreeMap<(End, End), Duration>,
     pub(crate) metadata: Metadata,
@@ -182,7 +182,7 @@ impl World {
     }
 
     fn add_writer(&mut self, writer: Writer) {
-        let at = self.writers.len();
+        let at = WriterId(self.writers.len());
         self.writers.push(writer);
         for node in 0..self.nodes.len() {
             let pause = self.random.micros(100, 5000);
@@ -219,7 +219,7 @@ impl World {
         };
         let mut opening = Opening::new(epoch, descriptor.clone()).expect("the record holds a path");
         let rescue = self.new_rescue(&mut opening, descriptor);
-        let at = self.writers.len();
+        let at = WriterId(self.writers.len());
         let mut writer = Writer::new(epoch, revision, Stage::Opening(Box::new(opening)));
         writer.metadata_life = self.metadata.life;
         writer.rescue = Some(rescue);
@@ -294,12 +294,12 @@ impl World {
             Event::Turn { node, .. } => 2 + node * 32,
             Event::Synced { node, .. } => 3 + node * 32,
             Event::StartNode { node } => 4 + node * 32,
-            Event::Connect { writer, .. } => 5 + writer * 32,
-            Event::Response { writer, .. } => 6 + writer * 32,
-            Event::News { writer, .. } => 7 + writer * 32,
-            Event::Wake { writer } => 8 + writer * 32,
+            Event::Connect { writer, .. } => 5 + writer.0 * 32,
+            Event::Response { writer, .. } => 6 + writer.0 * 32,
+            Event::News { writer, .. } => 7 + writer.0 * 32,
+            Event::Wake { writer } => 8 + writer.0 * 32,
             Event::Read { node, .. } => 11 + node * 32,
-            Event::Swap { writer, .. } | Event::ReadAgain { writer, .. } => 9 + writer * 32,
+            Event::Swap { writer, .. } | Event::ReadAgain { writer, .. } => 9 + writer.0 * 32,
             _ => 10,
         };
         let mixed = (self.history ^ what as u64 ^ (self.now.as_micros() as u64) << 16).wrapping_mul(0x100_0000_01B3);

@@ -63,7 +63,7 @@ pub enum Action {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Action::Take => write!(f, "the next epoch is taken, and the record read"),
+            Action::Take => write!(f, "the next epoch is taken, and the descriptor read"),
             Action::Promise { epoch, seat } => write!(f, "{seat:?} promises {epoch:?} and says what it holds"),
             Action::Look { epoch, seat } => write!(f, "{seat:?} tells {epoch:?} what it holds, without a promise"),
             Action::Decide { epoch, replaced: None } => write!(f, "opener {epoch:?} has answers enough and decides"),

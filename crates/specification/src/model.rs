@@ -66,7 +66,7 @@ impl State {
     /// The lists that an opener works with.
     pub(crate) fn opener_membership(&self, epoch: Epoch) -> Membership {
         let membership = self.opener(epoch).membership;
-        membership.expect("an opener at work has read the record")
+        membership.expect("an opener at work has read the descriptor")
     }
 
     /// The writer of an epoch.

@@ -55,7 +55,7 @@ pub enum IdentityError {
     /// Another process works in it.
     #[error("another process is using {0}")]
     InUse(PathBuf),
-    /// It is somebody else's.
+    /// It is another node's.
     #[error("{file} says that this directory belongs to {found}, not to {expected}")]
     Foreign {
         /// The file.

@@ -11,10 +11,10 @@ use tokio::sync::{mpsc, oneshot};
 use crate::node::Node;
 use crate::work::Work;
 
-/// How long it may take. Whoever stops a node kills it a little later.
+/// How long it may take. The agent that stops a node kills it a little later.
 const LIMIT: Duration = Duration::from_secs(4);
 
-/// Ends the journal thread, which lets go of what all copies have, and puts the store at rest.
+/// Ends the journal thread, which forgets what all copies have, and puts the store at rest.
 pub(crate) async fn say(node: Arc<Node>, work: mpsc::Sender<Work>) {
     let began = Instant::now();
     let put_at_rest = async {

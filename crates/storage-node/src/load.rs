@@ -1,4 +1,4 @@
-//! How loaded the node is, for whoever chooses where copies go: told to the control process with every heartbeat.
+//! How loaded the node is, for the holder, which chooses where copies go: told to the control process with every heartbeat.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

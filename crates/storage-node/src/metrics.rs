@@ -65,7 +65,7 @@ telemetry::metrics! {
     pub(crate) SCRUB_ENDED: Sampled = Sampled::gauge("storage_scrub_last_pass_timestamp", &[]);
     /// Whether a pass is under way (1).
     pub(crate) SCRUB_UNDER_WAY: Sampled = Sampled::gauge("storage_scrub_running", &[]);
-    /// Files found damaged, by a pass or by whoever needed them: their segment has no vote until they are mended.
+    /// Files found damaged, by a pass or by a read that needed them: their segment has no vote until they are mended.
     pub(crate) SCRUB_FOUND: Sampled = Sampled::counter("storage_scrub_damaged_files_total", &[]);
     /// Of these, files whose content is whole again.
     pub(crate) SCRUB_MENDED: Sampled = Sampled::counter("storage_scrub_mended_files_total", &[]);
@@ -123,7 +123,7 @@ telemetry::metrics! {
     pub(crate) DISK_USED_BYTES: Sampled = Sampled::gauge("storage_disk_used_bytes", &[]);
     /// Bytes that are free on the node's disk.
     pub(crate) DISK_FREE_BYTES: Sampled = Sampled::gauge("storage_disk_free_bytes", &[]);
-    /// Bytes of the node's disk, whoever uses them.
+    /// Bytes of the node's disk, whatever uses them.
     pub(crate) DISK_SIZE_BYTES: Sampled = Sampled::gauge("storage_disk_size_bytes", &[]);
 }
 

@@ -6,7 +6,7 @@ use wire_format::message::ScrubStatus;
 
 use crate::last_pass::seconds_since_1970;
 
-/// The passes so far, for whoever asks.
+/// The passes so far, for the status.
 #[derive(Default)]
 pub(crate) struct Passes(Mutex<ScrubStatus>);
 

@@ -21,7 +21,7 @@ use crate::work::Work;
 pub(crate) const QUEUE_MAX: usize = 64;
 /// How long a peer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(4);
-/// How long it may take for versions: they are many, and whoever gives them yields to everybody else.
+/// How long it may take for versions: they are many, and the peer that gives them yields to everybody else.
 const VERSIONS_LIMIT: Duration = Duration::from_secs(9);
 
 /// Where answers go.
@@ -76,7 +76,7 @@ pub(crate) async fn run(caller: Caller, mut questions: mpsc::Receiver<Question>,
             peer
         });
         if let Err(mpsc::error::TrySendError::Full(question)) = peer.try_send(question) {
-            // The segment will find its question lost, and ask somebody else.
+            // The segment will find its question lost, and ask another peer.
             tracing::debug!(peer = %question.peer.node, "peer.ask: too many questions wait for it");
         }
     }

@@ -53,7 +53,7 @@ fn counted(request: &Request, answer: Result<Response, Refusal>) -> Response {
     })
 }
 
-/// The answer to a read of few pages that needs no waiting for the disk. Whoever serves the connection gives it: to wake one of the
+/// The answer to a read of few pages that needs no waiting for the disk. The thread that serves the connection gives it: to wake one of the
 /// reading threads, and be woken by it, costs more than the read.
 pub(crate) fn answer_at_once(node: &Node, request: &Request) -> Option<Response> {
     if !matches!(request, Request::ReadPages { count, .. } if *count <= PAGES_AT_ONCE_MAX) {

@@ -1,4 +1,4 @@
-//! The scrubbing thread: everything at rest is read again, slowly, over and over, and at once when somebody asks.
+//! The scrubbing thread: everything at rest is read again, slowly, over and over, and at once when an operator asks.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::last_pass::{LastPass, first_rest, seconds_since_1970};
 use crate::metrics::{SCRUB_BYTES, SCRUB_FAILED, SCRUB_PASSES};
 use crate::node::Node;
 
-/// The longest rest between two looks at whether the node stops, or somebody asks for a pass.
+/// The longest rest between two looks at whether the node stops, or an operator asks for a pass.
 const REST_MAX: Duration = Duration::from_millis(200);
 /// How much this thread yields to the others (nice level).
 const NICE: i32 = 15;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use tokio::task::AbortHandle;
 
-/// Their greetings, the longest first. One too many ends the first of them: whoever belongs here needs a moment only, so nobody
+/// Their greetings, the longest first. One too many ends the first of them: a caller that belongs here needs a moment only, so nobody
 /// keeps it out by connecting and saying nothing.
 pub(crate) struct Strangers {
     greetings: VecDeque<AbortHandle>,

@@ -88,20 +88,20 @@ pub(crate) async fn run(
             }
             let journaled = finish(&node, turn, &questions);
             for done in waiting {
-                // Whoever waits and has gone meanwhile needs no answer.
+                // A caller that has gone meanwhile needs no answer.
                 let _ = done.send(journaled.is_ok());
             }
             if let Err(AppendError::Closed(reason)) = journaled {
                 return Err(reason);
             }
             if let Some(done) = ending {
-                // The first turn journals what is let go, the second one tells the store.
+                // The first turn journals what is forgotten, the second one tells the store.
                 for _ in 0..2 {
                     let mut turn = Turn::default();
                     tick(&node, &mut turn, Some(Forgets::WhatAllHave));
                     finish(&node, turn, &questions).map_err(|error| error.to_string())?;
                 }
-                // Whoever waited may have lost patience.
+                // The caller may have lost patience.
                 let _ = done.send(());
                 return Ok(());
             }
@@ -174,7 +174,7 @@ fn mending(
             Some(done)
         }
         Err(NotMended::MoreIsLost) => {
-            // Whoever waits and has gone meanwhile needs no answer.
+            // A caller that has gone meanwhile needs no answer.
             let _ = done.send(false);
             None
         }

@@ -69,7 +69,7 @@ pub(crate) enum Work {
         done: oneshot::Sender<bool>,
     },
     Tick,
-    /// The node ends: what all copies have is let go, and no more turns are taken.
+    /// The node ends: what all copies have is forgotten, and no more turns are taken.
     End {
         /// Told once that is synced.
         done: oneshot::Sender<()>,

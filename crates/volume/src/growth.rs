@@ -16,7 +16,7 @@ use crate::placement::{StorageNode, copies_of_nodes};
 const COPIES_PER_ZONE: usize = 2;
 
 /// How much a node has, or will have: the one with the least gets the next copy. What it holds counts, and so does what its
-/// copies may grow to, so that groups that are made one after the other do not all go to whoever is empty now. A disk without
+/// copies may grow to, so that groups that are made one after the other do not all go to the node that is empty now. A disk without
 /// room for one more group comes last.
 fn load(node: &StorageNode, copies: usize, group_bytes: u64) -> (bool, u64, u64) {
     let expected_bytes = (copies as u64).saturating_mul(group_bytes);
@@ -24,7 +24,7 @@ fn load(node: &StorageNode, copies: usize, group_bytes: u64) -> (bool, u64, u64)
     (
         lacks_room,
         node.held_bytes.max(expected_bytes),
-        // Among equals whoever has most free.
+        // Among equals the node that has most free.
         u64::MAX - node.free_bytes().unwrap_or(0),
     )
 }

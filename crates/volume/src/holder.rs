@@ -148,7 +148,7 @@ impl Holder {
         match amendment {
             Amendment::Members(entry) => {
                 let group = GroupId::from_raw(entry.group);
-                self.step_change(group, fleet, effects, |change, steps| change.recorded(true, steps));
+                self.step_change(group, fleet, effects, |change, steps| change.recorded(steps));
             }
             Amendment::NewGroup(entry) => self.new_group_recorded(&entry, effects),
             Amendment::Retention { .. } => {}

@@ -9,7 +9,7 @@
 //! 4. The new segment copies what the group holds, until it is complete up to what was there in step 3.
 //! 5. The descriptor has one list again: the new one, or the old one if the copy that was to leave has come back, or if the new
 //!    one does not get on.
-//! 6. That list alone counts, and whoever is in no list any more is removed.
+//! 6. That list alone counts, and the copy that is in no list any more is removed.
 //!
 //! [`Change`] is these steps as a state machine without I/O; the [holder](crate::holder) drives it. A writer that dies leaves
 //! either nothing but a segment that nobody knows, or a record with two lists, which the next reign goes on with
@@ -64,8 +64,6 @@ pub enum Outcome {
     Replaced,
     /// The old list counts as before: the old copy came back, or the new one did not get on.
     TakenBack,
-    /// Somebody else holds the volume: this reign is over, and the next one goes on with whatever is recorded.
-    Superseded,
 }
 
 /// What one change does at the moment.
@@ -267,13 +265,9 @@ impl Change {
         effects.push(ChangeEffect::Record(self.joint.clone()));
     }
 
-    /// Whether the descriptor was changed as it was asked for last.
-    pub fn recorded(&mut self, is_changed: bool, effects: &mut Vec<ChangeEffect>) {
+    /// The descriptor was changed as it was asked for last. A swap that fails ends the reign, and the change with it.
+    pub fn recorded(&mut self, effects: &mut Vec<ChangeEffect>) {
         match std::mem::replace(&mut self.step, Step::Over) {
-            Step::RecordingJoint | Step::Concluding { .. } if !is_changed => {
-                // Both lists go on counting until this reign is ended: nobody can say what the next one has found.
-                effects.push(ChangeEffect::Ended(Outcome::Superseded));
-            }
             Step::RecordingJoint => {
                 self.joiner_seen = None;
                 self.step = Step::Copying { target: None };
@@ -295,7 +289,7 @@ impl Change {
     fn end(&mut self, outcome: Outcome, effects: &mut Vec<ChangeEffect>) {
         let loser = match outcome {
             Outcome::Replaced => &self.leaving,
-            Outcome::TakenBack | Outcome::Superseded => &self.joining,
+            Outcome::TakenBack => &self.joining,
         };
         effects.push(ChangeEffect::Remove(loser.clone()));
         effects.push(ChangeEffect::Ended(outcome));

@@ -114,7 +114,7 @@ enum Phase {
         descriptor: VolumeDescriptor,
         /// Who was asked for the marks, and when.
         asked: Option<(SegmentId, Duration)>,
-        /// Somebody was asked who could not tell them.
+        /// A copy was asked that could not tell them.
         is_failed: bool,
     },
     Done,
@@ -328,7 +328,7 @@ impl Opening {
         Ok(())
     }
 
-    /// A write quorum of every group concerned has everything: then the descriptor. Until then whoever is behind is brought
+    /// A write quorum of every group concerned has everything: then the descriptor. Until then each copy that is behind is brought
     /// further; and after that if nobody can tell the marks, as when the one full copy of the quorum turns out to be damaged.
     fn copy_on(&mut self, effects: &mut Vec<OpeningEffect>) {
         let (now, epoch, path) = (self.now, self.epoch, self.path.clone());
@@ -404,11 +404,11 @@ impl Opening {
             }
             Response::Installed { complete, .. } => self.installed(segment, complete),
             Response::FlushHeader { end, marks, .. } => self.read_marks(end, marks, effects),
-            // Whatever it refuses, somebody else may not; later it may not either.
+            // Whatever it refuses, another copy may not; later it may not either.
             Response::Refused(refusal) => {
                 let group = self.group_of(segment);
                 let fetch = group.and_then(|(group, _)| group.fetching.remove(&segment));
-                // Whoever lacks log that is in no journal any more takes it from layers, by itself: it tells when it has.
+                // A copy that lacks log that is in no journal any more takes it from layers, by itself: it tells when it has.
                 if let Some(fetch) = fetch.filter(|_| matches!(refusal, Refusal::LogCollected { .. })) {
                     self.greet(fetch.target, effects);
                 }

@@ -15,7 +15,7 @@ use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 /// A disk with less free gets no further copy: what it has needs room to be folded.
 pub const DISK_FREE_BYTES_MIN: u64 = 2 << 30;
 
-/// What somebody wants of a storage node.
+/// What an operator wants of a storage node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Wish {
     /// It keeps what it has.
@@ -39,7 +39,7 @@ pub struct StorageNode {
     pub is_alive: bool,
     /// It was not heard of for so long that its copies are replaced without anybody's asking.
     pub is_overdue: bool,
-    /// What somebody wants of it.
+    /// What an operator wants of it.
     pub wish: Wish,
     /// Used bytes of its disk.
     pub disk_used_bytes: u64,

@@ -69,7 +69,7 @@ pub enum ShipperEffect {
     /// These copies are to be connected to, as a group is woken or gets new members. For those that are connected already,
     /// tell [`Shipper::connected`] at once.
     Connect(GroupId, Vec<Member>),
-    /// Whoever has all batches of another group up to here has everything of it that is durable. Comes before the durable LSN
+    /// A copy that has all batches of another group up to here has everything of it that is durable. Comes before the durable LSN
     /// that covers it.
     GroupAdvanced {
         /// The group.
@@ -260,7 +260,7 @@ impl Shipper {
         Position::new(self.path.epoch(), self.durable)
     }
 
-    /// The last batch of a group that the durable LSN covers: whoever has it has everything durable of the group. `None` while
+    /// The last batch of a group that the durable LSN covers: a copy that has it has everything durable of the group. `None` while
     /// the group is not awake; see [`Shipper::wake`].
     pub fn group_durable(&self, group: GroupId) -> Option<Lsn> {
         if group == GroupId::LEAD {

@@ -3,6 +3,7 @@
 mod gathering;
 mod groups;
 mod heat;
+mod holder;
 mod marks;
 mod membership;
 mod opening;

@@ -59,7 +59,7 @@ pub struct EncodedBatch {
 }
 
 impl EncodedBatch {
-    /// Encodes the batch and lets go of it.
+    /// Encodes the batch and drops it.
     pub fn new(batch: Batch) -> EncodedBatch {
         EncodedBatch {
             position: batch.position(),

@@ -29,7 +29,7 @@ pub const BROKER_VERSION: u32 = 3;
 pub const REQUEST_BYTES: usize = 48;
 /// Bytes of an encoded [`AnswerHeader`].
 pub const ANSWER_HEADER_BYTES: usize = 16;
-/// The most pages in one answer: about what a socket takes before somebody reads it.
+/// The most pages in one answer: about what a socket takes before the backend reads it.
 pub const ANSWER_PAGES_MAX: usize = 16;
 /// The most an answer may carry.
 pub const ANSWER_PAYLOAD_BYTES_MAX: usize = PagesHead::bytes_of(ANSWER_PAGES_MAX) + ANSWER_PAGES_MAX * PAGE_BYTES;

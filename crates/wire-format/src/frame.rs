@@ -16,7 +16,7 @@ pub const PROTOCOL_VERSION: u32 = 9;
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The longest batch that is sent: it fits a frame, also as the only one in a peer's answer.
 pub const BATCH_BYTES_MAX: usize = FRAME_BYTES_MAX - (64 << 10);
-/// The longest frame from somebody who has not proved yet to belong to the cluster.
+/// The longest frame from a caller that has not proved yet to belong to the cluster.
 pub const HELLO_BYTES_MAX: usize = 512;
 const HEADER_BYTES: usize = 12;
 
@@ -52,7 +52,7 @@ pub fn take_frame(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Fram
     Ok(Some(Frame { head, attachment }))
 }
 
-/// Whoever reads into a buffer makes it larger once it has less room than that.
+/// A connection makes its buffer larger once it has less room than that.
 pub const READ_BYTES_MIN: usize = 8 << 10;
 
 /// Room for a frame of which the first bytes are there. A large one gets memory of its own that it fills: what is made of a frame

@@ -155,7 +155,7 @@ impl Segment {
         named.chain(others).filter(|peer| peer.segment != me).cloned().collect()
     }
 
-    /// Who gives versions: for a new copy only those that it was told to copy and full ones, since other tails may have let go
+    /// Who gives versions: for a new copy only those that it was told to copy and full ones, since other tails may have discarded
     /// what it needs. Not the former alone: they may be lost before it is whole.
     fn givers(&self) -> Vec<Member> {
         let mut peers = self.peers();
@@ -318,7 +318,7 @@ impl Segment {
     pub(crate) fn become_whole(&mut self, effects: &mut Vec<Effect>) {
         let enough = [self.durable_here(), self.state.reads_from];
         let complete = enough.iter().all(|needed| needed.lsn <= self.complete.lsn);
-        // Whoever started again with all that it was told of finds no peer that has more to give.
+        // A copy that started again with all that it was told of finds no peer that has more to give.
         let has_passed = self.copying.passed || Position::ZERO < self.durable_here();
         if self.state.copying && self.vouches && has_passed && complete {
             self.state.copying = false;
@@ -327,7 +327,7 @@ impl Segment {
         }
     }
 
-    /// Whether it still lacks log that it did not take while it copied. Whoever sent it does not send it again, and it may be
+    /// Whether it still lacks log that it did not take while it copied. The writer does not send it again, and it may be
     /// durable only with this copy: it asks its peers.
     pub(crate) fn lacks_what_it_left_out(&self) -> bool {
         let left_out = self.copying.left_out;

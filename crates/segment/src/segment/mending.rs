@@ -34,7 +34,7 @@ pub enum MendStep {
     /// What comes from peers may lack versions that only reads below need: they are refused from now on. To be synced before what
     /// came is put in place.
     LackBelow(Position),
-    /// The journal lost a batch, and a peer has let it go: so it is durable, and nobody asks for it any more. It need not come
+    /// The journal lost a batch, and a peer has discarded it: so it is durable, and nobody asks for it any more. It need not come
     /// back: the segment forgets it, and everything before it. What lies beyond a hole comes again with what fills the hole.
     /// Before it is known here, too, that the batch is durable nothing changes.
     Forgo(Position),
@@ -119,7 +119,7 @@ impl Segment {
         self.check();
     }
 
-    /// Everything that is held is synced: what peers have let go can be forgotten. [`Segment::forget`] journals that.
+    /// Everything that is held is synced: what peers have discarded can be forgotten. [`Segment::forget`] journals that.
     pub(crate) fn forget_forgone(&mut self) {
         let path = &self.state.path;
         let Some(lost) = self.forgone.take().filter(|lost| path.sees(*lost)) else {

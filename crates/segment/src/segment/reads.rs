@@ -18,7 +18,7 @@ impl Segment {
     /// The read behind a request, or why not. A segment that is not complete enough refuses; it never guesses.
     pub fn permit(&self, request: &Request) -> Result<Read, Refusal> {
         match request {
-            // Of its log a tail has let go what every full copy has.
+            // Of its log a tail has discarded what every full copy has.
             Request::ReadPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadFlushHeader { .. }
@@ -86,7 +86,7 @@ impl Segment {
                     let oldest = self.discarded_here();
                     return Err(Refusal::LogCollected { oldest });
                 }
-                // Not what may still be left behind by the next reign: an opener has to find it in somebody's chain.
+                // Not what may still be left behind by the next reign: an opener has to find it in some copy's chain.
                 let bound = self.durable_here().lsn;
                 let complete = self.complete_and_synced();
                 let through = self.chain.back_to(complete, bound);

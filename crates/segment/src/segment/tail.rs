@@ -1,10 +1,10 @@
 //! A tail: a segment that keeps log and makes no pages, until every full segment of its group has that log.
 //!
 //! Invariants (`docs/protocol.md`, hole 29):
-//! - It lets go only of log that is durable and, as the holder of the epoch said, on every full copy of every list that counts.
+//! - It discards only log that is durable and, as the holder of the epoch said, on every full copy of every list that counts.
 //!   Otherwise what three tails and one full copy acknowledged would live on one copy.
-//! - Its shell drops log only once a synced state says that it is let go.
-//! - It gives log only to copies that have everything it let go, and is asked for no page.
+//! - Its shell drops log only once a synced state says that it is discarded.
+//! - It gives log only to copies that have everything it discarded, and is asked for no page.
 
 use timeline::Path;
 use units::{Lsn, Position, SegmentKind};

@@ -15,6 +15,7 @@ use wire_format::message::{Request, Response};
 use crate::Broken;
 use crate::checker::Violation;
 use crate::layout::Layout;
+use crate::names::WriterId;
 use crate::outcome::Promise;
 use crate::toy::{FLUSH_BYTES, FORK};
 use crate::world::World;
@@ -106,7 +107,7 @@ impl Client {
 
 impl World {
     /// A backend wants a page; another may soon be wanted.
-    pub(crate) fn read_pages(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn read_pages(&mut self, at: WriterId) -> Result<(), Violation> {
         let Stage::Writing(shipper) = &self.writers[at].stage else {
             return Ok(());
         };
@@ -151,7 +152,7 @@ impl World {
     }
 
     /// Some block that there is as of a read point, and its group.
-    fn some_block(&mut self, at: usize, read_point: Lsn) -> Option<(u32, GroupId)> {
+    fn some_block(&mut self, at: WriterId, read_point: Lsn) -> Option<(u32, GroupId)> {
         let layout = self.writers[at].layout.as_ref()?;
         let groups = layout.groups_at(read_point);
         if groups.is_empty() {
@@ -162,7 +163,7 @@ impl World {
     }
 
     /// A question that counts as lost after a while; its number.
-    fn question(&mut self, at: usize) -> u64 {
+    fn question(&mut self, at: WriterId) -> u64 {
         self.ticks += 1;
         let client = &mut self.writers[at].client;
         client.asked += 1;
@@ -173,14 +174,14 @@ impl World {
     }
 
     /// Some copy of a group.
-    fn some_copy(&mut self, at: usize, group: GroupId) -> Option<SegmentId> {
+    fn some_copy(&mut self, at: WriterId, group: GroupId) -> Option<SegmentId> {
         let holding = self.writers[at].holding.as_deref()?;
         let copies = holding.copies.get(&group)?;
         Some(copies[self.random.below(copies.len() as u64) as usize])
     }
 
     /// A reign begins with the catalog as of its branch.
-    pub(crate) fn read_catalog(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn read_catalog(&mut self, at: WriterId) -> Result<(), Violation> {
         let Stage::Writing(shipper) = &self.writers[at].stage else {
             return Ok(());
         };
@@ -205,7 +206,7 @@ impl World {
     }
 
     /// A copy answered a reader.
-    pub(crate) fn answer_read(&mut self, at: usize, number: u64, response: &Response) -> Result<(), Violation> {
+    pub(crate) fn answer_read(&mut self, at: WriterId, number: u64, response: &Response) -> Result<(), Violation> {
         if self.writers[at].client.catalog != Some(number) {
             return self.page_read(at, number, response);
         }
@@ -226,7 +227,7 @@ impl World {
     }
 
     /// As of some durable position of late: of those the newest is asked for the most. Or as of a slow reader's.
-    fn read_point(&mut self, at: usize, durable: Lsn) -> Lsn {
+    fn read_point(&mut self, at: WriterId, durable: Lsn) -> Lsn {
         let now = self.now();
         let client = &mut self.writers[at].client;
         let slow = client.slow_read_point(now);
@@ -243,7 +244,7 @@ impl World {
         client.durable.iter().rev().nth(back).copied().unwrap_or(durable)
     }
 
-    fn ask_for_page(&mut self, at: usize, path: &Path, question: Question) -> Result<(), Violation> {
+    fn ask_for_page(&mut self, at: WriterId, path: &Path, question: Question) -> Result<(), Violation> {
         let client = &self.writers[at].client;
         if QUESTIONS_MAX <= client.under_way.len() {
             return Ok(());
@@ -270,7 +271,7 @@ impl World {
     }
 
     /// A copy answered.
-    fn page_read(&mut self, at: usize, number: u64, response: &Response) -> Result<(), Violation> {
+    fn page_read(&mut self, at: WriterId, number: u64, response: &Response) -> Result<(), Violation> {
         let Stage::Writing(shipper) = &self.writers[at].stage else {
             return Ok(());
         };

@@ -5,6 +5,7 @@ use units::{Epoch, SegmentId};
 use volume::VolumeDescriptor;
 use wire_format::message::Response;
 
+use crate::names::WriterId;
 use crate::world::node::{Arrival, ReplyTo};
 use crate::world::writer::News;
 
@@ -53,55 +54,55 @@ pub(crate) enum Event {
         node: usize,
     },
     Connect {
-        writer: usize,
+        writer: WriterId,
         node: usize,
     },
     Response {
-        writer: usize,
+        writer: WriterId,
         node: usize,
         connection: u64,
         segment: SegmentId,
         response: Box<Response>,
     },
     News {
-        writer: usize,
+        writer: WriterId,
         news: News,
     },
     WriterTick {
-        writer: usize,
+        writer: WriterId,
     },
     WriterWork {
-        writer: usize,
+        writer: WriterId,
     },
     ReaderWork {
-        writer: usize,
+        writer: WriterId,
     },
     /// A reader waits no longer for an answer.
     NoAnswer {
-        writer: usize,
+        writer: WriterId,
         question: u64,
     },
     GiveUp {
-        writer: usize,
+        writer: WriterId,
     },
     Wake {
-        writer: usize,
+        writer: WriterId,
     },
     Swap {
-        writer: usize,
+        writer: WriterId,
         descriptor: Box<VolumeDescriptor>,
     },
     ReadAgain {
-        writer: usize,
+        writer: WriterId,
         descriptor: Box<VolumeDescriptor>,
     },
     /// An opener dies if it has not opened the volume yet.
     KillOpener {
-        writer: usize,
+        writer: WriterId,
     },
     /// A rival begins if the opener has not opened the volume yet.
     Duel {
-        writer: usize,
+        writer: WriterId,
     },
     /// An opener that took an epoch hears of it only now.
     BeginOpening {

@@ -11,7 +11,7 @@ use volume::placement::Wish;
 
 use crate::Broken;
 use crate::disk::PowerCut;
-use crate::names::{node_named, zone_of};
+use crate::names::{WriterId, node_named, zone_of};
 use crate::tally::{Fault, State};
 use crate::weather::FROM_TIME_TO_TIME;
 use crate::world::World;
@@ -141,7 +141,7 @@ impl World {
                 self.new_writer();
             }
             Fault::ConnectionBroken => {
-                let writer = self.random.below(self.writers.len() as u64) as usize;
+                let writer = WriterId(self.random.below(self.writers.len() as u64) as usize);
                 self.note(fault, Some(node));
                 self.break_link(writer, node);
             }
@@ -376,7 +376,7 @@ impl World {
     }
 
     fn pause_a_writer(&mut self) {
-        let alive: Vec<usize> = self.living().filter(|at| !self.writers[*at].paused).collect();
+        let alive: Vec<WriterId> = self.living().filter(|at| !self.writers[*at].paused).collect();
         if alive.is_empty() {
             return;
         }
@@ -388,7 +388,7 @@ impl World {
     }
 
     fn kill_a_writer(&mut self) {
-        let alive: Vec<usize> = self.living().collect();
+        let alive: Vec<WriterId> = self.living().collect();
         if !alive.is_empty() {
             self.note(Fault::WriterKilled, None);
             let writer = alive[self.random.below(alive.len() as u64) as usize];
@@ -397,7 +397,7 @@ impl World {
     }
 
     /// An opener that is killed soon after its start, or that meets a rival.
-    pub(crate) fn trouble_opener(&mut self, writer: usize) {
+    pub(crate) fn trouble_opener(&mut self, writer: WriterId) {
         if self.strikes(Fault::CutOneWay, 60) {
             // It hears only the two who have least.
             self.note(Fault::CutOneWay, None);
@@ -417,7 +417,7 @@ impl World {
     }
 
     /// An opener dies, or a rival begins, if it is still opening.
-    pub(crate) fn interrupt(&mut self, writer: usize, fault: Fault) {
+    pub(crate) fn interrupt(&mut self, writer: WriterId, fault: Fault) {
         if !matches!(self.writers[writer].stage, Stage::Opening(_)) || !self.faulty() {
             return;
         }
@@ -448,12 +448,12 @@ impl World {
 
     /// Some writer's wall clock jumps to any time.
     fn jump_clock(&mut self) {
-        let writer = self.random.below(self.writers.len() as u64) as usize;
+        let writer = WriterId(self.random.below(self.writers.len() as u64) as usize);
         self.writers[writer].clock_ahead_us = self.random.below(1 << 50);
     }
 
     /// What a writer's wall clock says.
-    pub(crate) fn wall_clock_us(&self, writer: usize) -> u64 {
+    pub(crate) fn wall_clock_us(&self, writer: WriterId) -> u64 {
         self.now().as_micros() as u64 + self.writers[writer].clock_ahead_us
     }
 
@@ -472,7 +472,9 @@ impl World {
         self.schedule(self.now() + pause, Event::Supervise);
     }
 
-    pub(crate) fn living(&self) -> impl Iterator<Item = usize> {
-        (0..self.writers.len()).filter(|at| self.writers[*at].alive())
+    pub(crate) fn living(&self) -> impl Iterator<Item = WriterId> {
+        (0..self.writers.len())
+            .map(WriterId)
+            .filter(|at| self.writers[*at].alive())
     }
 }

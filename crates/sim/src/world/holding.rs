@@ -18,7 +18,7 @@ use wire_format::{Member, Request};
 
 use crate::Broken;
 use crate::checker::Violation;
-use crate::names::{node_name, node_named, storage_node};
+use crate::names::{WriterId, node_name, node_named, storage_node};
 use crate::world::World;
 use crate::world::node::Node;
 use crate::world::writer::Stage;
@@ -135,7 +135,7 @@ impl World {
     }
 
     /// Time passes for an opener.
-    pub(crate) fn rescue(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn rescue(&mut self, at: WriterId) -> Result<(), Violation> {
         self.ask_fleet();
         let writer = &mut self.writers[at];
         let (Stage::Opening(opening), Some(rescue)) = (&mut writer.stage, &mut writer.rescue) else {
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Time passes for a writer.
-    pub(crate) fn hold(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn hold(&mut self, at: WriterId) -> Result<(), Violation> {
         if self.resting() {
             // Copies of a group that sleeps do not learn what is durable: a history ends with every group awake.
             self.step_shipper(at, |shipper, effects| {
@@ -201,18 +201,18 @@ impl World {
     }
 
     /// What became of a change of the descriptor.
-    pub(crate) fn swapped(&mut self, at: usize, is_swapped: bool) -> Result<(), Violation> {
+    pub(crate) fn swapped(&mut self, at: WriterId, is_swapped: bool) -> Result<(), Violation> {
         self.step_holder(at, |holder, fleet, effects| holder.swapped(is_swapped, fleet, effects))
     }
 
     /// A segment was made.
-    pub(crate) fn created(&mut self, at: usize, segment: SegmentId) -> Result<(), Violation> {
+    pub(crate) fn created(&mut self, at: WriterId, segment: SegmentId) -> Result<(), Violation> {
         self.step_holder(at, |holder, fleet, effects| holder.created(segment, fleet, effects))
     }
 
     fn step_holder(
         &mut self,
-        at: usize,
+        at: WriterId,
         step: impl FnOnce(&mut Holder, &Fleet, &mut Vec<HolderEffect>),
     ) -> Result<(), Violation> {
         let mut effects = Vec::new();
@@ -226,7 +226,7 @@ impl World {
 
     pub(crate) fn step_shipper(
         &mut self,
-        at: usize,
+        at: WriterId,
         step: impl FnOnce(&mut Shipper, &mut Vec<ShipperEffect>),
     ) -> Result<(), Violation> {
         let mut effects = Vec::new();
@@ -236,7 +236,7 @@ impl World {
         self.perform_shipping(at, effects)
     }
 
-    fn perform_holding(&mut self, at: usize, effect: HolderEffect) -> Result<(), Violation> {
+    fn perform_holding(&mut self, at: WriterId, effect: HolderEffect) -> Result<(), Violation> {
         if self.dies_here(at) {
             return Ok(());
         }
@@ -296,7 +296,7 @@ impl World {
         Ok(())
     }
 
-    fn call_for_holder(&mut self, at: usize, node: &str, request: Request) -> Result<(), Violation> {
+    fn call_for_holder(&mut self, at: WriterId, node: &str, request: Request) -> Result<(), Violation> {
         let segment = request.segment().expect("the holder makes and removes segments");
         if let Request::CreateSegment { group, copy_from, .. } = &request {
             self.place_segment(segment, node_named(node), *group);
@@ -318,7 +318,7 @@ impl World {
     }
 
     /// How many groups of a record have other copies than an opening found.
-    pub(crate) fn rebuilt_by(&self, at: usize, descriptor: &VolumeDescriptor) -> u64 {
+    pub(crate) fn rebuilt_by(&self, at: WriterId, descriptor: &VolumeDescriptor) -> u64 {
         let before = self.writers[at]
             .rescue
             .iter()

@@ -11,6 +11,7 @@ use units::SegmentId;
 use wire_format::message::{Member, Request, Response, VersionCursor};
 
 use crate::checker::Violation;
+use crate::names::WriterId;
 use crate::tally::Fault;
 use crate::world::World;
 use crate::world::event::Event;
@@ -41,7 +42,7 @@ pub(crate) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum End {
     Node(usize),
-    Writer(usize),
+    Writer(WriterId),
     /// Every writer, also those that are still to come.
     AnyWriter,
 }
@@ -58,7 +59,7 @@ impl End {
 
 impl World {
     /// A writer tries to connect; it tries again for as long as it lives.
-    pub(crate) fn connect(&mut self, writer: usize, node: usize) -> Result<(), Violation> {
+    pub(crate) fn connect(&mut self, writer: WriterId, node: usize) -> Result<(), Violation> {
         let up = self.links.get(&(writer, node)).is_some_and(|link| link.up);
         if up || !self.writers[writer].alive() {
             return Ok(());
@@ -79,7 +80,7 @@ impl World {
     }
 
     /// A connection ends: the writer hears of it a little later and connects again.
-    pub(crate) fn break_link(&mut self, writer: usize, node: usize) {
+    pub(crate) fn break_link(&mut self, writer: WriterId, node: usize) {
         let link = self.links.entry((writer, node)).or_default();
         if !link.up {
             return;
@@ -95,13 +96,13 @@ impl World {
     }
 
     pub(crate) fn break_links_of(&mut self, node: usize) {
-        for writer in 0..self.writers.len() {
+        for writer in (0..self.writers.len()).map(WriterId) {
             self.break_link(writer, node);
         }
     }
 
-    pub(crate) fn connected_to(&self, writer: usize) -> Vec<SegmentId> {
-        let of_writer = self.links.range((writer, 0)..(writer + 1, 0));
+    pub(crate) fn connected_to(&self, writer: WriterId) -> Vec<SegmentId> {
+        let of_writer = self.links.range((writer, 0)..=(writer, usize::MAX));
         of_writer
             .filter(|(_, link)| link.up)
             .flat_map(|((_, node), _)| self.on_node[*node].iter().copied())
@@ -109,7 +110,7 @@ impl World {
     }
 
     /// Which of these copies stand on nodes that a writer is connected to.
-    pub(crate) fn connected_of(&self, writer: usize, members: &[Member]) -> Vec<SegmentId> {
+    pub(crate) fn connected_of(&self, writer: WriterId, members: &[Member]) -> Vec<SegmentId> {
         let segments = members.iter().map(|member| member.segment);
         let is_up = |segment: &SegmentId| {
             let link = self.links.get(&(writer, self.node_of(*segment)));
@@ -160,7 +161,7 @@ impl World {
     }
 
     /// A writer sends a request.
-    pub(crate) fn send(&mut self, writer: usize, segment: SegmentId, request: Request) {
+    pub(crate) fn send(&mut self, writer: WriterId, segment: SegmentId, request: Request) {
         let node = self.node_of(segment);
         let Some(link) = self.links.get(&(writer, node)).copied().filter(|link| link.up) else {
             return;
@@ -211,7 +212,7 @@ impl World {
     }
 
     /// A reader asks a copy, on a connection of its own.
-    pub(crate) fn send_question(&mut self, writer: usize, segment: SegmentId, question: u64, request: Request) {
+    pub(crate) fn send_question(&mut self, writer: WriterId, segment: SegmentId, question: u64, request: Request) {
         let node = self.node_of(segment);
         let Some(at) = self.arrival(End::Writer(writer), End::Node(node), node) else {
             return;
@@ -223,7 +224,7 @@ impl World {
     }
 
     /// A writer has something made or removed: on a connection of its own to the process that runs now.
-    pub(crate) fn call(&mut self, writer: usize, segment: SegmentId, request: Request) {
+    pub(crate) fn call(&mut self, writer: WriterId, segment: SegmentId, request: Request) {
         let node = self.node_of(segment);
         if !self.nodes[node].up {
             return;
@@ -330,7 +331,7 @@ impl World {
     /// An answer arrives, if its connection still stands.
     pub(crate) fn deliver(
         &mut self,
-        writer: usize,
+        writer: WriterId,
         node: usize,
         connection: u64,
         segment: SegmentId,

@@ -18,6 +18,7 @@ use wire_format::message::{Refusal, Request, Response, VersionCursor};
 
 use crate::checker::{Checker, Violation};
 use crate::disk::{Disk, NotStarted};
+use crate::names::WriterId;
 use crate::outcome::Promise;
 use crate::random::Random;
 use crate::tally::Fault;
@@ -38,14 +39,14 @@ const UPKEEP_CHANGES: u64 = 20;
 pub(crate) enum ReplyTo {
     /// To a writer, as long as its connection is the one the request came on.
     Writer {
-        writer: usize,
+        writer: WriterId,
         connection: u64,
         segment: SegmentId,
     },
     /// To whoever reads pages in the instance of a writer; each question has its number.
-    Reader { writer: usize, question: u64 },
+    Reader { writer: WriterId, question: u64 },
     /// To a writer that has something made or removed, on a connection of its own.
-    Caller { writer: usize, segment: SegmentId },
+    Caller { writer: WriterId, segment: SegmentId },
     /// To the segment of another node, or to whoever mends there, as long as that has not been restarted.
     Peer {
         node: usize,

@@ -9,6 +9,7 @@ use wire_format::{Elsewhere, Item};
 
 use crate::checker::{Flush, Logged, Violation};
 use crate::layout::Route;
+use crate::names::WriterId;
 use crate::toy::{Change, FLUSH_BYTES, Record};
 use crate::world::World;
 use crate::world::writer::{Long, News, Stage};
@@ -17,7 +18,7 @@ use crate::{Broken, broken};
 impl World {
     /// The writer has something to flush: records of equal length, so that branches reuse the same LSNs, and sometimes a
     /// long one in pieces.
-    pub(crate) fn work(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn work(&mut self, at: WriterId) -> Result<(), Violation> {
         if self.resting() {
             return Ok(());
         }
@@ -98,7 +99,7 @@ impl World {
     }
 
     /// The next record, which ends with the last of so many flushes, what it does to the catalog, and where it goes.
-    fn log(&mut self, at: usize, flushes: u64) -> (Logged, Route) {
+    fn log(&mut self, at: WriterId, flushes: u64) -> (Logged, Route) {
         let writer = &mut self.writers[at];
         let end = Lsn::from_raw(writer.last.lsn.raw() + flushes * FLUSH_BYTES);
         let name = Position::new(writer.epoch, end);
@@ -117,7 +118,7 @@ impl World {
         (Logged { record, entries }, route)
     }
 
-    pub(crate) fn perform_shipping(&mut self, at: usize, effects: Vec<ShipperEffect>) -> Result<(), Violation> {
+    pub(crate) fn perform_shipping(&mut self, at: WriterId, effects: Vec<ShipperEffect>) -> Result<(), Violation> {
         for effect in effects {
             if self.dies_here(at) {
                 return Ok(());

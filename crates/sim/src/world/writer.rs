@@ -11,6 +11,7 @@ use wire_format::message::Response;
 
 use crate::checker::{Logged, Violation};
 use crate::layout::{Layout, Route};
+use crate::names::WriterId;
 use crate::outcome::Promise;
 use crate::tally::Fault;
 use crate::toy::FLUSH_BYTES;
@@ -63,6 +64,20 @@ pub(crate) struct Long {
     pub(crate) pieces: VecDeque<Item>,
     pub(crate) logged: Logged,
     pub(crate) route: Route,
+}
+
+impl std::ops::Index<WriterId> for Vec<Writer> {
+    type Output = Writer;
+
+    fn index(&self, id: WriterId) -> &Writer {
+        &self[id.0]
+    }
+}
+
+impl std::ops::IndexMut<WriterId> for Vec<Writer> {
+    fn index_mut(&mut self, id: WriterId) -> &mut Writer {
+        &mut self[id.0]
+    }
 }
 
 /// One writer.
@@ -118,7 +133,7 @@ impl Writer {
 
 impl World {
     /// Something reaches a writer.
-    pub(crate) fn tell(&mut self, at: usize, news: News) -> Result<(), Violation> {
+    pub(crate) fn tell(&mut self, at: WriterId, news: News) -> Result<(), Violation> {
         let writer = &mut self.writers[at];
         if writer.paused {
             if !matches!(news, News::Tick | News::Work | News::Read) {
@@ -182,7 +197,7 @@ impl World {
         }
     }
 
-    fn tell_opener(&mut self, at: usize, news: News) -> Result<(), Violation> {
+    fn tell_opener(&mut self, at: WriterId, news: News) -> Result<(), Violation> {
         let now = self.now();
         let ticks = matches!(news, News::Tick);
         let Stage::Opening(opening) = &mut self.writers[at].stage else {
@@ -260,7 +275,7 @@ impl World {
         Err(Promise::RecordLeads.broken(what))
     }
 
-    pub(crate) fn perform_opening(&mut self, at: usize, effects: Vec<OpeningEffect>) -> Result<(), Violation> {
+    pub(crate) fn perform_opening(&mut self, at: WriterId, effects: Vec<OpeningEffect>) -> Result<(), Violation> {
         for effect in effects {
             if self.dies_here(at) {
                 return Ok(());
@@ -291,7 +306,7 @@ impl World {
     }
 
     /// A swap is on its way to the store.
-    pub(crate) fn ask_to_swap(&mut self, at: usize, descriptor: VolumeDescriptor) {
+    pub(crate) fn ask_to_swap(&mut self, at: WriterId, descriptor: VolumeDescriptor) {
         let late = self.strikes(Fault::MetadataLate, 100);
         let pause = match late {
             true => self.random.millis(5, 600),
@@ -305,7 +320,7 @@ impl World {
     }
 
     /// The swap reaches the store, or is lost on the way there or back.
-    pub(crate) fn swap(&mut self, at: usize, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
+    pub(crate) fn swap(&mut self, at: WriterId, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
         let writer = &self.writers[at];
         if writer.metadata_life != self.metadata.life {
             return Ok(());
@@ -347,7 +362,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn read_again(&mut self, at: usize, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
+    pub(crate) fn read_again(&mut self, at: WriterId, descriptor: &VolumeDescriptor) -> Result<(), Violation> {
         let writer = &self.writers[at];
         let (epoch, revision) = (writer.epoch, writer.revision);
         let swapped = self.broken == Some(Broken::UnknownSwapBelieved) || self.metadata.holds(epoch, descriptor);
@@ -359,7 +374,7 @@ impl World {
     }
 
     /// Whether a writer or opener dies before its next effect.
-    pub(crate) fn dies_here(&mut self, at: usize) -> bool {
+    pub(crate) fn dies_here(&mut self, at: WriterId) -> bool {
         if self.writers[at].alive() && self.strikes(Fault::WriterKilledAtEffect, 1) {
             self.note(Fault::WriterKilledAtEffect, None);
             self.writers[at].stage = Stage::Over;
@@ -367,7 +382,7 @@ impl World {
         !self.writers[at].alive()
     }
 
-    fn begin_reign(&mut self, at: usize, opened: Opened) -> Result<(), Violation> {
+    fn begin_reign(&mut self, at: WriterId, opened: Opened) -> Result<(), Violation> {
         let disks: Vec<_> = self.nodes.iter().map(|node| &node.disk).collect();
         self.checker.opened(&opened.path, opened.branch, opened.last, &disks)?;
         if opened.marks != shipping::marks(opened.last) {
@@ -395,7 +410,7 @@ impl World {
     }
 
     /// A paused writer wakes, and finds everything that came meanwhile.
-    pub(crate) fn wake(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn wake(&mut self, at: WriterId) -> Result<(), Violation> {
         let writer = &mut self.writers[at];
         writer.paused = false;
         for news in std::mem::take(&mut writer.waiting) {

@@ -65,7 +65,7 @@ impl Replacing {
 
     fn descriptor(&mut self, group: GroupDescriptor) {
         self.store.change(group);
-        let next = self.act(|change, effects| change.recorded(true, effects));
+        let next = self.act(|change, effects| change.recorded(effects));
         assert!(next.is_none());
     }
 
@@ -195,11 +195,7 @@ fn a_writer_may_die_at_every_step() {
             for reached in 0..step {
                 match reached {
                     0 => replacing.store.change(joint.clone()),
-                    1 => assert!(
-                        replacing
-                            .act(|change, effects| change.recorded(true, effects))
-                            .is_none()
-                    ),
+                    1 => assert!(replacing.act(|change, effects| change.recorded(effects)).is_none()),
                     2 => replacing.six.copy_all('G', 'A'),
                     _ => {
                         replacing.writer.deliver(&mut replacing.six, EVERYBODY);

@@ -1,4 +1,4 @@
-//! Step 4: a write quorum gets everything up to the candidate, copied from whoever has it.
+//! Step 4: a write quorum gets everything up to the candidate, copied from any copy that has it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl AskedGroup {
             .writable(&complete.map(|copy| copy.member.segment).collect())
     }
 
-    /// Whoever is behind is brought further.
+    /// Each copy that is behind is brought further.
     pub(super) fn bring_up(&mut self, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
         // A copy that does not vouch never becomes complete, and only takes the sources from those that do.
         let behind = self.copies.values().filter(|copy| {
@@ -135,7 +135,7 @@ impl AskedGroup {
         }
     }
 
-    /// Asks somebody for what `target` lacks next.
+    /// Asks another copy for what `target` lacks next.
     fn fetch(&mut self, target: SegmentId, after: Position, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
         let idle = |copy: &&AskedCopy| {
             copy.connected
@@ -150,7 +150,7 @@ impl AskedGroup {
             let promised = copy.promised.as_ref();
             promised.is_some_and(|promised| after.lsn < copy.complete.lsn || holds_next(promised))
         };
-        // Whoever answers comes first, then whoever has most.
+        // Copies that answer come first, then those that have most.
         let source = self
             .copies
             .values()
@@ -175,7 +175,7 @@ impl AskedGroup {
         }
     }
 
-    /// Sources that have not answered for too long: whoever waits for their batches asks another.
+    /// Sources that have not answered for too long: the opener asks another.
     pub(super) fn give_up_fetches(&mut self, now: Duration) {
         let copies = &mut self.copies;
         self.fetching.retain(|source, fetch| {

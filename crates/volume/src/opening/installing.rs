@@ -47,7 +47,7 @@ impl Opening {
         copy.installed = path.sees(complete) && branch <= complete.lsn;
     }
 
-    /// Whoever does not tell the marks for too long is asked again only after the others.
+    /// A copy that does not tell the marks for too long is asked again only after the others.
     pub(super) fn give_up_marks(&mut self) {
         let Phase::Installing { asked, .. } = &mut self.phase else {
             return;

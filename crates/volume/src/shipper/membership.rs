@@ -11,7 +11,7 @@ impl Shipper {
     /// ones are connected to, those that are gone are forgotten, and every copy is told who its peers are. The durable LSN
     /// stays where it is, whatever the new lists have.
     ///
-    /// Whoever calls this keeps the order: a joint membership counts before the record names it, the next settled one only
+    /// The holder keeps the order: a joint membership counts before the descriptor names it, the next single list only
     /// after.
     pub fn change_members(
         &mut self,

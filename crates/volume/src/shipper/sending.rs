@@ -159,7 +159,7 @@ impl Shipper {
     }
 
     /// Sends a copy what follows the last flush it was sent or has, as long as not too much is on its way to its node. What
-    /// was let go meanwhile it gets from its peers.
+    /// was released meanwhile it gets from its peers.
     pub(super) fn feed(&mut self, segment: SegmentId, effects: &mut Vec<ShipperEffect>) {
         let epoch = self.path.epoch();
         let limit = self.limits.retained_bytes_max;

@@ -81,7 +81,7 @@ impl Told {
         let mut told = Told::new(is_reversible);
         told.tick(0, standing("ABCDE", 50, &[('G', 0)]));
         told.change.created(&mut told.effects);
-        told.change.recorded(true, &mut told.effects);
+        told.change.recorded(&mut told.effects);
         told.said();
         told
     }
@@ -90,8 +90,8 @@ impl Told {
         self.change.tick(seconds(at), &standing, &mut self.effects);
     }
 
-    fn recorded(&mut self, is_changed: bool) {
-        self.change.recorded(is_changed, &mut self.effects);
+    fn recorded(&mut self) {
+        self.change.recorded(&mut self.effects);
     }
 
     fn said(&mut self) -> Vec<String> {
@@ -132,7 +132,7 @@ fn a_replacement_goes_through_the_joint_list() {
     assert_eq!(told.said(), ["count jointly ABCDEFG", "record 2 ABCDEF+ABCDEG"]);
     told.tick(1, standing("ABCDEG", 60, &[('G', 60)]));
     assert!(told.said().is_empty(), "what the record says is not known yet");
-    told.recorded(true);
+    told.recorded();
     told.tick(2, standing("ABCDEG", 60, &[('G', 0)]));
     assert!(told.said().is_empty(), "it has nothing yet");
     told.tick(3, standing("ABCDEG", 70, &[('G', 60)]));
@@ -141,10 +141,10 @@ fn a_replacement_goes_through_the_joint_list() {
         ["record 3 ABCDEG"],
         "complete up to what was there when the joint list was recorded"
     );
-    told.recorded(true);
+    told.recorded();
     assert_eq!(told.said(), ["count alone ABCDEG", "remove F", "Replaced"]);
     told.tick(4, standing("ABCDEFG", 70, &[]));
-    told.recorded(true);
+    told.recorded();
     assert!(told.said().is_empty(), "it is over");
 }
 
@@ -167,7 +167,7 @@ fn a_copy_that_comes_back_complete_stays() {
     assert!(told.said().is_empty(), "it is there, but not complete");
     told.tick(3, standing("ABCDEFG", 80, &[('F', 60), ('G', 0)]));
     assert_eq!(told.said(), ["record 3 ABCDEF"]);
-    told.recorded(true);
+    told.recorded();
     assert_eq!(told.said(), ["count alone ABCDEF", "remove G", "TakenBack"]);
 }
 
@@ -176,7 +176,7 @@ fn a_copy_that_is_to_leave_does_not_stay_because_it_was_there_all_the_time() {
     let mut told = Told::new(true);
     told.tick(0, standing("ABCDEF", 50, &[('G', 0)]));
     told.change.created(&mut told.effects);
-    told.recorded(true);
+    told.recorded();
     told.said();
     told.tick(1, standing("ABCDEFG", 60, &[('G', 0)]));
     assert!(told.said().is_empty());
@@ -210,26 +210,11 @@ fn it_can_be_called_off_at_every_step_but_the_last() {
     let mut told = Told::copying(true);
     told.tick(1, standing("ABCDEG", 60, &[]));
     told.change.abort();
-    told.recorded(true);
+    told.recorded();
     assert_eq!(
         told.said(),
         ["record 3 ABCDEG", "count alone ABCDEG", "remove F", "Replaced"]
     );
-}
-
-#[test]
-fn a_writer_that_cannot_change_the_descriptor_goes_on_counting_both_lists() {
-    let mut told = Told::new(true);
-    told.tick(0, standing("ABCDE", 50, &[]));
-    told.change.created(&mut told.effects);
-    told.said();
-    told.recorded(false);
-    assert_eq!(told.said(), ["Superseded"]);
-    let mut told = Told::copying(true);
-    told.tick(1, standing("ABCDEG", 60, &[]));
-    told.said();
-    told.recorded(false);
-    assert_eq!(told.said(), ["Superseded"]);
 }
 
 #[test]

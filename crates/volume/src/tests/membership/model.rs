@@ -99,7 +99,7 @@ impl Model {
         let mut effects = Vec::new();
         match (&mut self.change, &self.asked) {
             (Some(change), Some((_, true))) => {
-                change.recorded(true, &mut effects);
+                change.recorded(&mut effects);
                 self.asked = None;
             }
             (Some(change), None) if self.exists => change.created(&mut effects),
