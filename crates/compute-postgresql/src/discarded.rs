@@ -68,8 +68,10 @@ impl Discarded {
     }
 
     fn remove_with_room(self, room_bytes: u64) -> Result<(), DirectoryError> {
+        // Here, not in the thread: by the time that runs, the next reign may be filling a folder of its own.
+        let folders = discarded_folders(&self.data)?;
         if room_bytes < ROOM_BYTES_MIN {
-            return remove_discarded(&self.data, &|_| ());
+            return remove_folders(&folders, &|_| ());
         }
         std::thread::spawn(move || {
             // On Linux this is the calling thread's alone.
@@ -78,7 +80,7 @@ impl Discarded {
             }
             // Half of the time belongs to others: the disk does not know who is urgent.
             let rest = |began: Instant| std::thread::sleep(began.elapsed());
-            if let Err(error) = remove_discarded(&self.data, &rest) {
+            if let Err(error) = remove_folders(&folders, &rest) {
                 tracing::warn!(%error, "directory.discard: the rest is removed at the next start");
             }
         });
@@ -86,15 +88,21 @@ impl Discarded {
     }
 }
 
-fn remove_discarded(data: &Path, rest: &dyn Fn(Instant)) -> Result<(), DirectoryError> {
+fn discarded_folders(data: &Path) -> Result<Vec<PathBuf>, DirectoryError> {
+    let mut folders = Vec::new();
     for entry in fs::read_dir(data).map_err(at(data))? {
         let entry = entry.map_err(at(data))?;
         if is_discarded(&entry.file_name().to_string_lossy()) {
-            let path = entry.path();
-            remove_all(&path, rest).map_err(at(&path))?;
+            folders.push(entry.path());
         }
     }
-    Ok(())
+    Ok(folders)
+}
+
+fn remove_folders(folders: &[PathBuf], rest: &dyn Fn(Instant)) -> Result<(), DirectoryError> {
+    folders
+        .iter()
+        .try_for_each(|folder| remove_all(folder, rest).map_err(at(folder)))
 }
 
 /// Removes a file, or a folder with all that is in it, and calls `rest` after each file with when its removal began. The thread of
@@ -189,5 +197,16 @@ mod tests {
         fs::create_dir(data.0.join("pg_wal")).expect("a folder");
         data.discard().remove_with_room(0).expect("they can be removed");
         assert_eq!(data.names(), ["kept"]);
+    }
+
+    #[test]
+    fn the_thread_of_one_reign_leaves_the_folder_of_the_next_alone() {
+        let data = Data::new("next");
+        for _ in 0..50 {
+            Discarded::of(&data.0).unwrap().remove_with_room(u64::MAX).unwrap();
+            let next = Discarded::of(&data.0).unwrap();
+            std::thread::sleep(Duration::from_millis(2));
+            assert!(next.folder.exists());
+        }
     }
 }
