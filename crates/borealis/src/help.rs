@@ -192,4 +192,4 @@ Examples:
 
 /// Of `version`.
 pub const VERSION: &str = "\
-`up` brings a directory of format 2 up to date, and refuses one of a later build.";
+`up` brings a directory of format 2 or 3 up to date, and refuses one of a later build.";

@@ -12,7 +12,7 @@ use crate::place::Place;
 
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
-pub const FORMAT_VERSION: u32 = 3;
+pub const FORMAT_VERSION: u32 = 4;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 
@@ -129,6 +129,11 @@ impl Cluster {
     /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.
     pub fn is_current(&self) -> bool {
         self.format_version == FORMAT_VERSION
+    }
+
+    /// Whether it knows its place and marks what is being written, as it does from version 3 on.
+    pub fn is_movable(&self) -> bool {
+        3 <= self.format_version
     }
 
     /// The writer.
@@ -326,7 +331,7 @@ mod tests {
             volume::descriptor::DESCRIPTOR_VERSION,
             u32::from(wire_format::BATCH_VERSION),
         ];
-        assert_eq!(formats, [3, 1, 5, 1, 1], "raise the directory's version, too");
+        assert_eq!(formats, [4, 1, 5, 2, 1], "raise the directory's version, too");
         assert_eq!(control_plane::FORMAT_VERSION, 1, "raise the directory's version, too");
     }
 

@@ -312,7 +312,7 @@ fn a_newer_format_is_refused_with_both_versions() {
     for arguments in [&["status"][..], &["up"], &["down"]] {
         check_failed(
             &sandbox.run(arguments),
-            &["format version 9", "reads versions 2 to 3", "pg_dump"],
+            &["format version 9", "reads versions 2 to 4", "pg_dump"],
         );
     }
 }

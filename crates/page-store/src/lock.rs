@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub(crate) enum Rank {
     /// Over a merge, which writes tables and recycles journal files on its way.
     Merging,
-    Writing,
     Recycling,
+    Writing,
     Incoming,
     Indexed,
     Manifest,

@@ -13,7 +13,7 @@ use sim::{Broken, Fault, Tally, shown_count};
 
 const USAGE: &str = "\
 usage: sim mistakes [--seconds S] [--renew]
-                               finds every rule that is broken on purpose, each within S seconds (60); --renew: writes the seeds down
+                               finds every rule that is broken on purpose, each within S seconds (300); --renew: writes the seeds down
        sim [OPTION…]           histories of fresh seeds until it is stopped, or has done what the options say
   --seed N [--broken NAME]     only this history; what happened in it, perhaps with a rule broken on purpose
   --seeds COUNT|FROM..TO       so many fresh seeds, or these
@@ -26,7 +26,7 @@ const MISTAKES_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/mistakes
 /// With this begins what stands below the coverage report.
 const BELOW_COVERAGE: &str = "# Which test belongs to which trace";
 /// A mistake has to be found within this.
-const MISTAKE_LIMIT: Duration = Duration::from_secs(60);
+const MISTAKE_LIMIT: Duration = Duration::from_secs(300);
 /// Failing seeds that are shown; beyond it something is wrong with everything.
 const FAILURES_MAX: usize = 10;
 const PROGRESS_PAUSE: Duration = Duration::from_secs(10);

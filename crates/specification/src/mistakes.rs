@@ -29,7 +29,7 @@ impl Mistake {
         Mistake::DiscardTooEarly,
     ];
 
-    /// As it is called on the command line: `NoCheckOfRecord` is `no-check-of-descriptor`.
+    /// As it is called on the command line: `NoCheckOfRecord` is `no-check-of-record`.
     pub fn name(self) -> String {
         let mut name = String::new();
         for letter in format!("{self:?}").chars() {

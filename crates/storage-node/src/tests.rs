@@ -158,6 +158,7 @@ impl Caller {
         let began = Instant::now();
         while began.elapsed() < SOON {
             if let Ok(mut stream) = TcpStream::connect(&config.listen).await {
+                stream.set_nodelay(true).unwrap();
                 handshake::greet(&mut stream, &credentials).await.unwrap();
                 return Caller {
                     stream,

@@ -82,7 +82,7 @@ pub enum OpeningError {
         /// What the descriptor has.
         recorded: Epoch,
     },
-    /// The descriptor is no record.
+    /// The descriptor is malformed.
     #[error(transparent)]
     Descriptor(#[from] DescriptorError),
     /// A flush names a group that the descriptor does not: a group is in the descriptor before it is first written.

@@ -71,7 +71,7 @@ fn without_agent(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
 fn at_rest(layout: &Layout, cluster: &Cluster) -> Result<()> {
     // An agent that is just starting holds its lock, and comes to its own end.
     let lock = File::create(layout.agent_lock()).context("open the agent's lock")?;
-    match cluster.is_current() && lock.try_lock().is_ok() {
+    match cluster.is_movable() && lock.try_lock().is_ok() {
         true => mark_at_rest(layout, cluster),
         false => Ok(()),
     }

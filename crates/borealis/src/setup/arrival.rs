@@ -37,7 +37,7 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
         .iter()
         .try_for_each(|folder| make_folder(&directory.join(folder)))?;
     let place = Place::of(directory)?;
-    if !cluster.is_current() {
+    if !cluster.is_movable() {
         bring_up_to_date(layout, cluster, &place, is_trusted)?;
     }
     configuration::forget_directory(layout)?;
@@ -59,6 +59,8 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
         write_secret(&layout.secret_file("cluster"), &random_hex(32)?)?;
     }
     cluster.place = Some(place);
+    // Version 4 names the engine in the volume's descriptor and in each segment's state. The daemons add that with their next write.
+    cluster.format_version = FORMAT_VERSION;
     Ok(arrival)
 }
 

@@ -174,7 +174,7 @@ async fn another_version_is_told_which_versions_met_and_what_to_do() {
     let HelloAnswer::Refused { reason } = told.unwrap() else {
         panic!("it is refused")
     };
-    for word in ["version 7", "version 8", "borealis down"] {
+    for word in ["version 7", &format!("version {PROTOCOL_VERSION}"), "borealis down"] {
         assert!(reason.contains(word), "{reason}");
     }
     is_refused(met, "version 7");

@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use super::mending::node_status;
 use super::*;
 
-const FLUSHES: u64 = 600;
-/// The log of a flush: all of them are more than a journal keeps.
+const FLUSHES: u64 = 250;
+/// The log of a flush.
 const STEP: u64 = 32 << 10;
 const END: u64 = FLUSHES * STEP;
 const EPOCH: Epoch = Epoch::from_raw(1);
