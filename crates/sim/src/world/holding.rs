@@ -298,8 +298,18 @@ impl World {
 
     fn call_for_holder(&mut self, at: WriterId, node: &str, request: Request) -> Result<(), Violation> {
         let segment = request.segment().expect("the holder makes and removes segments");
-        if let Request::CreateSegment { group, copy_from, .. } = &request {
+        if let Request::CreateSegment {
+            group,
+            members,
+            copy_from,
+            ..
+        } = &request
+        {
             self.place_segment(segment, node_named(node), *group);
+            // The segment asks its peers, also those that a writer which dies now never has made.
+            for peer in members {
+                self.place_segment(peer.segment, node_named(&peer.node), *group);
+            }
             if copy_from.is_empty() && self.broken == Some(Broken::StripesBeforeSegments) {
                 return self.created(at, segment);
             }
