@@ -21,6 +21,8 @@ const COVERAGE: &[&str] = &[
 ];
 /// Seconds of each target, unless told otherwise.
 const SECONDS: u64 = 60;
+/// For so few seconds of each, a fully optimised build takes far longer than the run.
+const BRIEF_SECONDS: u64 = 2;
 /// A decoder that takes so much memory has allocated from an unchecked length.
 const MEMORY_MIB_MAX: u32 = 1024;
 /// The longest input. Pages have 8 KiB.
@@ -85,7 +87,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     let options = Options::parse(words)?;
     let target = std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned());
     let work = std::env::current_dir()?.join(target).join("fuzz");
-    build(&work)?;
+    build(&work, options.seconds <= BRIEF_SECONDS)?;
     for name in &options.targets {
         if !options.inputs.is_empty() {
             fuzzer(&work, name, options.inputs.iter().map(PathBuf::as_path), &[])?;
@@ -98,7 +100,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     Ok(())
 }
 
-fn build(work: &Path) -> Result<()> {
+fn build(work: &Path, is_brief: bool) -> Result<()> {
     let has_compiler = Command::new("c++").arg("--version").output();
     has_compiler.context("libFuzzer is written in C++ and there is no c++ (package g++)")?;
     let arguments = [
@@ -114,6 +116,7 @@ fn build(work: &Path) -> Result<()> {
         .args(arguments)
         .env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f"))
         .env("CARGO_TARGET_DIR", work)
+        .envs(is_brief.then_some(("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1")))
         .status()
         .context("start cargo")?;
     ensure!(status.success(), "the fuzzer was not built ({status})");

@@ -30,7 +30,13 @@ pub fn run(environment: &[(&str, &str)], program: &str, arguments: &[&str]) -> R
 
 /// Builds every crate, in the release profile.
 pub fn build() -> Result<()> {
-    run(&[], "cargo", &["build", "--release", "--workspace", "--locked"])
+    // With `--examples` cargo gives the dependencies the features that the tests ask for. Without, `cargo test` builds all again.
+    let targets = ["--workspace", "--lib", "--bins", "--examples"];
+    run(
+        &[],
+        "cargo",
+        &[&["build", "--release", "--locked"], &targets[..]].concat(),
+    )
 }
 
 /// Cheapest first: layout, formatting, lints, documentation.
@@ -62,7 +68,7 @@ pub fn test() -> Result<()> {
     build()?;
     instructions::run(false)?;
     fuzz::run(&["--seconds", "1"])?;
-    package("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
+    built("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
     let arguments = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
     println!("==> cargo {}", arguments.join(" "));
     let mut cargo = Command::new("cargo")
