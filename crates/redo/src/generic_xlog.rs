@@ -2,24 +2,20 @@
 
 use units::Lsn;
 use wal::BlockReference;
+use wal::data::other::Overwrite;
 
 use crate::bufpage::PageMut;
-use crate::fault::{Applied, Fault, slice_at, u16_at};
+use crate::fault::{Applied, Fault};
 
 /// Bytes to overwrite, piece by piece; then the hole, of which the record says nothing, becomes zeros.
 pub(crate) fn redo(block: &BlockReference<'_>, end: Lsn, page: &mut PageMut<'_>) -> Applied {
-    let mut at = 0;
-    while at < block.data.len() {
-        let (offset, count) = (
-            usize::from(u16_at(block.data, at)?),
-            usize::from(u16_at(block.data, at + 2)?),
-        );
-        let piece = slice_at(block.data, at + 4, count)?;
-        let target = page.bytes_mut().get_mut(offset..offset + count);
+    let mut rest = block.data;
+    while !rest.is_empty() {
+        let Overwrite { offset, bytes } = Overwrite::take(&mut rest)?;
+        let target = page.bytes_mut().get_mut(offset..offset + bytes.len());
         target
             .ok_or(Fault::Mismatch("a change leads outside the page"))?
-            .copy_from_slice(piece);
-        at += 4 + count;
+            .copy_from_slice(bytes);
     }
     let (lower, upper) = (page.lower(), page.upper());
     let hole = page.bytes_mut().get_mut(lower..upper);

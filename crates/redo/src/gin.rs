@@ -2,14 +2,14 @@
 //! `access/gin/ginxlog.c`.
 
 use units::Lsn;
-use wal::data::gin::{GinRecord, META_BYTES, UpdateMeta};
+use wal::data::gin::{GinRecord, META_BYTES, NewEntry, NewPostingItem, UpdateMeta};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
-use crate::fault::{Applied, Fault, slice_at, u16_at};
+use crate::fault::{Applied, Fault};
 use crate::ginblock::{
     COMPRESSED, DATA, DATA_AT, DATA_BYTES_MAX, DELETED, FULL_ROWS, INCOMPLETE_SPLIT, LEAF, LIST, META, NO_BLOCK,
-    POSTING_ITEM_BYTES, block_id,
+    block_id,
 };
 use crate::gindatapage::recompress;
 use crate::itup::{Spacing, index_tuples};
@@ -77,16 +77,17 @@ fn insert(is_data: bool, right: Option<u32>, block: &BlockReference<'_>, page: &
 
 /// `ginRedoInsertData` on an inner page.
 fn insert_posting_item(block: &BlockReference<'_>, page: &mut PageMut<'_>, right: u32) -> Applied {
-    let item = slice_at(block.data, 2, POSTING_ITEM_BYTES)?;
-    let item = item.first_chunk().expect("the slice is as long as an item");
-    page.insert_posting_item(u16_at(block.data, 0)?, item, right)
+    let NewPostingItem { number, item } = NewPostingItem::decode(block.data)?;
+    page.insert_posting_item(number, item, right)
 }
 
 /// `ginRedoInsertEntry`: a tuple of the entry tree, perhaps in place of its old version.
 fn insert_entry(block: &BlockReference<'_>, page: &mut PageMut<'_>, right: Option<u32>) -> Applied {
-    let number = u16_at(block.data, 0)?;
-    let replaces = slice_at(block.data, 2, 1)?[0] != 0;
-    let tuple = slice_at(block.data, 4, block.data.len().saturating_sub(4))?;
+    let NewEntry {
+        number,
+        replaces,
+        tuple,
+    } = NewEntry::decode(block.data)?;
     let tuple = index_tuples(tuple, Spacing::Exact).next().ok_or(TOO_FEW_TUPLES)??;
     if let Some(right) = right {
         // GinSetDownlink: a block number and no offset number.

@@ -6,12 +6,14 @@
 //! not, and no version looks at the mark. Here it stays as it is.
 
 use units::{Lsn, PAGE_BYTES};
-use wal::data::gist::{GistRecord, Split};
+use wal::data::Numbers;
+use wal::data::gist::{GistRecord, Split, SplitPage};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
-use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
-use crate::itup::{ItemNumbers, Spacing, index_tuples};
+use crate::fault::{Applied, Fault};
+use crate::itup::{Spacing, index_tuples};
+use crate::numbers::ItemNumbers;
 
 /// `sizeof(GISTPageOpaqueData)`, and what stands in it.
 const OPAQUE_BYTES: usize = 16;
@@ -113,21 +115,18 @@ fn clear_follow_right(end: Lsn, page: &mut PageMut<'_>) -> Applied {
 /// `gistRedoPageUpdateRecord`: the page itself.
 fn update(deleted: u16, inserted: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.gist_opaque(0)?;
-    let numbers_bytes = 2 * usize::from(deleted);
-    let numbers = slice_at(block.data, 0, numbers_bytes)?;
-    let mut tuples = index_tuples(&block.data[numbers_bytes..], Spacing::Exact);
+    let mut rest = block.data;
+    let gone = ItemNumbers::of(Numbers::take(&mut rest, deleted)?.iter())?;
+    let mut tuples = index_tuples(rest, Spacing::Exact);
     if (deleted, inserted) == (1, 1) {
         let tuple = tuples.next().ok_or(COUNT_DIFFERS)??;
-        page.overwrite_index_tuple(u16_at(numbers, 0)?, tuple)?;
+        page.overwrite_index_tuple(gone[0], tuple)?;
         return match tuples.next() {
             None => Ok(()),
             Some(_) => Err(COUNT_DIFFERS),
         };
     }
-    if 0 < deleted {
-        let gone = ItemNumbers::at_head(numbers, usize::from(deleted))?;
-        page.delete_index_tuples(gone.as_slice())?;
-    }
+    page.delete_index_tuples(&gone)?;
     append(page, tuples, u32::from(inserted))
 }
 
@@ -151,11 +150,10 @@ fn append<'a>(
 }
 
 /// `gistRedoDeleteRecord`.
-fn delete(count: usize, numbers: &[u8], page: &mut PageMut<'_>) -> Applied {
+fn delete(count: usize, mut numbers: &[u8], page: &mut PageMut<'_>) -> Applied {
     page.gist_opaque(0)?;
     if !numbers.is_empty() {
-        let gone = ItemNumbers::at_head(numbers, count)?;
-        page.delete_index_tuples(gone.as_slice())?;
+        page.delete_index_tuples(&ItemNumbers::of(Numbers::take(&mut numbers, count)?.iter())?)?;
     }
     page.change_gist_flags(HAS_GARBAGE, 0)
 }
@@ -175,8 +173,8 @@ fn split(record: &DecodedRecord<'_>, original: Split, block: &BlockReference<'_>
         }
     }
     page.init_gist(flags, Lsn::from_raw(original.nsn), right);
-    let count = u32_at(block.data, 0)?;
-    append(page, index_tuples(&block.data[4..], Spacing::Exact), count)
+    let SplitPage { count, tuples } = SplitPage::decode(block.data)?;
+    append(page, index_tuples(tuples, Spacing::Exact), count)
 }
 
 /// `gistRedoPageDelete`: an empty leaf keeps nothing but the last transaction that could see it (`GistPageSetDeleted`).

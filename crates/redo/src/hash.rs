@@ -4,13 +4,15 @@
 //! that page as it is, its LSN included.
 
 use units::Lsn;
-use wal::data::hash::{BeginSplit, HashRecord, Squeeze};
+use wal::data::Numbers;
+use wal::data::hash::{BeginSplit, HashRecord, SplitMeta, Squeeze, carried_number};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::PageMut;
-use crate::fault::{Applied, Fault, u16s_at, u32_at};
+use crate::fault::{Applied, Fault};
 use crate::hashpage::{HAS_DEAD_TUPLES, NEEDS_SPLIT_CLEANUP, NEXT_AT, NONE, OVERFLOW, PREVIOUS_AT, UNUSED};
-use crate::itup::{ItemNumbers, Spacing, index_tuples};
+use crate::itup::{Spacing, index_tuples};
+use crate::numbers::ItemNumbers;
 
 pub(crate) fn redo(
     record: &DecodedRecord<'_>,
@@ -26,9 +28,11 @@ pub(crate) fn redo(
         (HashRecord::InitBitmap { .. }, 1) => page.add_first_hash_bitmap()?,
         (HashRecord::Insert { number }, 0) => insert(number, block, page)?,
         (HashRecord::Insert { .. }, 1) => page.change_hash_tuples(|tuples| tuples + 1.0)?,
-        (HashRecord::AddOverflow { .. }, 0) => page.init_hash(block_of(record, 1)?, u32_at(block.data, 0)?, OVERFLOW),
+        (HashRecord::AddOverflow { .. }, 0) => {
+            page.init_hash(block_of(record, 1)?, carried_number(block.data)?, OVERFLOW)
+        }
         (HashRecord::AddOverflow { .. }, 1) => page.set_hash_link(NEXT_AT, block_of(record, 0)?)?,
-        (HashRecord::AddOverflow { .. }, 2) => page.set_hash_bit(u32_at(block.data, 0)?, true)?,
+        (HashRecord::AddOverflow { .. }, 2) => page.set_hash_bit(carried_number(block.data)?, true)?,
         (HashRecord::AddOverflow { is_recycled, .. }, 4) => count_overflow_page(record, is_recycled, block, page)?,
         (HashRecord::BeginSplit(split), 0) => {
             // While the split goes on, the old bucket says up to which bucket the index reached.
@@ -97,7 +101,7 @@ fn count_overflow_page(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    page.set_hash_first_free(u32_at(block.data, 0)?)?;
+    page.set_hash_first_free(carried_number(block.data)?)?;
     if is_recycled {
         return Ok(());
     }
@@ -112,13 +116,12 @@ fn count_overflow_page(
 /// `hash_xlog_split_allocate_page`: the meta page.
 fn count_bucket(split: BeginSplit, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.set_hash_max_bucket(split.new_bucket)?;
-    let mut at = 0;
-    if split.changes_masks {
-        page.set_hash_masks(u32_at(block.data, 0)?, u32_at(block.data, 4)?)?;
-        at = 8;
+    let meta = SplitMeta::decode(split, block.data)?;
+    if let Some((low, high)) = meta.masks {
+        page.set_hash_masks(low, high)?;
     }
-    if split.changes_split_point {
-        page.set_hash_split_point(u32_at(block.data, at)?, u32_at(block.data, at + 4)?)?;
+    if let Some((point, spares)) = meta.split_point {
+        page.set_hash_split_point(point, spares)?;
     }
     Ok(())
 }
@@ -130,9 +133,9 @@ fn insert_many(block: &BlockReference<'_>, page: &mut PageMut<'_>, count: u16) -
     if count == 0 {
         return Ok(());
     }
-    let count = usize::from(count);
-    let mut numbers = u16s_at(block.data, 0, count)?;
-    for tuple in index_tuples(&block.data[2 * count..], Spacing::Aligned) {
+    let mut rest = block.data;
+    let mut numbers = Numbers::take(&mut rest, count)?.iter();
+    for tuple in index_tuples(rest, Spacing::Aligned) {
         page.add_item(tuple?, numbers.next().ok_or(COUNT_DIFFERS)?, false)?;
     }
     match numbers.next() {
@@ -144,8 +147,7 @@ fn insert_many(block: &BlockReference<'_>, page: &mut PageMut<'_>, count: u16) -
 /// The items with these numbers go.
 fn delete(page: &mut PageMut<'_>, numbers: &[u8]) -> Applied {
     page.check_bucket()?;
-    let gone = ItemNumbers::at_head(numbers, numbers.len() / 2)?;
-    page.delete_index_tuples(gone.as_slice())
+    page.delete_index_tuples(&ItemNumbers::of(Numbers::all(numbers).iter())?)
 }
 
 /// `hash_xlog_squeeze_page`: what was on an overflow page moves to an earlier one, and the overflow page is free.
@@ -164,18 +166,17 @@ fn squeeze(squeezed: Squeeze, block: &BlockReference<'_>, page: &mut PageMut<'_>
         }
         3 => page.set_hash_link(NEXT_AT, squeezed.next),
         4 => page.set_hash_link(PREVIOUS_AT, squeezed.previous),
-        5 => page.set_hash_bit(u32_at(block.data, 0)?, false),
-        6 => page.set_hash_first_free(u32_at(block.data, 0)?),
+        5 => page.set_hash_bit(carried_number(block.data)?, false),
+        6 => page.set_hash_first_free(carried_number(block.data)?),
         _ => Err(Fault::Unsupported),
     }
 }
 
 /// `hash_xlog_vacuum_one_page`: the bucket's page.
-fn vacuum_one_page(count: usize, numbers: &[u8], page: &mut PageMut<'_>) -> Applied {
+fn vacuum_one_page(count: usize, mut numbers: &[u8], page: &mut PageMut<'_>) -> Applied {
     page.check_bucket()?;
     if !numbers.is_empty() {
-        let gone = ItemNumbers::at_head(numbers, count)?;
-        page.delete_index_tuples(gone.as_slice())?;
+        page.delete_index_tuples(&ItemNumbers::of(Numbers::take(&mut numbers, count)?.iter())?)?;
     }
     page.clear_hash_flags(HAS_DEAD_TUPLES)
 }

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use wal::data::heap::NewRow;
+
 use crate::bufpage::{PageMut, State};
 use crate::fault::{Applied, Fault};
 
@@ -191,26 +193,24 @@ impl<'a, 'p> Tuple<'a, 'p> {
 }
 
 /// The header of a tuple that a record brings.
-pub(crate) struct NewHeader {
-    pub(crate) infomask2: u16,
-    pub(crate) infomask: u16,
-    pub(crate) header_bytes: u8,
+pub(crate) struct NewHeader<'a> {
+    pub(crate) row: NewRow<'a>,
     pub(crate) xmin: u32,
     pub(crate) xmax: u32,
     pub(crate) ctid: TupleId,
 }
 
-impl NewHeader {
+impl NewHeader<'_> {
     /// As it stands on a page, with the first command id.
     pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut header = [0; HEADER_BYTES];
         header[XMIN_AT..XMIN_AT + 4].copy_from_slice(&self.xmin.to_le_bytes());
         header[XMAX_AT..XMAX_AT + 4].copy_from_slice(&self.xmax.to_le_bytes());
         header[CTID_AT..CTID_AT + 6].copy_from_slice(&self.ctid.encode());
-        header[INFOMASK2_AT..INFOMASK2_AT + 2].copy_from_slice(&self.infomask2.to_le_bytes());
-        let infomask = self.infomask & !COMBO_COMMAND;
+        header[INFOMASK2_AT..INFOMASK2_AT + 2].copy_from_slice(&self.row.infomask2.to_le_bytes());
+        let infomask = self.row.infomask & !COMBO_COMMAND;
         header[INFOMASK_AT..INFOMASK_AT + 2].copy_from_slice(&infomask.to_le_bytes());
-        header[HOFF_AT] = self.header_bytes;
+        header[HOFF_AT] = self.row.header_bytes;
         header
     }
 

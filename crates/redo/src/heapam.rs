@@ -3,18 +3,15 @@
 use std::ops::Range;
 
 use units::Lsn;
-use wal::data::heap::{Delete, HeapRecord, Insert, Lock, MultiInsert, Update};
+use wal::data::heap::{Delete, FrozenRow, HeapRecord, Insert, Lock, MultiInsert, NewRow, NewVersion, Update};
+use wal::data::{Numbers, TooShort};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{DEAD, PageMut, Pointer, State, UNUSED};
-use crate::fault::{Applied, Fault, slice_at, u8_at, u16_at, u16s_at, u32_at};
+use crate::fault::{Applied, Fault};
 use crate::heap_tuple::{HEADER_BYTES, NewHeader, Tuple, TupleId};
 use crate::maps;
 
-/// `SizeOfHeapHeader`: infomask2, infomask, hoff.
-const TUPLE_HEADER_BYTES: usize = 5;
-/// `SizeOfMultiInsertTuple`: its length before those three.
-const MULTI_TUPLE_HEADER_BYTES: usize = 7;
 /// `FrozenTransactionId`.
 const FROZEN: u32 = 2;
 
@@ -45,12 +42,11 @@ pub(crate) fn redo(
     Ok(())
 }
 
-/// `xl_heap_header` at the head of a new tuple, and what follows.
-fn new_tuple(bytes: &[u8]) -> Result<(u16, u16, u8, &[u8]), Fault> {
-    let rest = bytes
-        .get(TUPLE_HEADER_BYTES..)
-        .ok_or(Fault::Mismatch("the record's tuple is too short"))?;
-    Ok((u16_at(bytes, 0)?, u16_at(bytes, 2)?, u8_at(bytes, 4)?, rest))
+/// Puts a new row on the page, under this number.
+#[inline]
+fn add_row(record: &DecodedRecord<'_>, row: NewRow<'_>, block: u32, number: u16, page: &mut PageMut<'_>) -> Applied {
+    let (xmin, xmax, ctid) = (record.header.transaction, 0, TupleId { block, number });
+    NewHeader { row, xmin, xmax, ctid }.add_to(page, row.data)
 }
 
 /// `heap_xlog_insert`.
@@ -59,19 +55,7 @@ fn insert(record: &DecodedRecord<'_>, inserted: Insert, block: &BlockReference<'
     if block.will_init {
         page.init(0);
     }
-    let (infomask2, infomask, header_bytes, data) = new_tuple(block.data)?;
-    let header = NewHeader {
-        infomask2,
-        infomask,
-        header_bytes,
-        xmin: record.header.transaction,
-        xmax: 0,
-        ctid: TupleId {
-            block: block.key.block,
-            number,
-        },
-    };
-    header.add_to(page, data)?;
+    add_row(record, NewRow::decode(block.data)?, block.key.block, number, page)?;
     if inserted.clears_all_visible {
         page.set_all_visible(false);
     }
@@ -88,31 +72,13 @@ fn multi_insert(
     if block.will_init {
         page.init(0);
     }
-    let mut at = 0usize;
-    for tuple in 0..usize::from(inserted.count) {
-        let number = if block.will_init {
-            tuple as u16 + 1
-        } else {
-            u16_at(inserted.numbers, 2 * tuple)?
-        };
-        at = at.next_multiple_of(2);
-        let bytes = usize::from(u16_at(block.data, at)?);
-        let data = slice_at(block.data, at + MULTI_TUPLE_HEADER_BYTES, bytes)?;
-        let header = NewHeader {
-            infomask2: u16_at(block.data, at + 2)?,
-            infomask: u16_at(block.data, at + 4)?,
-            header_bytes: u8_at(block.data, at + 6)?,
-            xmin: record.header.transaction,
-            xmax: 0,
-            ctid: TupleId {
-                block: block.key.block,
-                number,
-            },
-        };
-        header.add_to(page, data)?;
-        at += MULTI_TUPLE_HEADER_BYTES + bytes;
+    let (mut rest, mut numbers) = (block.data, inserted.numbers.iter());
+    for place in 1..=inserted.count {
+        let number = if block.will_init { Some(place) } else { numbers.next() };
+        let row = NewRow::take(&mut rest)?;
+        add_row(record, row, block.key.block, number.ok_or(TooShort)?, page)?;
     }
-    if at != block.data.len() {
+    if !rest.is_empty() {
         return Err(Fault::Mismatch("its tuples are not as long as its data"));
     }
     if inserted.clears_all_visible {
@@ -215,24 +181,10 @@ fn add_new_version(
     old: &OldVersion,
     new_id: TupleId,
 ) -> Applied {
-    let mut at = 0;
-    let mut shared = |is_shared: bool| -> Result<usize, Fault> {
-        if !is_shared {
-            return Ok(0);
-        }
-        at += 2;
-        Ok(usize::from(u16_at(logged, at - 2)?))
-    };
-    let prefix = shared(updated.shares_prefix)?;
-    let suffix = shared(updated.shares_suffix)?;
-    let tuple = logged
-        .get(at..)
-        .ok_or(Fault::Mismatch("the record's tuple is too short"))?;
-    let (infomask2, infomask, header_bytes, own) = new_tuple(tuple)?;
+    let NewVersion { prefix, suffix, row } = NewVersion::decode(updated, logged)?;
+    let own = row.data;
     let header = NewHeader {
-        infomask2,
-        infomask,
-        header_bytes,
+        row,
         xmin: record.header.transaction,
         xmax: updated.new_xmax,
         ctid: new_id,
@@ -241,7 +193,7 @@ fn add_new_version(
     let bitmap = if prefix == 0 {
         own.len()
     } else {
-        usize::from(header_bytes)
+        usize::from(row.header_bytes)
             .checked_sub(HEADER_BYTES)
             .filter(|bitmap| *bitmap <= own.len())
             .ok_or(Fault::Mismatch("the record's tuple is too short"))?
@@ -333,14 +285,10 @@ fn inplace(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> A
 /// `heap_xlog_prune` and `heap_page_prune_execute`.
 fn prune(redirected: usize, dead: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.check()?;
-    let mut numbers = u16s_at(block.data, 0, block.data.len() / 2)?;
-    if numbers.len() < 2 * redirected + dead {
-        return Err(Fault::Mismatch("the record is too short"));
-    }
-    for _ in 0..redirected {
-        let (Some(number), Some(target)) = (numbers.next(), numbers.next()) else {
-            break;
-        };
+    let mut rest = block.data;
+    let redirected = Numbers::take(&mut rest, 2 * redirected)?;
+    let (dead, unused) = (Numbers::take(&mut rest, dead)?, Numbers::all(rest));
+    for [number, target] in redirected.pairs() {
         page.pointer(number)?;
         let redirect = Pointer {
             offset: usize::from(target) & 0x7FFF,
@@ -349,41 +297,41 @@ fn prune(redirected: usize, dead: usize, block: &BlockReference<'_>, page: &mut 
         };
         page.set_pointer(number, redirect);
     }
-    for (at, number) in numbers.enumerate() {
-        page.pointer(number)?;
-        page.set_pointer(number, if at < dead { DEAD } else { UNUSED });
-    }
+    set_pointers(page, dead, DEAD)?;
+    set_pointers(page, unused, UNUSED)?;
     page.repair_fragmentation()
+}
+
+fn set_pointers(page: &mut PageMut<'_>, numbers: Numbers<'_>, pointer: Pointer) -> Applied {
+    for number in numbers.iter() {
+        page.pointer(number)?;
+        page.set_pointer(number, pointer);
+    }
+    Ok(())
 }
 
 /// `heap_xlog_vacuum`.
 fn vacuum(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.check()?;
-    for number in u16s_at(block.data, 0, count)? {
-        page.pointer(number)?;
-        page.set_pointer(number, UNUSED);
-    }
+    set_pointers(page, Numbers::take(&mut { block.data }, count)?, UNUSED)?;
     page.truncate_pointers()
 }
 
 /// `heap_xlog_freeze_page` and `heap_execute_freeze_tuple`.
 fn freeze(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    const FREEZE_XVAC: u8 = 0x02;
-    const INVALID_XVAC: u8 = 0x04;
-    /// `sizeof(xl_heap_freeze_tuple)`.
-    const TUPLE_BYTES: usize = 12;
-    let tuples = slice_at(block.data, 0, TUPLE_BYTES * count)?;
-    for frozen in tuples.chunks_exact(TUPLE_BYTES) {
-        let mut tuple = Tuple::of(page, u16_at(frozen, 4)?)?;
-        tuple.set_xmax(u32_at(frozen, 0)?);
-        if frozen[10] & FREEZE_XVAC != 0 {
+    let mut rest = block.data;
+    for _ in 0..count {
+        let frozen = FrozenRow::take(&mut rest)?;
+        let mut tuple = Tuple::of(page, frozen.number)?;
+        tuple.set_xmax(frozen.xmax);
+        if frozen.freezes_xvac {
             tuple.set_xvac(FROZEN);
         }
-        if frozen[10] & INVALID_XVAC != 0 {
+        if frozen.clears_xvac {
             tuple.set_xvac(0);
         }
-        tuple.set_infomask2(u16_at(frozen, 6)?);
-        tuple.set_infomask(u16_at(frozen, 8)?);
+        tuple.set_infomask2(frozen.infomask2);
+        tuple.set_infomask(frozen.infomask);
     }
     Ok(())
 }

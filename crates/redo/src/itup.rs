@@ -1,15 +1,13 @@
-//! Index tuples and offset numbers as records carry them. Follows `access/itup.h`.
+//! Index tuples as records carry them. Follows `access/itup.h`.
 
 use crate::bufpage::aligned;
-use crate::fault::{Fault, slice_at, u16_at, u16s_at};
+use crate::fault::{Fault, slice_at, u16_at};
 
 /// `sizeof(IndexTupleData)`: a tuple id and `t_info`.
 const HEADER_BYTES: usize = 8;
 const INFO_AT: usize = 6;
 /// `INDEX_SIZE_MASK`.
 const SIZE_MASK: u16 = 0x1FFF;
-/// `MaxIndexTuplesPerPage`.
-const TUPLES_PER_PAGE_MAX: usize = 408;
 
 /// How tuples lie one behind the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,28 +43,4 @@ fn first_tuple(bytes: &[u8], spacing: Spacing) -> Result<&[u8], Fault> {
         Spacing::Aligned => aligned(said),
     };
     slice_at(bytes, 0, size).map_err(|_| SHORT)
-}
-
-/// Numbers of items, at most as many as a page of an index has.
-pub(crate) struct ItemNumbers {
-    numbers: [u16; TUPLES_PER_PAGE_MAX],
-    count: usize,
-}
-
-impl ItemNumbers {
-    /// `count` of them at the head of `bytes`.
-    pub(crate) fn at_head(bytes: &[u8], count: usize) -> Result<ItemNumbers, Fault> {
-        if TUPLES_PER_PAGE_MAX < count {
-            return Err(Fault::Mismatch("the record names more items than a page holds"));
-        }
-        let mut numbers = [0; TUPLES_PER_PAGE_MAX];
-        for (number, logged) in numbers.iter_mut().zip(u16s_at(bytes, 0, count)?) {
-            *number = logged;
-        }
-        Ok(ItemNumbers { numbers, count })
-    }
-
-    pub(crate) fn as_slice(&self) -> &[u16] {
-        &self.numbers[..self.count]
-    }
 }

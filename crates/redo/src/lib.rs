@@ -35,7 +35,6 @@ mod numbers;
 mod sequence;
 mod spgist;
 mod spgutils;
-mod spgxlog;
 
 use engine::{Engine, EngineError, Touch};
 use units::{EngineId, Lsn, Page, PageKey, RelationKey, fork};

@@ -2,10 +2,11 @@
 
 use units::{Lsn, PAGE_BYTES, PageKey};
 use wal::DecodedRecord;
+use wal::data::TooShort;
 use wal::data::heap::HeapRecord;
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
-use crate::fault::{Applied, Fault, u32_at};
+use crate::fault::{Applied, Fault};
 
 /// `VISIBILITYMAP_ALL_VISIBLE` and `VISIBILITYMAP_ALL_FROZEN`.
 const VALID_BITS: u8 = 0x03;
@@ -51,9 +52,13 @@ pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &
     Ok(())
 }
 
+fn blocks_left(record: &DecodedRecord<'_>) -> Result<u32, TooShort> {
+    Ok(wal::Truncation::decode(record).or(Err(TooShort))?.blocks)
+}
+
 /// `visibilitymap_prepare_truncate`: bits of blocks that are gone, on the last page that stays.
 pub(crate) fn truncate_visibility(record: &DecodedRecord<'_>, page: &mut PageMut<'_>) -> Applied {
-    let (byte, shift) = place(u32_at(record.data, 0)?);
+    let (byte, shift) = place(blocks_left(record)?);
     page.bytes_mut()[byte] &= (1 << shift) - 1;
     page.bytes_mut()[byte + 1..].fill(0);
     Ok(())
@@ -69,7 +74,7 @@ pub(crate) fn truncate_free_space(record: &DecodedRecord<'_>, page: &mut PageMut
     if page.is_new() {
         return Ok(());
     }
-    let first_gone = (u32_at(record.data, 0)? % SLOTS) as usize;
+    let first_gone = (blocks_left(record)? % SLOTS) as usize;
     let nodes = &mut page.bytes_mut()[NODES_AT..];
     nodes[UPPER_NODES + first_gone..].fill(0);
     for node in (0..UPPER_NODES).rev() {

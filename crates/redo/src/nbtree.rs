@@ -1,13 +1,14 @@
 //! Btrees. Follows `btree_redo` in `access/nbtree/nbtxlog.c`.
 
 use units::{Lsn, PAGE_BYTES};
-use wal::data::btree::{BtreeRecord, Split, Unlink};
+use wal::data::Numbers;
+use wal::data::btree::{BtreeRecord, Metadata, PostingInsertion, Split, Unlink, take_deleted_places};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, aligned};
-use crate::fault::{Applied, Fault, slice_at, u16_at, u16s_at};
+use crate::fault::{Applied, Fault, slice_at};
 use crate::nbtree_tuple::{IndexTuple, NewTuple, TupleIds};
-use crate::numbers::Numbers;
+use crate::numbers::ItemNumbers;
 
 /// `sizeof(BTPageOpaqueData)`, and what stands in it.
 const OPAQUE_BYTES: usize = 16;
@@ -125,13 +126,13 @@ fn insert(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Ap
 /// `btree_xlog_insert` of a tuple that falls into the posting list before it.
 fn insert_into_posting(number: u16, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     page.opaque(0)?;
-    let at = u16_at(block.data, 0)?;
-    let mut new = NewTuple::of(IndexTuple::at_head(slice_at(block.data, 2, block.data.len() - 2)?)?.bytes())?;
+    let inserted = PostingInsertion::decode(block.data)?;
+    let mut new = NewTuple::of(IndexTuple::at_head(inserted.tuple)?.bytes())?;
     let before = number
         .checked_sub(1)
         .ok_or(Fault::Mismatch("nothing stands before the new tuple"))?;
     let place = page.stored(before)?;
-    let list = IndexTuple::at_head(page.item(before)?)?.swap(&mut new, at)?;
+    let list = IndexTuple::at_head(page.item(before)?)?.swap(&mut new, inserted.place)?;
     page.bytes_mut()[place.offset..place.offset + list.bytes().len()].copy_from_slice(list.bytes());
     page.add_item(new.bytes(), number, false)
 }
@@ -141,7 +142,7 @@ fn meta(block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
     const MAGIC: u32 = 0x0005_3162;
     /// `sizeof(BTMetaPageData)`.
     const META_BYTES: usize = 48;
-    let logged = slice_at(block.data, 0, 25)?;
+    let logged = Metadata::decode(block.data)?;
     page.init_btree(&Opaque {
         previous: 0,
         next: 0,
@@ -149,17 +150,16 @@ fn meta(block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
         flags: META,
     });
     page.set_u32(HEADER_BYTES, MAGIC);
-    // version, root, level, fastroot, fastlevel, last_cleanup_num_delpages
-    page.bytes_mut()[HEADER_BYTES + 4..HEADER_BYTES + 28].copy_from_slice(&logged[..24]);
+    page.bytes_mut()[HEADER_BYTES + 4..HEADER_BYTES + 28].copy_from_slice(logged.head);
     page.bytes_mut()[HEADER_BYTES + 32..HEADER_BYTES + 40].copy_from_slice(&(-1.0f64).to_le_bytes());
-    page.bytes_mut()[HEADER_BYTES + 40] = logged[24];
+    page.bytes_mut()[HEADER_BYTES + 40] = logged.all_equal_image;
     page.set_lower(HEADER_BYTES + META_BYTES);
     Ok(())
 }
 
 /// `_bt_restore_page`: tuples of the record in the order in which they lie on the page, the last item first.
 fn restore_items(page: &mut PageMut<'_>, data: &[u8]) -> Applied {
-    let mut starts = Numbers::default();
+    let mut starts = ItemNumbers::default();
     let mut at = 0;
     while at < data.len() {
         let tuple = IndexTuple::at_head(&data[at..])?;
@@ -257,8 +257,7 @@ fn split_left(record: &DecodedRecord<'_>, split: Split, block: &BlockReference<'
 
 /// `btree_xlog_dedup`: runs of equal tuples become posting lists.
 fn deduplicate(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let mut numbers = u16s_at(block.data, 0, 2 * count)?;
-    let mut intervals = std::iter::from_fn(|| Some((numbers.next()?, numbers.next()?))).peekable();
+    let mut intervals = Numbers::take(&mut { block.data }, 2 * count)?.pairs().peekable();
     let first = page.first_data_key()?;
     let opaque = page.opaque(0)?;
     let mut scratch = [0; PAGE_BYTES];
@@ -274,8 +273,8 @@ fn deduplicate(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>)
     while number <= last {
         let base = IndexTuple::at_head(page.item(number)?)?;
         let items = intervals
-            .next_if(|(at, _)| *at == number)
-            .map_or(1, |(_, items)| items.max(1));
+            .next_if(|[at, _]| *at == number)
+            .map_or(1, |[_, items]| items.max(1));
         if items == 1 {
             let (bytes, whole) = (base.bytes().len(), aligned(base.bytes().len()));
             let at = fresh.add_room(whole, to, false)?;
@@ -302,17 +301,13 @@ fn deduplicate(count: usize, block: &BlockReference<'_>, page: &mut PageMut<'_>)
 /// `btree_xlog_delete` and `btree_xlog_vacuum`: shortened posting lists first (`btree_xlog_updates`), then what goes as a
 /// whole.
 fn delete(block: &BlockReference<'_>, page: &mut PageMut<'_>, deleted: u16, updated: u16) -> Applied {
-    let (deleted, updated) = (usize::from(deleted), usize::from(updated));
     page.opaque(0)?;
-    let gone = Numbers::of(u16s_at(block.data, 0, deleted)?)?;
-    let changed = u16s_at(block.data, 2 * deleted, updated)?;
-    let mut at = 2 * (deleted + updated);
-    for number in changed {
-        let count = usize::from(u16_at(block.data, at)?);
-        let ids = u16s_at(block.data, at + 2, count)?;
+    let mut rest = block.data;
+    let gone = ItemNumbers::of(Numbers::take(&mut rest, deleted)?.iter())?;
+    for number in Numbers::take(&mut rest, updated)?.iter() {
+        let ids = take_deleted_places(&mut rest)?.iter();
         let shorter = IndexTuple::at_head(page.item(number)?)?.without(ids)?;
         page.overwrite_index_tuple(number, shorter.padded())?;
-        at += 2 + 2 * count;
     }
     page.delete_index_tuples(&gone)?;
     page.change_flags(HAS_GARBAGE, 0)

@@ -2,46 +2,49 @@
 
 use std::ops::Deref;
 
-use crate::bufpage::{HEADER_BYTES, POINTER_BYTES};
 use crate::fault::{Applied, Fault};
 
-/// No page has more line pointers.
-const NUMBERS_MAX: usize = (units::PAGE_BYTES - HEADER_BYTES) / POINTER_BYTES;
+/// `MaxIndexTuplesPerPage`.
+const NUMBERS_MAX: usize = 408;
 
-/// As many numbers as a page can have line pointers, at most.
-pub(crate) struct Numbers {
+/// At most as many numbers as a page of an index has items.
+pub(crate) struct ItemNumbers {
     numbers: [u16; NUMBERS_MAX],
     count: usize,
 }
 
-impl Default for Numbers {
-    fn default() -> Numbers {
-        Numbers {
+impl Default for ItemNumbers {
+    fn default() -> ItemNumbers {
+        ItemNumbers {
             numbers: [0; NUMBERS_MAX],
             count: 0,
         }
     }
 }
 
-impl Numbers {
+impl ItemNumbers {
     /// All of these.
-    pub(crate) fn of(numbers: impl Iterator<Item = u16>) -> Result<Numbers, Fault> {
-        let mut all = Numbers::default();
+    pub(crate) fn of(numbers: impl Iterator<Item = u16>) -> Result<ItemNumbers, Fault> {
+        let mut all = ItemNumbers::default();
         for number in numbers {
             all.push(number)?;
         }
         Ok(all)
     }
 
+    pub(crate) fn sort(&mut self) {
+        self.numbers[..self.count].sort_unstable();
+    }
+
     pub(crate) fn push(&mut self, number: u16) -> Applied {
         let place = self.numbers.get_mut(self.count);
-        *place.ok_or(Fault::Mismatch("the record names more items than a page has"))? = number;
+        *place.ok_or(Fault::Mismatch("the record names more items than fit a page"))? = number;
         self.count += 1;
         Ok(())
     }
 }
 
-impl Deref for Numbers {
+impl Deref for ItemNumbers {
     type Target = [u16];
 
     fn deref(&self) -> &[u16] {

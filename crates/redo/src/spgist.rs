@@ -3,22 +3,16 @@
 //! The ids of block references have fixed meanings, and references that a record does not need are left out.
 
 use units::Lsn;
+use wal::data::TooShort;
+use wal::data::spgist::{
+    AddLeaf, AddNode, MoveLeafs, PickSplit, SpgistRecord, SplitTuple, State, VacuumLeaf, VacuumRedirect,
+};
 use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};
 use crate::heap_tuple::TupleId;
 use crate::spgutils::DeadTuple;
-use crate::spgxlog::{AddLeaf, AddNode, MoveLeafs, PickSplit, SplitTuple, VacuumLeaf, VacuumRedirect, vacuum_root};
-
-const ADD_LEAF: u8 = 0x10;
-const MOVE_LEAFS: u8 = 0x20;
-const ADD_NODE: u8 = 0x30;
-const SPLIT_TUPLE: u8 = 0x40;
-const PICKSPLIT: u8 = 0x50;
-const VACUUM_LEAF: u8 = 0x60;
-const VACUUM_ROOT: u8 = 0x70;
-const VACUUM_REDIRECT: u8 = 0x80;
 
 pub(crate) fn redo(
     record: &DecodedRecord<'_>,
@@ -26,16 +20,16 @@ pub(crate) fn redo(
     block: &BlockReference<'_>,
     page: &mut PageMut<'_>,
 ) -> Applied {
-    match record.operation() {
-        ADD_LEAF => add_leaf(record, block, page)?,
-        MOVE_LEAFS => move_leafs(record, block, page)?,
-        ADD_NODE => add_node(record, block, page)?,
-        SPLIT_TUPLE => split_tuple(record, block, page)?,
-        PICKSPLIT => pick_split(record, block, page)?,
-        VACUUM_LEAF => vacuum_leaf(&VacuumLeaf::decode(record.data)?, page)?,
-        VACUUM_ROOT => page.delete_spgist(vacuum_root(record.data)?.iter())?,
-        VACUUM_REDIRECT => vacuum_redirect(&VacuumRedirect::decode(record.data)?, page)?,
-        _ => return Err(Fault::Unsupported),
+    match SpgistRecord::decode(record)? {
+        SpgistRecord::AddLeaf(added) => add_leaf(record, &added, block.id, page)?,
+        SpgistRecord::MoveLeafs(moved) => move_leafs(record, &moved, block.id, page)?,
+        SpgistRecord::AddNode(added) => add_node(record, &added, block.id, page)?,
+        SpgistRecord::SplitTuple(split) => split_tuple(&split, block.id, page)?,
+        SpgistRecord::PickSplit(split) => pick_split(record, &split, block.id, page)?,
+        SpgistRecord::VacuumLeaf(vacuum) => vacuum_leaf(&vacuum, page)?,
+        SpgistRecord::VacuumRoot(gone) => page.delete_spgist(gone.iter())?,
+        SpgistRecord::VacuumRedirect(vacuum) => vacuum_redirect(&vacuum, page)?,
+        SpgistRecord::Other => return Err(Fault::Unsupported),
     }
     page.set_lsn(end);
     Ok(())
@@ -51,10 +45,17 @@ fn on_page_of(record: &DecodedRecord<'_>, id: u8, number: u16) -> Result<TupleId
     })
 }
 
+/// What stays where a tuple moved away from. No scan follows a redirection while the index is being built.
+fn trace_of(state: State, moved_to: TupleId) -> DeadTuple {
+    match state.is_build {
+        true => DeadTuple::Placeholder,
+        false => DeadTuple::Redirect(moved_to),
+    }
+}
+
 /// `spgRedoAddLeaf`.
-fn add_leaf(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let added = AddLeaf::decode(record.data)?;
-    match block.id {
+fn add_leaf(record: &DecodedRecord<'_>, added: &AddLeaf<'_>, id: u8, page: &mut PageMut<'_>) -> Applied {
+    match id {
         0 => {
             if added.is_new_page {
                 page.init_spgist_leaf(added.stores_nulls);
@@ -75,23 +76,12 @@ fn add_leaf(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut P
 }
 
 /// `spgRedoMoveLeafs`: a chain moves to another page as a whole, with one leaf more.
-fn move_leafs(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let moved = MoveLeafs::decode(record.data)?;
+fn move_leafs(record: &DecodedRecord<'_>, moved: &MoveLeafs<'_>, id: u8, page: &mut PageMut<'_>) -> Applied {
     // The one inserted last is the first of the chain.
-    let head = on_page_of(record, 1, moved.inserted.last()?)?;
-    match block.id {
-        0 if moved.state.is_build => page.kill_spgist(
-            moved.deleted,
-            DeadTuple::Placeholder,
-            DeadTuple::Placeholder,
-            moved.state,
-        ),
-        0 => page.kill_spgist(
-            moved.deleted,
-            DeadTuple::Redirect(head),
-            DeadTuple::Placeholder,
-            moved.state,
-        ),
+    let head = on_page_of(record, 1, moved.inserted.iter().next_back().ok_or(TooShort)?)?;
+    let trace = trace_of(moved.state, head);
+    match id {
+        0 => page.kill_spgist(moved.deleted, trace, DeadTuple::Placeholder, moved.state),
         1 => {
             if moved.is_new_page {
                 page.init_spgist_leaf(moved.stores_nulls);
@@ -105,18 +95,16 @@ fn move_leafs(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut
 }
 
 /// `spgRedoAddNode`: an inner tuple gets one more node, in its place or elsewhere.
-fn add_node(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let added = AddNode::decode(record.data)?;
+fn add_node(record: &DecodedRecord<'_>, added: &AddNode<'_>, id: u8, page: &mut PageMut<'_>) -> Applied {
     if record.block(1).is_none() {
-        return match block.id {
+        return match id {
             0 => page.replace_spgist(added.tuple, added.number),
             _ => Err(Fault::Unsupported),
         };
     }
     let new = on_page_of(record, 1, added.new_number)?;
-    match block.id {
-        0 if added.state.is_build => page.replace_by_dead(DeadTuple::Placeholder, added.number, added.state)?,
-        0 => page.replace_by_dead(DeadTuple::Redirect(new), added.number, added.state)?,
+    match id {
+        0 => page.replace_by_dead(trace_of(added.state, new), added.number, added.state)?,
         1 => {
             if added.is_new_page {
                 page.init_spgist_inner(false);
@@ -126,40 +114,34 @@ fn add_node(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut P
         2 => {}
         _ => return Err(Fault::Unsupported),
     }
-    if added.parent_block == block.id {
+    if added.parent_block == id {
         page.set_downlink(added.parent, new)?;
     }
     Ok(())
 }
 
 /// `spgRedoSplitTuple`: an inner tuple becomes two, one above the other.
-fn split_tuple(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let split = SplitTuple::decode(record.data)?;
-    match block.id {
+fn split_tuple(split: &SplitTuple<'_>, id: u8, page: &mut PageMut<'_>) -> Applied {
+    match id {
         0 => page.replace_spgist(split.prefix, split.prefix_number)?,
         1 if split.is_same_page => return Err(Fault::Mismatch("the lower tuple is not on another page")),
         1 if split.is_new_page => page.init_spgist_inner(false),
         1 => {}
         _ => return Err(Fault::Unsupported),
     }
-    if (block.id == 0) == split.is_same_page {
+    if (id == 0) == split.is_same_page {
         page.add_or_replace_spgist(split.postfix, split.postfix_number)?;
     }
     Ok(())
 }
 
 /// `spgRedoPickSplit`: leaves move from one page to one or two, under a new inner tuple.
-fn pick_split(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut PageMut<'_>) -> Applied {
-    let split = PickSplit::decode(record.data)?;
+fn pick_split(record: &DecodedRecord<'_>, split: &PickSplit<'_>, id: u8, page: &mut PageMut<'_>) -> Applied {
     let inner = on_page_of(record, 2, split.inner_number)?;
-    match block.id {
+    match id {
         0 if split.is_new_source => page.init_spgist_leaf(split.stores_nulls),
         0 => {
-            let first = if split.state.is_build {
-                DeadTuple::Placeholder
-            } else {
-                DeadTuple::Redirect(inner)
-            };
+            let first = trace_of(split.state, inner);
             page.kill_spgist(split.deleted, first, DeadTuple::Placeholder, split.state)?;
         }
         1 if split.is_new_destination => page.init_spgist_leaf(split.stores_nulls),
@@ -177,7 +159,7 @@ fn pick_split(record: &DecodedRecord<'_>, block: &BlockReference<'_>, page: &mut
         3 => return page.set_downlink(split.parent, inner),
         _ => return Err(Fault::Unsupported),
     }
-    for leaf in split.leaves(block.id == 1) {
+    for leaf in split.leaves(id == 1) {
         let (number, tuple) = leaf?;
         page.add_or_replace_spgist(tuple, number)?;
     }

@@ -3,10 +3,13 @@
 //! Every tuple begins with a word whose lowest two bits are its state; of leaf and dead tuples the rest is the size.
 
 use units::PAGE_BYTES;
+use wal::data::Numbers;
+use wal::data::spgist::{DEAD_BYTES, Downlink, INNER_HEADER_BYTES, SIZE_SHIFT, State};
 
 use crate::bufpage::PageMut;
-use crate::fault::{Applied, Fault, slice_at, u8_at, u16_at, u16s_at, u32_at};
+use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};
 use crate::heap_tuple::TupleId;
+use crate::numbers::ItemNumbers;
 
 /// `sizeof(SpGistPageOpaqueData)`, and what stands in it.
 const OPAQUE_BYTES: usize = 8;
@@ -20,22 +23,15 @@ const META: u16 = 1 << 0;
 const LEAF: u16 = 1 << 2;
 const NULLS: u16 = 1 << 3;
 
-/// `MaxIndexTuplesPerPage`: no more items are deleted from a page at once.
-const ITEMS_MAX: usize = 408;
-
 const STATE_MASK: u32 = 3;
-const SIZE_SHIFT: u32 = 2;
-/// `SGDTSIZE`, which no leaf tuple is shorter than either, and what stands in a leaf tuple or a dead one.
-const DEAD_BYTES: usize = 16;
+/// What stands in a leaf tuple or a dead one.
 const CHAIN_AT: usize = 4;
 const POINTER_AT: usize = 6;
 const TRANSACTION_AT: usize = 12;
 /// `SGLT_GET_NEXTOFFSET`; the two bits above are flags.
 const CHAIN_MASK: u16 = 0x3FFF;
 
-/// `SGITHDRSZ`, and what stands in an inner tuple: in its first word the number of nodes and the size of the prefix.
-const INNER_HEADER_BYTES: usize = 8;
-const INNER_SIZE_AT: usize = 4;
+/// The first word of an inner tuple has the number of nodes and the size of the prefix.
 const NODES_SHIFT: u32 = 3;
 const NODES_MASK: u32 = 0x1FFF;
 const PREFIX_SHIFT: u32 = 16;
@@ -84,24 +80,6 @@ impl DeadTuple {
         tuple[TRANSACTION_AT..].copy_from_slice(&transaction.to_le_bytes());
         tuple
     }
-}
-
-/// The leaf tuple at the head of `bytes`, as long as it says it is.
-pub(crate) fn leaf_tuple_at_head(bytes: &[u8]) -> Result<&[u8], Fault> {
-    let size = (u32_at(bytes, 0)? >> SIZE_SHIFT) as usize;
-    if size < DEAD_BYTES {
-        return Err(SHORT);
-    }
-    slice_at(bytes, 0, size).map_err(|_| SHORT)
-}
-
-/// The inner tuple at the head of `bytes`, as long as it says it is.
-pub(crate) fn inner_tuple_at_head(bytes: &[u8]) -> Result<&[u8], Fault> {
-    let size = usize::from(u16_at(bytes, INNER_SIZE_AT)?);
-    if size < INNER_HEADER_BYTES {
-        return Err(SHORT);
-    }
-    slice_at(bytes, 0, size).map_err(|_| SHORT)
 }
 
 /// Where in an inner tuple this node begins: `SGITITERATE`.
@@ -195,19 +173,12 @@ impl PageMut<'_> {
         rest: DeadTuple,
         state: State,
     ) -> Applied {
-        let mut sorted = [0; ITEMS_MAX];
-        let mut count = 0;
-        for number in numbers.iter() {
-            let place = sorted.get_mut(count);
-            *place.ok_or(Fault::Mismatch("more items become dead than fit a page"))? = number;
-            count += 1;
-        }
-        let sorted = &mut sorted[..count];
-        sorted.sort_unstable();
+        let mut sorted = ItemNumbers::of(numbers.iter())?;
+        sorted.sort();
         self.spgist_opaque(0)?;
-        self.delete_index_tuples(sorted)?;
+        self.delete_index_tuples(&sorted)?;
         let first_number = numbers.iter().next();
-        for number in sorted {
+        for number in sorted.iter() {
             let dead = if first_number == Some(*number) { first } else { rest };
             self.add_item(&dead.tuple(state), *number, false)?;
             self.count_dead(dead, 1)?;
@@ -217,15 +188,8 @@ impl PageMut<'_> {
 
     /// `PageIndexMultiDelete` of numbers that rise.
     pub(crate) fn delete_spgist(&mut self, numbers: impl Iterator<Item = u16>) -> Applied {
-        let mut gone = [0; ITEMS_MAX];
-        let mut count = 0;
-        for number in numbers {
-            let place = gone.get_mut(count);
-            *place.ok_or(Fault::Mismatch("more items are deleted than fit a page"))? = number;
-            count += 1;
-        }
         self.spgist_opaque(0)?;
-        self.delete_index_tuples(&gone[..count])
+        self.delete_index_tuples(&ItemNumbers::of(numbers)?)
     }
 
     /// A redirection that nobody follows any more becomes a placeholder; which transaction made it stays.
@@ -276,65 +240,5 @@ pub(crate) fn mask_last_used(page: &mut PageMut<'_>) {
     let is_meta = page.spgist_opaque(0).is_ok_and(|at| page.u16(at) & META != 0);
     if is_meta {
         page.bytes_mut()[LAST_USED].fill(0);
-    }
-}
-
-/// `spgxlogState`: what dead tuples say of who made them.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct State {
-    /// The transaction that leaves redirections behind.
-    pub(crate) transaction: u32,
-    /// The index is being built: nobody can follow a redirection yet, so there are none.
-    pub(crate) is_build: bool,
-}
-
-impl State {
-    pub(crate) fn decode(data: &[u8], at: usize) -> Result<State, Fault> {
-        Ok(State {
-            transaction: u32_at(data, at)?,
-            is_build: is_set(data, at + 4)?,
-        })
-    }
-}
-
-pub(crate) fn is_set(data: &[u8], at: usize) -> Result<bool, Fault> {
-    Ok(u8_at(data, at)? != 0)
-}
-
-/// Item numbers of a record, one behind the other.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Numbers<'a>(&'a [u8]);
-
-impl<'a> Numbers<'a> {
-    /// `count` numbers at the head of `rest`, which is left behind them.
-    pub(crate) fn take(rest: &mut &'a [u8], count: usize) -> Result<Numbers<'a>, Fault> {
-        let taken = slice_at(rest, 0, 2 * count)?;
-        *rest = &rest[taken.len()..];
-        Ok(Numbers(taken))
-    }
-
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = u16> + Clone + 'a {
-        u16s_at(self.0, 0, self.0.len() / 2).into_iter().flatten()
-    }
-
-    pub(crate) fn last(&self) -> Result<u16, Fault> {
-        let last = self.iter().next_back();
-        last.ok_or(Fault::Mismatch("the record names no item"))
-    }
-}
-
-/// Where the link to something lies: a node of an inner tuple.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Downlink {
-    pub(crate) number: u16,
-    pub(crate) node: u16,
-}
-
-impl Downlink {
-    pub(crate) fn decode(data: &[u8], at: usize) -> Result<Downlink, Fault> {
-        Ok(Downlink {
-            number: u16_at(data, at)?,
-            node: u16_at(data, at + 2)?,
-        })
     }
 }

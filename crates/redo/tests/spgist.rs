@@ -313,7 +313,7 @@ fn what_does_not_fit_the_page_is_refused() {
         &spgist(ADD_LEAF, 1, &[&added, &leaf(1)[..20]]),
         0,
         &leaves(1),
-        "shorter than it says",
+        "too short",
     );
     refused(
         &spgist(MOVE_LEAFS, 1, &[&moved(false)[..3]]),

@@ -1,7 +1,12 @@
-//! The main data of the records of tables and indexes, as named types.
+//! The records of tables and indexes as named types: their main data, and what they carry for each block.
 //!
 //! Each module has the operations of one resource manager, and says where each field stands in PostgreSQL 15. What finds the pages
 //! that a record touches, and redo, read the fields by name. A number is that of a line pointer, from 1 on.
+
+#![allow(
+    missing_docs,
+    reason = "a field is named for what it is, and its record says the rest"
+)]
 
 pub mod brin;
 pub mod btree;
@@ -9,10 +14,52 @@ pub mod gin;
 pub mod gist;
 pub mod hash;
 pub mod heap;
+pub mod other;
+pub mod spgist;
 
-/// The main data ends before a field of its record.
+/// A record ends before one of its fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TooShort;
+
+/// Numbers of 16 bits, one behind the other.
+#[derive(Clone, Copy, Debug)]
+pub struct Numbers<'a>(&'a [[u8; 2]]);
+
+impl<'a> Numbers<'a> {
+    /// All that `bytes` has.
+    #[inline]
+    pub fn all(bytes: &'a [u8]) -> Numbers<'a> {
+        Numbers(bytes.as_chunks().0)
+    }
+
+    /// Takes `count` of them off the head of `rest`.
+    #[inline]
+    pub fn take(rest: &mut &'a [u8], count: impl Into<usize>) -> Result<Numbers<'a>, TooShort> {
+        take(rest, 2 * count.into()).map(Numbers::all)
+    }
+
+    #[inline]
+    pub fn iter(self) -> impl DoubleEndedIterator<Item = u16> + ExactSizeIterator + Clone + 'a {
+        self.0.iter().copied().map(u16::from_le_bytes)
+    }
+
+    /// Two at a time.
+    #[inline]
+    pub fn pairs(self) -> impl Iterator<Item = [u16; 2]> + 'a {
+        self.0.as_chunks().0.iter().map(|pair| pair.map(u16::from_le_bytes))
+    }
+}
+
+/// Takes `count` bytes off the head of `rest`.
+#[inline]
+fn take<'a>(rest: &mut &'a [u8], count: usize) -> Result<&'a [u8], TooShort> {
+    rest.split_off(..count).ok_or(TooShort)
+}
+
+#[inline]
+fn take_u16(rest: &mut &[u8]) -> Result<u16, TooShort> {
+    Data(take(rest, 2)?).u16(0)
+}
 
 /// Little-endian fields by their offsets.
 #[derive(Clone, Copy)]

@@ -49,5 +49,5 @@ pub use status_page::{
     status_page, transaction_status_page,
 };
 pub use stream::{RECORD_BYTES_MAX, Record, StreamDecoder, StreamError};
-pub use touches::{MapTruncation, cleared_visibility, touches, visibility_page};
+pub use touches::{MapTruncation, Truncation, cleared_visibility, touches, visibility_page};
 pub use transaction::{Prepare, TransactionEnd};

@@ -1,6 +1,6 @@
 //! The engine's counters as of the end of a record.
 //!
-//! Whoever knows the marks at a place in the log can make the checkpoint that PostgreSQL would write if it were shut
+//! An instance that knows the marks at a place in the log can make the checkpoint that PostgreSQL would write if it were shut
 //! down there, and so start an engine there without recovery. They follow the log as PostgreSQL's own redo does, so
 //! they travel with every flush.
 //!

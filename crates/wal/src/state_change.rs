@@ -187,7 +187,7 @@ pub fn state_changes<'a>(record: &DecodedRecord<'a>, changes: &mut Vec<StateChan
     match record.header.resource_manager {
         resource_manager::XLOG => changes.extend(log(record, kind, fields)?),
         resource_manager::TRANSACTION => transaction(record, changes)?,
-        resource_manager::STORAGE => storage(record, kind, fields, changes)?,
+        resource_manager::STORAGE => storage(record, fields, changes)?,
         resource_manager::DATABASE => database(record, fields, changes)?,
         resource_manager::TABLESPACE => changes.push(tablespace(record, fields)?),
         resource_manager::RELATION_MAP => changes.push(relation_map(fields)?),
@@ -317,7 +317,6 @@ fn progress<'a>(origin: u16, remote_lsn: Lsn, force: bool) -> Option<StateChange
 /// `smgr_redo` in `catalog/storage.c`.
 fn storage(
     record: &DecodedRecord<'_>,
-    kind: Kind,
     mut fields: Fields<'_>,
     changes: &mut Vec<StateChange<'_>>,
 ) -> Result<(), RecordError> {
@@ -333,7 +332,7 @@ fn storage(
             });
         }
         SMGR_TRUNCATE => {
-            let truncation = Truncation::decode(record, kind)?;
+            let truncation = Truncation::decode(record)?;
             // Redo makes the main fork if it is missing, even if only the maps are truncated.
             changes.push(StateChange::ForkCreated {
                 fork: truncation.relation.fork(fork::MAIN),

@@ -176,11 +176,6 @@ impl StreamDecoder {
         self.last_page.up_to_record_end()
     }
 
-    /// Bytes that were pushed and belong to no yielded record yet.
-    pub fn pending_bytes(&self) -> usize {
-        self.input.len() + self.assembled.len()
-    }
-
     /// The next whole record, or `None` until more is pushed. An error is final: every later call returns it again.
     pub fn next_record(&mut self) -> Result<Option<Record>, StreamError> {
         if let Some(error) = &self.failure {

@@ -40,7 +40,9 @@ pub fn touches(record: &DecodedRecord<'_>, touches: &mut Vec<Touch>) -> Result<(
     match record.header.resource_manager {
         resource_manager::XLOG => log(record, kind, touches)?,
         resource_manager::TRANSACTION => transaction_end(record, touches)?,
-        resource_manager::STORAGE => storage(record, kind, touches)?,
+        resource_manager::STORAGE => storage(record, touches)?,
+        // Their other operation takes away old pages, which no reader asks for again.
+        resource_manager::CLOG | resource_manager::COMMIT_TIMESTAMP if record.operation() != 0 => {}
         resource_manager::CLOG => zeroed_page(record, kind, RelationKey::TRANSACTION_STATUS, touches)?,
         resource_manager::COMMIT_TIMESTAMP => zeroed_page(record, kind, RelationKey::COMMIT_TIMESTAMPS, touches)?,
         resource_manager::DATABASE => database(record, kind, touches)?,
@@ -131,23 +133,27 @@ impl MapTruncation {
 }
 
 /// `xl_smgr_truncate`: what becomes of the three forks.
-pub(crate) struct Truncation {
+pub struct Truncation {
+    /// Blocks that are left of the relation.
+    pub blocks: u32,
     pub(crate) main: Option<(ForkKey, u32)>,
     pub(crate) maps: [Option<MapTruncation>; 2],
     pub(crate) relation: RelationKey,
 }
 
 impl Truncation {
-    pub(crate) fn decode(record: &DecodedRecord<'_>, kind: Kind) -> Result<Truncation, RecordError> {
+    /// Of a record that truncates a relation.
+    pub fn decode(record: &DecodedRecord<'_>) -> Result<Truncation, RecordError> {
         const MAIN: u32 = 1;
         const VISIBILITY: u32 = 2;
         const FREE_SPACE: u32 = 4;
-        let mut fields = Fields::new(kind, record.data);
+        let mut fields = Fields::new(record.kind()?, record.data);
         let blocks = fields.u32("number of blocks")?;
         let relation = fields.relation()?;
         let flags = fields.u32("flags")?;
         let of = |flag: u32| flags & flag != 0;
         Ok(Truncation {
+            blocks,
             main: of(MAIN).then(|| (relation.fork(fork::MAIN), blocks)),
             maps: [
                 of(FREE_SPACE).then(|| MapTruncation::of_free_space(relation, blocks)),
@@ -164,6 +170,7 @@ pub(crate) const SMGR_CREATE: u8 = 0x10;
 pub(crate) const SMGR_TRUNCATE: u8 = 0x20;
 pub(crate) const DATABASE_DROP: u8 = 0x20;
 
+/// Appends a page, unless the touches from `first` on have it.
 fn page(touches: &mut Vec<Touch>, first: usize, key: PageKey, from_nothing: bool) {
     let named = |touch: &Touch| matches!(touch, Touch::Page { key: known, .. } if *known == key);
     if !touches[first..].iter().any(named) {
@@ -214,12 +221,7 @@ fn transaction_end(record: &DecodedRecord<'_>, touches: &mut Vec<Touch>) -> Resu
 
 fn status_pages(end: &TransactionEnd<'_>, page_of: fn(u32) -> PageKey, touches: &mut Vec<Touch>) {
     let own = page_of(end.transaction);
-    let mut push = |key| {
-        touches.push(Touch::Page {
-            key,
-            from_nothing: false,
-        })
-    };
+    let mut push = |key| page(touches, touches.len(), key, false);
     push(own);
     // Nearly always the subtransactions stand on the same page: no set is made then.
     let others = end.subtransactions().map(page_of).filter(|key| *key != own);
@@ -231,20 +233,17 @@ fn status_pages(end: &TransactionEnd<'_>, page_of: fn(u32) -> PageKey, touches: 
     }
 }
 
-fn storage(record: &DecodedRecord<'_>, kind: Kind, touches: &mut Vec<Touch>) -> Result<(), RecordError> {
+fn storage(record: &DecodedRecord<'_>, touches: &mut Vec<Touch>) -> Result<(), RecordError> {
     if record.operation() != SMGR_TRUNCATE {
         return Ok(());
     }
-    let truncation = Truncation::decode(record, kind)?;
+    let truncation = Truncation::decode(record)?;
     if let Some((fork, from_block)) = truncation.main {
         touches.push(Touch::Truncate { fork, from_block });
     }
     for map in truncation.maps.into_iter().flatten() {
         if let Some(key) = map.tail() {
-            touches.push(Touch::Page {
-                key,
-                from_nothing: false,
-            });
+            page(touches, touches.len(), key, false);
         }
         touches.push(Touch::Truncate {
             fork: map.map,
@@ -254,21 +253,15 @@ fn storage(record: &DecodedRecord<'_>, kind: Kind, touches: &mut Vec<Touch>) -> 
     Ok(())
 }
 
-/// `CLOG_ZEROPAGE` and `COMMIT_TS_ZEROPAGE`; the other operation of both takes away old pages, which is
-/// [`crate::StateChange`]'s business: nobody reads them again.
+/// `CLOG_ZEROPAGE` and its like.
 fn zeroed_page(
     record: &DecodedRecord<'_>,
     kind: Kind,
     array: RelationKey,
     touches: &mut Vec<Touch>,
 ) -> Result<(), RecordError> {
-    if record.operation() == 0 {
-        let number = Fields::new(kind, record.data).u32("page number")?;
-        touches.push(Touch::Page {
-            key: status_page(array, number),
-            from_nothing: true,
-        });
-    }
+    let number = Fields::new(kind, record.data).u32("page number")?;
+    page(touches, touches.len(), status_page(array, number), true);
     Ok(())
 }
 
@@ -286,24 +279,13 @@ fn database(record: &DecodedRecord<'_>, kind: Kind, touches: &mut Vec<Touch>) ->
 fn multixact(record: &DecodedRecord<'_>, kind: Kind, touches: &mut Vec<Touch>) -> Result<(), RecordError> {
     match record.operation() {
         0x00 => return zeroed_page(record, kind, RelationKey::MULTIXACT_OFFSETS, touches),
-        0x10 => {
-            let number = Fields::new(kind, record.data).u32("page number")?;
-            touches.push(Touch::Page {
-                key: status_page(RelationKey::MULTIXACT_MEMBERS, number),
-                from_nothing: true,
-            });
-        }
+        0x10 => return zeroed_page(record, kind, RelationKey::MULTIXACT_MEMBERS, touches),
         _ => {}
     }
     let Some(creation) = MultixactCreation::of(record)? else {
         return Ok(());
     };
-    let mut push = |key| {
-        touches.push(Touch::Page {
-            key,
-            from_nothing: false,
-        })
-    };
+    let mut push = |key| page(touches, touches.len(), key, false);
     // RecordNewMultiXact also writes where the members of the next multixact begin, maybe on the next page.
     let own = multixact_offset_page(creation.multixact);
     let next = multixact_offset_page(next_multixact(creation.multixact));

@@ -1,10 +1,5 @@
 //! The records of block range indexes: `access/brin_xlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
 use super::{Data, TooShort};
 use crate::record::DecodedRecord;
 

@@ -1,11 +1,6 @@
 //! The records of btrees: `access/nbtxlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
-use super::{Data, TooShort};
+use super::{Data, Numbers, TooShort, take_u16};
 use crate::record::DecodedRecord;
 
 #[derive(Clone, Copy, Debug)]
@@ -126,4 +121,37 @@ impl BtreeRecord {
             _ => Self::Other,
         })
     }
+}
+
+/// Block 0 of [`BtreeRecord::InsertIntoPosting`].
+#[derive(Clone, Copy, Debug)]
+pub struct PostingInsertion<'a> {
+    pub place: u16,
+    pub tuple: &'a [u8],
+}
+
+impl<'a> PostingInsertion<'a> {
+    pub fn decode(mut tuple: &'a [u8]) -> Result<Self, TooShort> {
+        take_u16(&mut tuple).map(|place| Self { place, tuple })
+    }
+}
+
+/// `xl_btree_metadata`.
+#[derive(Clone, Copy, Debug)]
+pub struct Metadata<'a> {
+    /// The version, the root and the fast root with their levels, and the count of deleted pages, as the metapage has them.
+    pub head: &'a [u8; 24],
+    pub all_equal_image: u8,
+}
+
+impl<'a> Metadata<'a> {
+    pub fn decode(block: &'a [u8]) -> Result<Self, TooShort> {
+        let (head, all_equal_image) = (Data(block).array(0)?, Data(block).u8(24)?);
+        Ok(Self { head, all_equal_image })
+    }
+}
+
+/// `xl_btree_update`: takes off `rest` the places in one posting list whose rows go.
+pub fn take_deleted_places<'a>(rest: &mut &'a [u8]) -> Result<Numbers<'a>, TooShort> {
+    take_u16(rest).and_then(|count| Numbers::take(rest, count))
 }

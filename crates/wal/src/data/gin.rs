@@ -1,10 +1,5 @@
 //! The records of inverted indexes: `access/ginxlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
 use super::{Data, TooShort};
 use crate::record::DecodedRecord;
 
@@ -94,6 +89,39 @@ impl<'a> GinRecord<'a> {
             },
             0x90 => Self::VacuumDataLeaf,
             _ => Self::Other,
+        })
+    }
+}
+
+/// `ginxlogInsertDataInternal`: block 0 of an insertion into an inner page of a posting tree.
+#[derive(Clone, Copy, Debug)]
+pub struct NewPostingItem<'a> {
+    pub number: u16,
+    pub item: &'a [u8; 10],
+}
+
+impl<'a> NewPostingItem<'a> {
+    pub fn decode(block: &'a [u8]) -> Result<Self, TooShort> {
+        let (number, item) = (Data(block).u16(0)?, Data(block).array(2)?);
+        Ok(Self { number, item })
+    }
+}
+
+/// `ginxlogInsertEntry`: block 0 of an insertion into the entry tree.
+#[derive(Clone, Copy, Debug)]
+pub struct NewEntry<'a> {
+    pub number: u16,
+    pub replaces: bool,
+    pub tuple: &'a [u8],
+}
+
+impl<'a> NewEntry<'a> {
+    pub fn decode(block: &'a [u8]) -> Result<Self, TooShort> {
+        let data = Data(block);
+        Ok(Self {
+            number: data.u16(0)?,
+            replaces: data.bool(2)?,
+            tuple: data.rest(4)?,
         })
     }
 }

@@ -1,10 +1,5 @@
 //! The records of GiST indexes: `access/gistxlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
 use super::{Data, TooShort};
 use crate::record::DecodedRecord;
 
@@ -66,5 +61,19 @@ impl<'a> GistRecord<'a> {
             },
             _ => Self::Other,
         })
+    }
+}
+
+/// What a [`Split`] carries for each of its pages.
+#[derive(Clone, Copy, Debug)]
+pub struct SplitPage<'a> {
+    pub count: u32,
+    pub tuples: &'a [u8],
+}
+
+impl<'a> SplitPage<'a> {
+    pub fn decode(block: &'a [u8]) -> Result<Self, TooShort> {
+        let (count, tuples) = (Data(block).u32(0)?, Data(block).rest(4)?);
+        Ok(Self { count, tuples })
     }
 }

@@ -1,11 +1,6 @@
 //! The records of hash indexes: `access/hash_xlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
-use super::{Data, TooShort};
+use super::{Data, TooShort, take};
 use crate::record::DecodedRecord;
 
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +122,30 @@ impl<'a> HashRecord<'a> {
                 numbers: data.rest(8)?,
             },
             _ => Self::Other,
+        })
+    }
+}
+
+/// The one number that a block carries: an overflow page its bucket, a bitmap its bit, the metapage the first free page.
+pub fn carried_number(block: &[u8]) -> Result<u32, TooShort> {
+    Data(block).u32(0)
+}
+
+/// What [`BeginSplit`] carries for the metapage.
+#[derive(Clone, Copy, Debug)]
+pub struct SplitMeta {
+    /// The low one and the high one.
+    pub masks: Option<(u32, u32)>,
+    /// With the count of overflow pages before it.
+    pub split_point: Option<(u32, u32)>,
+}
+
+impl SplitMeta {
+    pub fn decode(split: BeginSplit, mut block: &[u8]) -> Result<Self, TooShort> {
+        let mut pair = || take(&mut block, 8).and_then(|two| Ok((Data(two).u32(0)?, Data(two).u32(4)?)));
+        Ok(Self {
+            masks: split.changes_masks.then(&mut pair).transpose()?,
+            split_point: split.changes_split_point.then(pair).transpose()?,
         })
     }
 }

@@ -1,11 +1,6 @@
 //! The records of tables: `access/heapam_xlog.h`.
 
-#![allow(
-    missing_docs,
-    reason = "a field is named for what it is, and its record says the rest"
-)]
-
-use super::{Data, TooShort};
+use super::{Data, Numbers, TooShort, take, take_u16};
 use crate::record::DecodedRecord;
 use crate::resource_manager::{HEAP, HEAP2};
 
@@ -94,7 +89,7 @@ pub struct MultiInsert<'a> {
     pub clears_all_visible: bool,
     pub sets_all_frozen: bool,
     pub count: u16,
-    pub numbers: &'a [u8],
+    pub numbers: Numbers<'a>,
 }
 
 impl<'a> HeapRecord<'a> {
@@ -146,9 +141,89 @@ impl<'a> HeapRecord<'a> {
                 clears_all_visible: data.bit(0, 0)?,
                 sets_all_frozen: data.bit(0, 5)?,
                 count: data.u16(2)?,
-                numbers: data.rest(4)?,
+                numbers: Numbers::all(data.rest(4)?),
             }),
             _ => Self::Other,
+        })
+    }
+}
+
+/// A row as a record brings it: `xl_heap_header`, and what follows the header's fixed part.
+#[derive(Clone, Copy, Debug)]
+pub struct NewRow<'a> {
+    pub infomask2: u16,
+    pub infomask: u16,
+    pub header_bytes: u8,
+    pub data: &'a [u8],
+}
+
+impl<'a> NewRow<'a> {
+    const FIXED_BYTES: usize = 5;
+
+    #[inline]
+    pub fn decode(block: &'a [u8]) -> Result<Self, TooShort> {
+        let data = Data(block);
+        Ok(Self {
+            infomask2: data.u16(0)?,
+            infomask: data.u16(2)?,
+            header_bytes: data.u8(4)?,
+            data: data.rest(Self::FIXED_BYTES)?,
+        })
+    }
+
+    /// `xl_multi_insert_tuple`: takes the next of several rows off `rest`, with the byte that aligns the one behind it.
+    #[inline]
+    pub fn take(rest: &mut &'a [u8]) -> Result<Self, TooShort> {
+        let bytes = Self::FIXED_BYTES + usize::from(take_u16(rest)?);
+        let row = Self::decode(take(rest, bytes)?)?;
+        if 1 < rest.len() {
+            take(rest, bytes % 2)?;
+        }
+        Ok(row)
+    }
+}
+
+/// An update's new version, but for the bytes at either end that it shares with the old one.
+#[derive(Clone, Copy, Debug)]
+pub struct NewVersion<'a> {
+    pub prefix: usize,
+    pub suffix: usize,
+    pub row: NewRow<'a>,
+}
+
+impl<'a> NewVersion<'a> {
+    #[inline]
+    pub fn decode(update: &Update, mut block: &'a [u8]) -> Result<Self, TooShort> {
+        let mut shared = |is_shared| if is_shared { take_u16(&mut block) } else { Ok(0) };
+        Ok(Self {
+            prefix: shared(update.shares_prefix)?.into(),
+            suffix: shared(update.shares_suffix)?.into(),
+            row: NewRow::decode(block)?,
+        })
+    }
+}
+
+/// `xl_heap_freeze_tuple`: what becomes of one row's header.
+#[derive(Clone, Copy, Debug)]
+pub struct FrozenRow {
+    pub xmax: u32,
+    pub number: u16,
+    pub infomask2: u16,
+    pub infomask: u16,
+    pub freezes_xvac: bool,
+    pub clears_xvac: bool,
+}
+
+impl FrozenRow {
+    pub fn take(rest: &mut &[u8]) -> Result<Self, TooShort> {
+        let data = Data(take(rest, 12)?);
+        Ok(Self {
+            xmax: data.u32(0)?,
+            number: data.u16(4)?,
+            infomask2: data.u16(6)?,
+            infomask: data.u16(8)?,
+            freezes_xvac: data.bit(10, 1)?,
+            clears_xvac: data.bit(10, 2)?,
         })
     }
 }
