@@ -69,9 +69,10 @@ impl Server {
     }
 
     /// Starts a cluster; in compare mode, it ends itself when a page differs from the one that files would have.
-    pub fn cluster(in_compare_mode: bool) -> Result<Server> {
+    pub fn cluster(in_compare_mode: bool, has_default_cache: bool) -> Result<Server> {
         let mut settings = SETTINGS.to_vec();
         settings.push(OVERLAY);
+        settings.extend(has_default_cache.then_some("borealis.cache_size="));
         if in_compare_mode {
             settings.push("borealis.compare=on");
         }

@@ -18,6 +18,9 @@ struct Arguments {
     /// The cluster compares every page it reads with what stock PostgreSQL would have in its file, and panics if they differ.
     #[arg(long)]
     compare: bool,
+    /// The cluster's page cache has its default size, not its smallest.
+    #[arg(long)]
+    default_cache: bool,
     /// Only the suites of these names: `regress`, `isolation`, or a module of contrib.
     suites: Vec<String>,
 }
@@ -44,7 +47,7 @@ fn main() -> Result<()> {
     println!("on stock PostgreSQL:");
     let stock = run_all(&suites, &Server::stock(), work)?;
     println!("on a cluster:");
-    let server = Server::cluster(arguments.compare)?;
+    let server = Server::cluster(arguments.compare, arguments.default_cache)?;
     let cluster = run_all(&suites, &server, work)?;
     let survival = server.survives();
     let mut comparison = Comparison::default();
