@@ -36,13 +36,13 @@ pub(crate) fn frames(data: &[u8]) {
 /// Everything that a frame may be taken for.
 fn read(frame: Frame) {
     if let Ok(hello) = frame::decode_hello(frame.clone()) {
-        reads_back(&hello, frame::encode_hello(&hello), frame::decode_hello);
+        reads_back(&hello, frame::encode_greeting(&hello), frame::decode_hello);
     }
     if let Ok(answer) = frame::decode_hello_answer(frame.clone()) {
-        reads_back(&answer, frame::encode_hello_answer(&answer), frame::decode_hello_answer);
+        reads_back(&answer, frame::encode_greeting(&answer), frame::decode_hello_answer);
     }
     if let Ok(proof) = frame::decode_hello_proof(frame.clone()) {
-        reads_back(&proof, frame::encode_hello_proof(&proof), frame::decode_hello_proof);
+        reads_back(&proof, frame::encode_greeting(&proof), frame::decode_hello_proof);
     }
     if let Ok(request) = frame::decode_request(frame.clone()) {
         let encoded = frame::encode_request(request.0, &request.1);

@@ -11,8 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::frame::{
     self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX, PROTOCOL_VERSION, READ_BYTES_MIN, decode_hello, decode_hello_answer,
-    decode_hello_proof, decode_response, encode_hello, encode_hello_answer, encode_hello_proof, encode_request,
-    take_frame,
+    decode_hello_proof, decode_response, encode_greeting, encode_request, take_frame,
 };
 use wire_format::message::{Hello, HelloAnswer, HelloProof};
 use wire_format::{CodecError, Request, Response};
@@ -50,7 +49,7 @@ pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Str
         nonce,
         name: ours.name.clone(),
     };
-    say(stream, encode_hello(&hello)).await?;
+    say(stream, encode_greeting(&hello)).await?;
     let (name, node_nonce, proof) = match answer(stream).await? {
         HelloAnswer::Proof { nonce, name, proof } => (name, nonce, proof),
         HelloAnswer::Refused { reason } if reason.ends_with(ONE_BUILD) => return Err(refused(reason)),
@@ -76,7 +75,7 @@ pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Str
         ));
     }
     let proof = meeting.proof(&ours.secret, Side::Caller);
-    say(stream, encode_hello_proof(&HelloProof { proof })).await?;
+    say(stream, encode_greeting(&HelloProof { proof })).await?;
     match answer(stream).await? {
         HelloAnswer::Welcome => Ok(name),
         HelloAnswer::Refused { reason } => Err(refused(reason)),
@@ -114,7 +113,7 @@ pub async fn meet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Stri
         name: ours.name.clone(),
         proof: meeting.proof(&ours.secret, Side::Node),
     };
-    say(stream, encode_hello_answer(&proved)).await?;
+    say(stream, encode_greeting(&proved)).await?;
     let HelloProof { proof } = decode_hello_proof(hear(stream).await?).map_err(invalid)?;
     if !meeting.is_proved(&ours.secret, Side::Caller, &proof) {
         return Err(refuse(stream, "it does not know this cluster's secret".to_owned()).await);
@@ -124,13 +123,13 @@ pub async fn meet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Stri
 
 /// Lets a caller in that has proved who it is.
 pub async fn admit(stream: &mut TcpStream) -> io::Result<()> {
-    say(stream, encode_hello_answer(&HelloAnswer::Welcome)).await
+    say(stream, encode_greeting(&HelloAnswer::Welcome)).await
 }
 
 /// Tells a caller why it is not let in. Gives the error that the connection ends with.
 pub async fn refuse(stream: &mut TcpStream, reason: String) -> io::Error {
     let answer = HelloAnswer::Refused { reason: reason.clone() };
-    match say(stream, encode_hello_answer(&answer)).await {
+    match say(stream, encode_greeting(&answer)).await {
         Ok(()) => refused(reason),
         Err(error) => error,
     }
@@ -149,7 +148,7 @@ async fn say(stream: &mut TcpStream, frame: [Bytes; 2]) -> io::Result<()> {
     Ok(())
 }
 
-/// The next frame of the greeting. Whoever says it may be a stranger: it is short, and nothing follows it unasked.
+/// The next frame of the greeting. The other side may be a stranger: it is short, and nothing follows it unasked.
 async fn hear(stream: &mut TcpStream) -> io::Result<Frame> {
     let mut buffer = BytesMut::with_capacity(HELLO_BYTES_MAX);
     loop {
@@ -166,7 +165,7 @@ async fn hear(stream: &mut TcpStream) -> io::Result<Frame> {
     }
 }
 
-/// What the node answers, fit for a log whoever it is.
+/// What the node answers, fit for a log even if it is a stranger.
 async fn answer(stream: &mut TcpStream) -> io::Result<HelloAnswer> {
     Ok(match decode_hello_answer(hear(stream).await?).map_err(invalid)? {
         HelloAnswer::Refused { reason } => HelloAnswer::Refused {

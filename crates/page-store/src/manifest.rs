@@ -7,6 +7,7 @@ use bytes::Bytes;
 use io::Disk;
 use units::SegmentId;
 use wire_format::CodecError;
+use wire_format::Element;
 use wire_format::codec::{Reader, Writer};
 
 use crate::loss::Loss;
@@ -110,7 +111,7 @@ impl Manifest {
             return Err(CodecError::Malformed("last layer"));
         }
         for _ in 0..input.count(19, "segments")? {
-            let segment = input.segment()?;
+            let segment = SegmentId::read(&mut input, "segment")?;
             let through_offset = input.varint("offset")?;
             let loss = Loss::from_code(input.u8("loss")?).ok_or(CodecError::Malformed("loss"))?;
             let layers = (0..input.count(1, "layers")?)

@@ -21,8 +21,7 @@ mod state;
 
 pub use chain::Link;
 pub use copy_slots::{CopySlots, SLOTS};
-pub use effect::PartId;
-pub use effect::{Effect, Reach, Read};
+pub use effect::{Effect, PartId, Reach, Read};
 pub use segment::Segment;
 pub use segment::copying::Taken;
 pub use segment::journal::Forgets;

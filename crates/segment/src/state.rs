@@ -1,13 +1,13 @@
-//! What of a segment must survive: a small record in the node's journal, replaced whenever it changes.
+//! What of a segment must survive: a small entry in the node's journal, replaced whenever it changes.
 
 use bytes::Bytes;
 use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Position, SegmentId, SegmentKind, VolumeId};
-use wire_format::CodecError;
 use wire_format::codec::{Reader, Writer};
 use wire_format::message::Member;
+use wire_format::{CodecError, Element, layout};
 
-/// Version of the record.
+/// Version of its layout.
 pub const STATE_VERSION: u8 = 4;
 /// The version before it, which names no engine. The segment writes the current one with its next change.
 const VERSION_WITHOUT_ENGINE: u8 = 3;
@@ -38,9 +38,9 @@ pub struct SegmentState {
     pub members: Vec<Member>,
     /// Complete up to here even without the batches that the journal holds.
     pub complete: Position,
-    /// The highest durable position announced, as of the last time this record was written, or above.
+    /// The highest durable position announced, as of the last time this state was written, or above.
     pub durable: Position,
-    /// The announced floor, as of the last time this record was written, or above.
+    /// The announced floor, as of the last time this state was written, or above.
     pub floor: Position,
     /// Where all six were complete.
     pub all_complete: Position,
@@ -57,70 +57,43 @@ pub struct SegmentState {
     pub reads_from: Position,
 }
 
+layout! {
+    struct SegmentState {
+        volume, engine, group, segment, kind, promised, path, members, complete, durable, floor, all_complete,
+        on_every_full, discarded, copying, copy_from, reads_from,
+    }
+}
+
 impl SegmentState {
     /// Its bytes. The journal adds a checksum.
     pub fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(512);
         out.u8(STATE_VERSION);
-        out.raw(&self.volume.bytes());
-        out.engine(&self.engine);
-        out.varint(u64::from(self.group.raw()));
-        out.raw(&self.segment.bytes());
-        out.kind(self.kind);
-        out.epoch(self.promised);
-        out.path(&self.path);
-        out.members(&self.members);
-        for position in [
-            self.complete,
-            self.durable,
-            self.floor,
-            self.all_complete,
-            self.on_every_full,
-            self.discarded,
-        ] {
-            out.position(position);
-        }
-        out.bool(self.copying);
-        out.members(&self.copy_from);
-        out.position(self.reads_from);
+        self.write(&mut out);
         out.finish()
     }
 
     /// The state in `bytes`.
     pub fn decode(bytes: Bytes) -> Result<SegmentState, StateError> {
         let mut input = Reader::new(bytes);
-        let found = input.u8("state version")?;
-        if found != STATE_VERSION && found != VERSION_WITHOUT_ENGINE {
-            return Err(StateError(CodecError::Version {
-                found,
-                spoken: STATE_VERSION,
-            }));
+        match (input.u8("state version")?, STATE_VERSION) {
+            (STATE_VERSION, _) => {}
+            (VERSION_WITHOUT_ENGINE, _) => input = with_engine(input)?,
+            (found, spoken) => return Err(CodecError::Version { found, spoken }.into()),
         }
-        let state = SegmentState {
-            volume: VolumeId::from_bytes(input.array("volume")?),
-            engine: match found {
-                VERSION_WITHOUT_ENGINE => EngineId::POSTGRESQL_15,
-                _ => input.engine()?,
-            },
-            group: GroupId::from_raw(input.u32("group")?),
-            segment: input.segment()?,
-            kind: input.kind()?,
-            promised: input.epoch("promise")?,
-            path: input.path()?,
-            members: input.members()?,
-            complete: input.position("complete position")?,
-            durable: input.position("durable position")?,
-            floor: input.position("floor")?,
-            all_complete: input.position("complete position")?,
-            on_every_full: input.position("complete position")?,
-            discarded: input.position("end of what is gone")?,
-            copying: input.bool("copying")?,
-            copy_from: input.members()?,
-            reads_from: input.position("first read point")?,
-        };
+        let state = SegmentState::read(&mut input, "state")?;
         input.finish()?;
         Ok(state)
     }
+}
+
+/// A state that names no engine is PostgreSQL's.
+fn with_engine(mut input: Reader) -> Result<Reader, CodecError> {
+    let mut out = Writer::default();
+    VolumeId::read(&mut input, "volume")?.write(&mut out);
+    EngineId::POSTGRESQL_15.write(&mut out);
+    out.raw(&input.take(input.remaining(), "state")?);
+    Ok(Reader::new(out.finish()))
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use units::{GroupId, Lsn, VolumeId};
 
 use crate::codec::{CodecError, Reader, Writer};
 use crate::sent_page::SentPage;
-use crate::{Batch, CatalogEntry, CatalogKey, Elsewhere, FlushHeader, Item};
+use crate::{Batch, CatalogEntry, CatalogKey, Element, Elsewhere, FlushHeader, Item};
 
 /// Version of the batch format, in flight and in journals.
 pub const BATCH_VERSION: u8 = 1;
@@ -42,11 +42,7 @@ impl Batch {
         if !self.elsewhere.is_empty() {
             encode_elsewhere(&mut out, &self.elsewhere, self.end);
         }
-        out.count(self.items.len());
-        let mut base = self.end;
-        for item in &self.items {
-            base = encode_item(&mut out, item, base);
-        }
+        encode_items(&mut out, &self.items, self.end);
         let checksum = crc32c::crc32c(out.written());
         out.raw(&checksum.to_le_bytes());
         out.finish_to_keep()
@@ -93,14 +89,7 @@ impl Batch {
         } else {
             Vec::new()
         };
-        let count = input.count(2, "items")?;
-        let mut items = Vec::with_capacity(count);
-        let mut base = end;
-        for _ in 0..count {
-            let (item, next) = decode_item(&mut input, base)?;
-            items.push(item);
-            base = next;
-        }
+        let items = decode_items(&mut input, end)?;
         input.finish()?;
         Ok(Batch {
             volume,
@@ -125,95 +114,87 @@ fn item_bytes(item: &Item) -> usize {
 }
 
 fn encode_header(out: &mut Writer, header: &FlushHeader, end: Lsn) {
-    out.count(header.groups.len());
-    header
-        .groups
-        .iter()
-        .for_each(|group| out.varint(u64::from(group.raw())));
+    header.groups.write(out);
     out.lsn_near(header.boundary, end);
     out.varint(header.written_at_us);
     out.bytes(&header.marks);
-    out.count(header.catalog.len());
-    header.catalog.iter().for_each(|entry| encode_entry(out, entry, end));
-    out.count(header.page_flags.len());
-    for (page, flags) in &header.page_flags {
-        out.lsn_near(*page, end);
-        out.varint(u64::from(*flags));
-    }
+    out.list(&header.catalog, |entry, out| encode_entry(out, entry, end));
+    encode_page_flags(out, &header.page_flags, end);
 }
 
 fn decode_header(input: &mut Reader, end: Lsn) -> Result<FlushHeader, CodecError> {
-    let groups = (0..input.count(1, "groups")?)
-        .map(|_| Ok(GroupId::from_raw(input.u32("group")?)))
-        .collect::<Result<_, CodecError>>()?;
-    let boundary = input.lsn_near(end, "boundary")?;
-    let written_at_us = input.varint("time")?;
-    let marks = input.bytes("marks")?;
-    let catalog = (0..input.count(4, "catalog entries")?)
-        .map(|_| decode_entry(input, end))
-        .collect::<Result<_, CodecError>>()?;
-    let page_flags = (0..input.count(2, "page flags")?)
-        .map(|_| Ok((input.lsn_near(end, "page")?, input.u16("page flags")?)))
-        .collect::<Result<_, CodecError>>()?;
     Ok(FlushHeader {
-        groups,
-        boundary,
-        written_at_us,
-        marks,
-        catalog,
-        page_flags,
+        groups: Vec::read(input, "groups")?,
+        boundary: input.lsn_near(end, "boundary")?,
+        written_at_us: input.varint("time")?,
+        marks: input.bytes("marks")?,
+        catalog: input.list("catalog entries", |input| decode_entry(input, end))?,
+        page_flags: decode_page_flags(input, end)?,
     })
 }
 
-fn encode_elsewhere(out: &mut Writer, elsewhere: &[Elsewhere], end: Lsn) {
-    out.count(elsewhere.len());
-    for record in elsewhere {
-        out.lsn_near(record.end, end);
-        out.count(record.touches.len());
-        record.touches.iter().for_each(|at| out.varint(u64::from(*at)));
-    }
+pub(crate) fn encode_page_flags(out: &mut Writer, page_flags: &[(Lsn, u16)], end: Lsn) {
+    out.list(page_flags, |(page, flags), out| {
+        out.lsn_near(*page, end);
+        out.varint(u64::from(*flags));
+    });
 }
 
-/// None or none of a record would not have been written.
+pub(crate) fn decode_page_flags(input: &mut Reader, end: Lsn) -> Result<Vec<(Lsn, u16)>, CodecError> {
+    let of = "page flags";
+    input.list(of, |input| Ok((input.lsn_near(end, of)?, input.u16(of)?)))
+}
+
+fn encode_elsewhere(out: &mut Writer, elsewhere: &[Elsewhere], end: Lsn) {
+    out.list(elsewhere, |record, out| {
+        out.lsn_near(record.end, end);
+        record.touches.write(out);
+    });
+}
+
+/// The writer sends no empty list, neither of records nor of a record's pages.
 fn decode_elsewhere(input: &mut Reader, end: Lsn) -> Result<Vec<Elsewhere>, CodecError> {
-    let malformed = CodecError::Malformed("pages of other groups");
-    let elsewhere: Vec<Elsewhere> = (0..input.count(2, "records of other groups")?)
-        .map(|_| {
-            let end = input.lsn_near(end, "record of other groups")?;
-            let touches: Vec<u32> = (0..input.count(1, "pages of other groups")?)
-                .map(|_| input.u32("page of another group"))
-                .collect::<Result<_, CodecError>>()?;
-            let rise = touches.windows(2).all(|two| two[0] < two[1]);
-            (rise && !touches.is_empty())
-                .then_some(Elsewhere { end, touches })
-                .ok_or(malformed)
-        })
-        .collect::<Result<_, CodecError>>()?;
-    (!elsewhere.is_empty()).then_some(elsewhere).ok_or(malformed)
+    let of = "pages of other groups";
+    let elsewhere = input.list(of, |input| {
+        let (end, touches) = (input.lsn_near(end, of)?, Vec::read(input, of)?);
+        Ok(Elsewhere { end, touches })
+    })?;
+    let rises = |record: &Elsewhere| !record.touches.is_empty() && record.touches.is_sorted_by(|one, next| one < next);
+    let is_sound = !elsewhere.is_empty() && elsewhere.iter().all(rises);
+    is_sound.then_some(elsewhere).ok_or(CodecError::Malformed(of))
 }
 
 /// A catalog entry, its LSN as the distance from `base`.
 pub(crate) fn encode_entry(out: &mut Writer, entry: &CatalogEntry, base: Lsn) {
     out.bytes(&entry.key.encode());
     out.lsn_near(entry.lsn, base);
-    out.bool(entry.value.is_some());
-    if let Some(value) = &entry.value {
-        out.bytes(value);
-    }
+    entry.value.write(out);
 }
 
 pub(crate) fn decode_entry(input: &mut Reader, base: Lsn) -> Result<CatalogEntry, CodecError> {
     let key = CatalogKey::decode(&input.bytes("catalog key")?)?;
     let lsn = input.lsn_near(base, "catalog entry")?;
-    let value = if input.bool("catalog entry")? {
-        Some(input.bytes("catalog value")?)
-    } else {
-        None
-    };
+    let value = Option::read(input, "catalog value")?;
     Ok(CatalogEntry { key, lsn, value })
 }
 
-pub(crate) fn encode_item(out: &mut Writer, item: &Item, base: Lsn) -> Lsn {
+/// The end of each item is its distance from the one before, that of the first from `base`.
+pub(crate) fn encode_items(out: &mut Writer, items: &[Item], mut base: Lsn) {
+    out.list(items, |item, out| base = encode_item(out, item, base));
+}
+
+pub(crate) fn decode_items(input: &mut Reader, mut base: Lsn) -> Result<Vec<Item>, CodecError> {
+    let count = input.count(2, "items")?;
+    let mut items = Vec::with_capacity(count);
+    for _ in 0..count {
+        let (item, end) = decode_item(input, base)?;
+        items.push(item);
+        base = end;
+    }
+    Ok(items)
+}
+
+fn encode_item(out: &mut Writer, item: &Item, base: Lsn) -> Lsn {
     match item {
         Item::Record { end, bytes } => {
             out.varint((bytes.len() as u64) << KIND_BITS | RECORD);
@@ -244,7 +225,7 @@ pub(crate) fn encode_item(out: &mut Writer, item: &Item, base: Lsn) -> Lsn {
     }
 }
 
-pub(crate) fn decode_item(input: &mut Reader, base: Lsn) -> Result<(Item, Lsn), CodecError> {
+fn decode_item(input: &mut Reader, base: Lsn) -> Result<(Item, Lsn), CodecError> {
     let head = input.varint("item")?;
     let length = usize::try_from(head >> KIND_BITS).map_err(|_| CodecError::Malformed("item"))?;
     let end = input.lsn_near(base, "item")?;

@@ -1,8 +1,8 @@
 //! Reading and writing the elements of messages and of small records on disk: bounded, total, without copying the large
 //! parts. `of` names the element in an error.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use units::{Epoch, Lsn, PageKey, RelationKey};
+use bytes::{Buf, Bytes, BytesMut};
+use units::{Epoch, Lsn, PageKey, Position, RelationKey};
 
 /// Bytes that are no message, or one that exceeds a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -37,20 +37,29 @@ pub enum CodecError {
 /// Bytes still to be read. Large parts are taken as slices of the same allocation.
 pub struct Reader {
     bytes: Bytes,
+    /// Of a frame, until an element takes it.
+    pub(crate) attachment: Option<Bytes>,
 }
 
 #[allow(missing_docs, reason = "one function an element, named after it")]
 impl Reader {
+    #[inline]
     pub fn new(bytes: Bytes) -> Reader {
-        Reader { bytes }
+        Reader {
+            bytes,
+            attachment: None,
+        }
     }
 
-    pub fn finish(self) -> Result<(), CodecError> {
-        if self.bytes.is_empty() {
-            Ok(())
-        } else {
-            Err(CodecError::Trailing(self.bytes.len()))
+    pub fn finish(mut self) -> Result<(), CodecError> {
+        match self.bytes.len() + self.take_attachment().len() {
+            0 => Ok(()),
+            left => Err(CodecError::Trailing(left)),
         }
+    }
+
+    pub(crate) fn take_attachment(&mut self) -> Bytes {
+        self.attachment.take().unwrap_or_default()
     }
 
     #[inline]
@@ -166,6 +175,20 @@ impl Reader {
         Ok(Epoch::from_raw(self.varint(of)?))
     }
 
+    #[inline]
+    pub fn position(&mut self, of: &'static str) -> Result<Position, CodecError> {
+        Ok(Position::new(self.epoch(of)?, self.lsn(of)?))
+    }
+
+    /// Elements behind their number. The list grows as they are read, whatever the number says.
+    pub fn list<T>(
+        &mut self,
+        of: &'static str,
+        mut read: impl FnMut(&mut Reader) -> Result<T, CodecError>,
+    ) -> Result<Vec<T>, CodecError> {
+        (0..self.count(1, of)?).map(|_| read(self)).collect()
+    }
+
     /// A position `delta` from `base`, as [`Writer::lsn_near`] writes it.
     pub fn lsn_near(&mut self, base: Lsn, of: &'static str) -> Result<Lsn, CodecError> {
         let zigzag = self.varint(of)?;
@@ -189,6 +212,8 @@ impl Reader {
 #[derive(Default)]
 pub struct Writer {
     bytes: BytesMut,
+    /// What a frame carries behind these bytes, without a copy.
+    pub(crate) attachment: Option<Bytes>,
 }
 
 #[allow(missing_docs, reason = "one function an element, named after it")]
@@ -196,6 +221,7 @@ impl Writer {
     pub fn with_capacity(bytes: usize) -> Writer {
         Writer {
             bytes: BytesMut::with_capacity(bytes),
+            attachment: None,
         }
     }
 
@@ -215,12 +241,12 @@ impl Writer {
 
     #[inline]
     pub fn raw(&mut self, bytes: &[u8]) {
-        self.bytes.put_slice(bytes);
+        self.bytes.extend_from_slice(bytes);
     }
 
     #[inline]
     pub fn u8(&mut self, value: u8) {
-        self.bytes.put_u8(value);
+        self.raw(&[value]);
     }
 
     pub fn bool(&mut self, value: bool) {
@@ -230,10 +256,10 @@ impl Writer {
     #[inline]
     pub fn varint(&mut self, mut value: u64) {
         while 0x80 <= value {
-            self.bytes.put_u8(value as u8 | 0x80);
+            self.u8(value as u8 | 0x80);
             value >>= 7;
         }
-        self.bytes.put_u8(value as u8);
+        self.u8(value as u8);
     }
 
     #[inline]
@@ -255,6 +281,21 @@ impl Writer {
     #[inline]
     pub fn epoch(&mut self, epoch: Epoch) {
         self.varint(epoch.raw());
+    }
+
+    #[inline]
+    pub fn position(&mut self, position: Position) {
+        self.epoch(position.epoch);
+        self.lsn(position.lsn);
+    }
+
+    pub fn list<T>(&mut self, elements: &[T], mut write: impl FnMut(&T, &mut Writer)) {
+        self.count(elements.len());
+        elements.iter().for_each(|element| write(element, self));
+    }
+
+    pub(crate) fn attach(&mut self, bytes: Bytes) {
+        assert!(self.attachment.replace(bytes).is_none(), "a frame has one attachment");
     }
 
     /// A position as its distance from `base`, so that neighbours take one or two bytes.

@@ -7,8 +7,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::codec::{CodecError, Reader, Writer};
+use crate::element::Element;
 use crate::message::{Hello, HelloAnswer, HelloProof, Request, Response};
-use crate::sent_page::SentPage;
 
 /// Version of the protocol between instances, nodes and peers.
 pub const PROTOCOL_VERSION: u32 = 9;
@@ -68,98 +68,76 @@ fn make_room(buffer: &mut BytesMut, bytes: usize) {
     }
 }
 
-/// The frame's bytes in two parts, to be sent one after the other.
-fn frame(head: Writer, attachment: Bytes) -> [Bytes; 2] {
-    let head = head.finish();
+/// A message as a frame in two parts, to be sent one after the other. Greetings have no number.
+fn encode(number: Option<u64>, message: &impl Element) -> [Bytes; 2] {
+    let mut head = Writer::with_capacity(64);
+    number.into_iter().for_each(|number| head.varint(number));
+    message.write(&mut head);
+    let attachment = head.attachment.take().unwrap_or_default();
+    let head = head.written();
     let mut out = Writer::with_capacity(HEADER_BYTES + head.len());
     out.raw(&((head.len() + attachment.len()) as u32).to_le_bytes());
     out.raw(&(head.len() as u32).to_le_bytes());
-    out.raw(&crc32c::crc32c(&head).to_le_bytes());
-    out.raw(&head);
+    out.raw(&crc32c::crc32c(head).to_le_bytes());
+    out.raw(head);
     [out.finish(), attachment]
+}
+
+/// What `read` makes of a frame, of which nothing may be left.
+fn decode<T>(frame: Frame, read: impl FnOnce(&mut Reader) -> Result<T, CodecError>) -> Result<T, CodecError> {
+    let mut input = Reader::new(frame.head);
+    input.attachment = Some(frame.attachment);
+    let message = read(&mut input)?;
+    input.finish().map(|()| message)
 }
 
 /// A request as a frame. `number` comes back with the answer.
 pub fn encode_request(number: u64, request: &Request) -> [Bytes; 2] {
-    let mut head = Writer::with_capacity(64);
-    head.varint(number);
-    request.write(&mut head);
-    let attachment = match request {
-        Request::Append { batch, .. } => batch.bytes().clone(),
-        _ => Bytes::new(),
-    };
-    frame(head, attachment)
+    encode(Some(number), request)
 }
 
 /// The request in a frame, with its number.
 pub fn decode_request(frame: Frame) -> Result<(u64, Request), CodecError> {
-    let mut input = Reader::new(frame.head);
-    let number = input.varint("request number")?;
-    let request = Request::read(&mut input, frame.attachment)?;
-    input.finish()?;
-    Ok((number, request))
+    decode(frame, |input| {
+        Ok((input.varint("number")?, Request::read(input, "request")?))
+    })
 }
 
 /// An answer as a frame.
 pub fn encode_response(number: u64, response: &Response) -> [Bytes; 2] {
-    let mut head = Writer::with_capacity(64);
-    head.varint(number);
-    response.write(&mut head);
-    let attachment = match response {
-        Response::Versions(versions) => versions.content.clone(),
-        Response::Pages(pages) => SentPage::join(pages),
-        _ => Bytes::new(),
-    };
-    frame(head, attachment)
+    encode(Some(number), response)
 }
 
 /// The answer in a frame, with the number of its request.
 pub fn decode_response(frame: Frame) -> Result<(u64, Response), CodecError> {
-    let mut input = Reader::new(frame.head);
-    let number = input.varint("request number")?;
-    let response = Response::read(&mut input, frame.attachment)?;
-    input.finish()?;
-    Ok((number, response))
+    decode(frame, |input| {
+        Ok((input.varint("number")?, Response::read(input, "response")?))
+    })
 }
 
-/// The first message as a frame.
-pub fn encode_hello(hello: &Hello) -> [Bytes; 2] {
-    let mut head = Writer::with_capacity(128);
-    hello.write(&mut head);
-    frame(head, Bytes::new())
+/// A [`Hello`], a [`HelloAnswer`] or a [`HelloProof`] as a frame.
+pub fn encode_greeting(greeting: &impl Element) -> [Bytes; 2] {
+    encode(None, greeting)
 }
 
 /// The first message in a frame. Of a caller that speaks another version, only the version is read.
 pub fn decode_hello(frame: Frame) -> Result<Hello, CodecError> {
-    Hello::read(Reader::new(frame.head))
-}
-
-/// A node's answer to what a caller says of itself as a frame.
-pub fn encode_hello_answer(answer: &HelloAnswer) -> [Bytes; 2] {
-    let mut head = Writer::with_capacity(64);
-    answer.write(&mut head);
-    frame(head, Bytes::new())
+    match Reader::new(frame.head.clone()).u32("protocol version")? {
+        PROTOCOL_VERSION => decode(frame, |input| Hello::read(input, "greeting")),
+        version => Ok(Hello {
+            version,
+            nonce: [0; 32],
+            name: String::new(),
+        }),
+    }
 }
 
 /// A node's answer to what a caller says of itself in a frame.
 pub fn decode_hello_answer(frame: Frame) -> Result<HelloAnswer, CodecError> {
-    let mut input = Reader::new(frame.head);
-    let answer = HelloAnswer::read(&mut input)?;
-    input.finish()?;
-    Ok(answer)
-}
-
-/// The caller's proof as a frame.
-pub fn encode_hello_proof(proof: &HelloProof) -> [Bytes; 2] {
-    let mut head = Writer::with_capacity(64);
-    head.raw(&proof.proof);
-    frame(head, Bytes::new())
+    decode(frame, |input| HelloAnswer::read(input, "answer"))
 }
 
 /// The caller's proof in a frame.
 pub fn decode_hello_proof(frame: Frame) -> Result<HelloProof, CodecError> {
-    let mut input = Reader::new(frame.head);
-    let proof = input.array("caller's proof")?;
-    input.finish()?;
-    Ok(HelloProof { proof })
+    decode(frame, |input| HelloProof::read(input, "proof"))
 }

@@ -11,13 +11,13 @@ mod batch_codec;
 pub mod broker;
 pub mod catalog;
 pub mod codec;
+mod element;
 pub mod final_pages;
 pub mod frame;
 pub mod handover;
 pub mod log;
 pub mod message;
 mod message_codec;
-mod response_codec;
 mod sent_page;
 pub mod versions;
 
@@ -25,6 +25,7 @@ pub use batch::{Batch, CatalogEntry, Elsewhere, EncodedBatch, FlushHeader, Item}
 pub use batch_codec::BATCH_VERSION;
 pub use catalog::CatalogKey;
 pub use codec::CodecError;
+pub use element::Element;
 pub use message::{Member, Refusal, Request, Response};
 pub use sent_page::SentPage;
 

@@ -3,9 +3,9 @@
 use timeline::Path;
 use units::{GroupId, Lsn};
 
-use crate::batch_codec::{decode_item, encode_item};
+use crate::batch_codec::{decode_items, decode_page_flags, encode_items, encode_page_flags};
 use crate::codec::{CodecError, Reader, Writer};
-use crate::{FlushHeader, Item};
+use crate::{Element, FlushHeader, Item, layout};
 
 /// What of a group's log is asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,13 +65,8 @@ impl LoggedFlush {
     pub fn write(&self, out: &mut Writer) {
         out.lsn_near(self.boundary, self.end);
         out.varint(self.written_at_us);
-        out.count(self.groups.len());
-        self.groups.iter().for_each(|group| out.varint(u64::from(group.raw())));
-        out.count(self.page_flags.len());
-        for (page, flags) in &self.page_flags {
-            out.lsn_near(*page, self.end);
-            out.varint(u64::from(*flags));
-        }
+        self.groups.write(out);
+        encode_page_flags(out, &self.page_flags, self.end);
     }
 
     /// The inverse.
@@ -80,71 +75,33 @@ impl LoggedFlush {
             end,
             boundary: input.lsn_near(end, "boundary")?,
             written_at_us: input.varint("time")?,
-            groups: (0..input.count(1, "groups")?)
-                .map(|_| Ok(GroupId::from_raw(input.u32("group")?)))
-                .collect::<Result<_, CodecError>>()?,
-            page_flags: (0..input.count(2, "page flags")?)
-                .map(|_| Ok((input.lsn_near(end, "page")?, input.u16("page flags")?)))
-                .collect::<Result<_, CodecError>>()?,
+            groups: Vec::read(input, "groups")?,
+            page_flags: decode_page_flags(input, end)?,
         })
     }
 }
 
-impl LogAsked {
-    pub(crate) fn write(&self, out: &mut Writer) {
-        out.path(&self.path);
-        out.lsn(self.after);
-        out.varint(u64::from(self.offset));
-        out.lsn(self.through);
-        out.varint(u64::from(self.bytes_max));
-    }
+layout! { struct LogAsked { path, after, offset, through, bytes_max } }
 
-    pub(crate) fn read(input: &mut Reader) -> Result<LogAsked, CodecError> {
-        Ok(LogAsked {
-            path: input.path()?,
-            after: input.lsn("first record")?,
-            offset: input.u32("offset")?,
-            through: input.lsn("last record")?,
-            bytes_max: input.u32("limit")?,
-        })
-    }
-}
-
-impl LogPart {
-    pub(crate) fn write(&self, out: &mut Writer) {
+impl Element for LogPart {
+    fn write(&self, out: &mut Writer) {
         out.lsn(self.through);
-        out.count(self.items.len());
-        let mut base = self.through;
-        for item in &self.items {
-            base = encode_item(out, item, base);
-        }
-        out.count(self.flushes.len());
-        for flush in &self.flushes {
+        encode_items(out, &self.items, self.through);
+        out.list(&self.flushes, |flush, out| {
             out.lsn_near(flush.end, self.through);
             flush.write(out);
-        }
+        });
     }
 
-    pub(crate) fn read(input: &mut Reader) -> Result<LogPart, CodecError> {
-        let through = input.lsn("end of the log")?;
-        let count = input.count(2, "items")?;
-        let mut items = Vec::with_capacity(count);
-        let mut base = through;
-        for _ in 0..count {
-            let (item, next) = decode_item(input, base)?;
-            items.push(item);
-            base = next;
-        }
-        let flushes = (0..input.count(5, "flushes")?)
-            .map(|_| {
-                let end = input.lsn_near(through, "flush")?;
-                LoggedFlush::read(input, end)
-            })
-            .collect::<Result<_, CodecError>>()?;
+    fn read(input: &mut Reader, of: &'static str) -> Result<LogPart, CodecError> {
+        let through = input.lsn(of)?;
         Ok(LogPart {
             through,
-            items,
-            flushes,
+            items: decode_items(input, through)?,
+            flushes: input.list("flushes", |input| {
+                let end = input.lsn_near(through, "flush")?;
+                LoggedFlush::read(input, end)
+            })?,
         })
     }
 }

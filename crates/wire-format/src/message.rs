@@ -112,7 +112,7 @@ pub enum Request {
         path: Path,
         above: Position,
     },
-    /// The path of timelines as the record has it now, and the group's members. Sent by the holder of the epoch at first
+    /// The path of timelines as the descriptor has it now, and the group's members. Sent by the holder of the epoch at first
     /// contact after the opening was decided; until then a segment takes no batch of the new epoch.
     Install {
         segment: SegmentId,
@@ -190,6 +190,28 @@ pub enum Request {
     /// Begin to read everything at rest again, from the beginning, even if a pass is under way. Answered like
     /// [`Request::Status`]: [`ScrubStatus::asked`] then names the pass.
     Scrub,
+}
+
+impl Request {
+    /// The segment that is asked; `None` for a question to the node.
+    pub fn segment(&self) -> Option<SegmentId> {
+        match self {
+            Request::CreateSegment { segment, .. }
+            | Request::Promise { segment, .. }
+            | Request::Install { segment, .. }
+            | Request::Append { segment, .. }
+            | Request::Announce { segment, .. }
+            | Request::RemoveSegment { segment, .. }
+            | Request::FetchVersions { segment, .. }
+            | Request::TellStanding { segment }
+            | Request::FetchBatches { segment, .. }
+            | Request::ReadPages { segment, .. }
+            | Request::ScanCatalog { segment, .. }
+            | Request::ReadLog { segment, .. }
+            | Request::ReadFlushHeader { segment, .. } => Some(*segment),
+            Request::Status | Request::Scrub => None,
+        }
+    }
 }
 
 /// One flush in the answer to a promise: a link of the volume's chain.

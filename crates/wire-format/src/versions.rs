@@ -5,6 +5,7 @@ use timeline::Path;
 use units::{Lsn, Position};
 
 use crate::codec::{CodecError, Reader, Writer};
+use crate::layout;
 
 /// Where a walk through all versions of a segment goes on.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -80,25 +81,8 @@ impl Extent {
         above && self.newest.iter().all(|newest| path.sees(*newest))
     }
 
-    /// Its bytes.
-    pub fn write(&self, out: &mut Writer) {
-        out.position(self.oldest);
-        out.count(self.newest.len());
-        self.newest.iter().for_each(|newest| out.position(*newest));
-    }
-
-    /// From its bytes.
-    pub fn read(input: &mut Reader) -> Result<Extent, CodecError> {
-        let oldest = input.position("oldest version")?;
-        let mut newest: Vec<Position> = Vec::new();
-        for _ in 0..input.count(2, "reigns")? {
-            let next = input.position("newest version")?;
-            if newest.last().is_some_and(|last| next.epoch <= last.epoch) {
-                return Err(CodecError::Malformed("order of reigns"));
-            }
-            newest.push(next);
-        }
-        Ok(Extent { oldest, newest })
+    fn has_rising_reigns(&self) -> bool {
+        self.newest.is_sorted_by(|one, next| one.epoch < next.epoch)
     }
 }
 
@@ -153,88 +137,31 @@ impl Versions {
         }
     }
 
-    pub(crate) fn write(&self, out: &mut Writer) {
-        out.count(self.runs.len());
-        self.runs.iter().for_each(|run| run.write(out));
-        out.bool(self.next.is_some());
-        if let Some(next) = &self.next {
-            next.write(out);
-        }
-        out.position(self.through);
-        out.position(self.floor);
-        out.count(self.splits.len());
-        self.splits.iter().for_each(|key| out.bytes(key));
-        out.varint(self.bytes_expected);
-    }
-
-    /// The blocks together are as long as their bytes.
-    pub(crate) fn read(input: &mut Reader, content: Bytes) -> Result<Versions, CodecError> {
-        let versions = Versions {
-            runs: (0..input.count(5, "runs")?)
-                .map(|_| Run::read(input))
-                .collect::<Result<_, CodecError>>()?,
-            content,
-            next: if input.bool("cursor")? {
-                Some(VersionCursor::read(input)?)
-            } else {
-                None
-            },
-            through: input.position("complete position")?,
-            floor: input.position("floor")?,
-            splits: (0..input.count(1, "splits")?)
-                .map(|_| input.bytes("split"))
-                .collect::<Result<_, CodecError>>()?,
-            bytes_expected: input.varint("bytes expected")?,
-        };
-        let blocks = versions.runs.iter().flat_map(|run| &run.blocks);
-        let bytes: u64 = blocks.map(|block| u64::from(block.bytes)).sum();
-        if bytes != versions.content.len() as u64 {
-            return Err(CodecError::Malformed("length of blocks"));
-        }
-        Ok(versions)
+    fn are_as_long_as_their_blocks(&self) -> bool {
+        let blocks = self.runs.iter().flat_map(|run| &run.blocks);
+        blocks.map(|block| u64::from(block.bytes)).sum::<u64>() == self.content.len() as u64
     }
 }
 
-impl Run {
-    fn write(&self, out: &mut Writer) {
-        out.count(self.blocks.len());
-        for block in &self.blocks {
-            out.bytes(&block.first_key);
-            out.varint(u64::from(block.bytes));
-            out.varint(u64::from(block.checksum));
-        }
-        out.bytes(&self.last_key);
-        self.extent.write(out);
-    }
-
-    fn read(input: &mut Reader) -> Result<Run, CodecError> {
-        let mut blocks = Vec::with_capacity(input.count(3, "blocks")?);
-        for _ in 0..blocks.capacity() {
-            blocks.push(BlockName {
-                first_key: input.bytes("first key")?,
-                bytes: input.u32("length of a block")?,
-                checksum: input.u32("checksum of a block")?,
-            });
-        }
-        Ok(Run {
-            blocks,
-            last_key: input.bytes("last key")?,
-            extent: Extent::read(input)?,
-        })
-    }
+layout! { struct VersionCursor { key, above } }
+layout! { struct Extent { oldest, newest } if Extent::has_rising_reigns }
+layout! { struct BlockName { first_key, bytes, checksum } }
+layout! { struct Run { blocks, last_key, extent } }
+layout! {
+    struct Versions { runs, content with attached, next, through, floor, splits, bytes_expected }
+    if Versions::are_as_long_as_their_blocks
 }
 
-impl VersionCursor {
-    pub(crate) fn write(&self, out: &mut Writer) {
-        out.bytes(&self.key);
-        out.position(self.above);
+/// The blocks are the frame's attachment. Their names have their checksums.
+mod attached {
+    use super::{Bytes, CodecError, Reader, Writer};
+
+    pub(super) fn write(content: &Bytes, out: &mut Writer) {
+        out.attach(content.clone());
     }
 
-    pub(crate) fn read(input: &mut Reader) -> Result<VersionCursor, CodecError> {
-        Ok(VersionCursor {
-            key: input.bytes("cursor")?,
-            above: input.position("cursor")?,
-        })
+    pub(super) fn read(input: &mut Reader, _: &'static str) -> Result<Bytes, CodecError> {
+        Ok(input.take_attachment())
     }
 }
 

@@ -256,12 +256,12 @@ fn encoded_messages() -> Vec<[Bytes; 2]> {
     let refused = HelloAnswer::Refused {
         reason: "another cluster".to_owned(),
     };
-    let mut frames = vec![frame::encode_hello(&hello)];
-    frames.push(frame::encode_hello_proof(&HelloProof { proof: [6; 32] }));
+    let mut frames = vec![frame::encode_greeting(&hello)];
+    frames.push(frame::encode_greeting(&HelloProof { proof: [6; 32] }));
     frames.extend(
         [proof, HelloAnswer::Welcome, refused]
             .iter()
-            .map(frame::encode_hello_answer),
+            .map(frame::encode_greeting),
     );
     frames.extend(
         (1..)

@@ -1,6 +1,6 @@
 use tokio::net::TcpListener;
 use units::ClusterId;
-use wire_format::frame::encode_hello_proof;
+use wire_format::frame::encode_greeting;
 
 use super::*;
 use crate::credentials::Secret;
@@ -76,12 +76,12 @@ async fn proving(proof: impl FnOnce([u8; 32]) -> [u8; 32]) -> (HelloAnswer, io::
             nonce: [5; 32],
             name: "instance-1".to_owned(),
         };
-        say(&mut near, encode_hello(&hello)).await.unwrap();
+        say(&mut near, encode_greeting(&hello)).await.unwrap();
         let HelloAnswer::Proof { proof: nodes, .. } = answer(&mut near).await.unwrap() else {
             panic!("the node proves who it is")
         };
         let proof = HelloProof { proof: proof(nodes) };
-        say(&mut near, encode_hello_proof(&proof)).await.unwrap();
+        say(&mut near, encode_greeting(&proof)).await.unwrap();
         answer(&mut near).await.unwrap()
     };
     let node = node();
@@ -99,7 +99,7 @@ async fn a_caller_without_the_secret_is_refused_whatever_it_says() {
             nonce: [5; 32],
             name: "instance-1".to_owned(),
         };
-        say(&mut near, encode_hello(&hello)).await.unwrap();
+        say(&mut near, encode_greeting(&hello)).await.unwrap();
         match answer(&mut near).await.unwrap() {
             HelloAnswer::Proof { proof, .. } => proof,
             other => panic!("{other:?}"),
@@ -146,7 +146,7 @@ async fn who_only_listens_learns_nothing() {
                 name: "storage-1".to_owned(),
                 proof: [0; 32],
             };
-            say(&mut far, encode_hello_answer(&answer)).await.unwrap();
+            say(&mut far, encode_greeting(&answer)).await.unwrap();
             let mut more = Vec::new();
             far.read_to_end(&mut more).await.unwrap();
             (hello, more)
@@ -200,8 +200,8 @@ async fn a_stranger_that_says_too_much_is_cut_off() {
         nonce: [1; 32],
         name: "x".repeat(HELLO_BYTES_MAX),
     };
-    let two = [encode_hello_proof(&HelloProof { proof: [1; 32] }).concat(), vec![0]].concat();
-    for said in [encode_hello(&long).concat(), two] {
+    let two = [encode_greeting(&HelloProof { proof: [1; 32] }).concat(), vec![0]].concat();
+    for said in [encode_greeting(&long).concat(), two] {
         let (mut near, mut far) = connected().await;
         near.write_all(&said).await.unwrap();
         let error = meet(&mut far, &node()).await.unwrap_err();

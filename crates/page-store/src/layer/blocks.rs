@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use io::Disk;
-use wire_format::CodecError;
 use wire_format::codec::Reader;
 use wire_format::versions::Extent;
+use wire_format::{CodecError, Element};
 
 use super::{file_name, read_at};
 use crate::cache::Cache;
@@ -63,7 +63,7 @@ struct Part {
 
 /// What a layer's index says.
 pub(super) struct Index {
-    /// Of the layer: one that was written in the place of another is told by it.
+    /// Of the layer: it gives away a file that was written in the place of another.
     pub(super) number: u64,
     pub(super) blocks: Blocks,
     pub(super) last_key: Key,
@@ -111,7 +111,7 @@ impl Index {
             }));
         }
         let last_key = Key::read(&mut input)?;
-        let extent = Extent::read(&mut input)?;
+        let extent = Extent::read(&mut input, "extent")?;
         input.finish()?;
         Ok(Index {
             number,

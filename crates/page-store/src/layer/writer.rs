@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use io::Disk;
+use wire_format::Element;
 use wire_format::codec::Writer;
 use wire_format::versions::{Extent, Run, Versions};
 

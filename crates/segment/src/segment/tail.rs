@@ -31,7 +31,7 @@ impl Segment {
         self.is_tail().then(|| self.state.path.reach(self.discarded_synced))
     }
 
-    /// Lets go of log that nobody will ask it for; whether there was any. Not what is still known by name, so that the end of
+    /// Discards log that no peer will ask it for; whether there was any. Not what is still known by name, so that the end of
     /// the log can be fetched from tails, too.
     pub(crate) fn discard_log(&mut self) -> bool {
         let path = &self.state.path;

@@ -364,7 +364,7 @@ fn greetings_read_back_and_another_version_is_told_apart() {
         name: "instance-1".to_owned(),
     };
     let read = |hello: &Hello| {
-        let taken = take_frame(&mut joined(frame::encode_hello(hello)), HELLO_BYTES_MAX);
+        let taken = take_frame(&mut joined(frame::encode_greeting(hello)), HELLO_BYTES_MAX);
         frame::decode_hello(taken.unwrap().expect("the frame is whole")).unwrap()
     };
     let ours = hello(frame::PROTOCOL_VERSION);
@@ -384,12 +384,12 @@ fn greetings_read_back_and_another_version_is_told_apart() {
             reason: "another cluster".to_owned(),
         },
     ] {
-        let taken = take_frame(&mut joined(frame::encode_hello_answer(&answer)), HELLO_BYTES_MAX);
+        let taken = take_frame(&mut joined(frame::encode_greeting(&answer)), HELLO_BYTES_MAX);
         let taken = taken.unwrap().expect("the frame is whole");
         assert_eq!(frame::decode_hello_answer(taken), Ok(answer));
     }
     let proof = HelloProof { proof: [5; 32] };
-    let taken = take_frame(&mut joined(frame::encode_hello_proof(&proof)), HELLO_BYTES_MAX);
+    let taken = take_frame(&mut joined(frame::encode_greeting(&proof)), HELLO_BYTES_MAX);
     assert_eq!(
         frame::decode_hello_proof(taken.unwrap().expect("the frame is whole")),
         Ok(proof)
@@ -405,5 +405,5 @@ fn a_refusal_is_the_same_in_every_version() {
     let refused = HelloAnswer::Refused {
         reason: "too late".to_owned(),
     };
-    assert_eq!(joined(frame::encode_hello_answer(&refused)), frame);
+    assert_eq!(joined(frame::encode_greeting(&refused)), frame);
 }
