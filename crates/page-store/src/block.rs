@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use units::Position;
 use wire_format::CodecError;
 use wire_format::codec::Reader;
 
@@ -48,15 +47,6 @@ impl Block {
     /// Bytes of memory it takes, about.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.bytes.len() + size_of_val(&*self.keys)
-    }
-
-    /// Adds every version of `key` above `after` to `into`.
-    pub(crate) fn collect(&self, key: &Key, after: Position, into: &mut Vec<Version>) {
-        self.collect_run(key, key, &mut |_, version| {
-            if after < version.position {
-                into.push(version);
-            }
-        });
     }
 
     /// Calls `add` with every version of the keys `first` to `last`, both included.
@@ -104,7 +94,7 @@ impl Entries {
 
 #[cfg(test)]
 mod tests {
-    use units::{Epoch, Lsn, RelationKey};
+    use units::{Epoch, Lsn, Position, RelationKey};
     use wire_format::codec::Writer;
 
     use super::*;
@@ -142,16 +132,11 @@ mod tests {
             .collect();
         let block = block_of(&versions).expect("in order");
         for relation in 0..201 {
-            for after in [0, 100, 299] {
-                let mut found = Vec::new();
-                block.collect(&truncations_of(relation), version(after).position, &mut found);
-                let expected: Vec<Version> = versions
-                    .iter()
-                    .filter(|(key, lsn)| *key == truncations_of(relation) && after < *lsn)
-                    .map(|(_, lsn)| version(*lsn))
-                    .collect();
-                assert_eq!(found, expected, "relation {relation} after {after}");
-            }
+            let (key, mut found) = (truncations_of(relation), Vec::new());
+            block.collect_run(&key, &key, &mut |_, version| found.push(version));
+            let of_key = versions.iter().filter(|(of, _)| *of == key);
+            let expected: Vec<Version> = of_key.map(|(_, lsn)| version(*lsn)).collect();
+            assert_eq!(found, expected, "relation {relation}");
         }
     }
 

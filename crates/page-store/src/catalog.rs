@@ -103,7 +103,7 @@ fn part(segment: &SegmentStore, after: Option<&CatalogKey>) -> Result<(Part, Opt
     };
     {
         let tables = segment.tables.read().unwrap_or_else(PoisonError::into_inner);
-        for table in std::iter::once(&tables.active).chain(tables.frozen.as_deref()) {
+        for table in tables.both() {
             let mut taken = Taken::default();
             'table: for (key, versions) in table.versions.range(from.clone()..Key::FlushHeader) {
                 for version in versions {

@@ -92,7 +92,7 @@ impl<'a> Folder<'a> {
         if first.fork != last.fork || self.horizon.discarded.is_some() {
             return false;
         }
-        // What cannot be told now is told when the block's versions are folded.
+        // The fold of the block's versions meets the same error, and reports it.
         let Ok(truncations) = self.truncations_of(first.fork) else {
             return false;
         };

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use io::Disk;
-use units::Position;
 use wire_format::versions::Extent;
 
 use crate::block::{Block, Entries, entries};
 use crate::cache::Cache;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
+use crate::search::{Depth, Search};
 use crate::settled::SettledBlocks;
 use blocks::Index;
 
@@ -177,26 +177,25 @@ impl Layer {
         Ok(block)
     }
 
-    /// Adds every version of `key` above `after` to `into`.
-    pub(crate) fn collect(
-        &self,
-        key: &Key,
-        after: Position,
-        cache: &BlockCache,
-        into: &mut Vec<Version>,
-    ) -> Result<(), ReadError> {
-        if self.last_key < *key || self.extent.newest() <= after {
+    /// Offers the search what the layer has of its key.
+    pub(crate) fn search(&self, search: &mut Search<'_>, cache: &BlockCache) -> Result<(), ReadError> {
+        let (key, after) = (search.key, search.after);
+        if self.extent.newest() <= after {
             return Ok(());
         }
-        let mut walk = self.blocks.walk(self.blocks.first_of(key)?);
-        loop {
-            let at = walk.at();
-            match walk.peek(&self.blocks)? {
-                Some(entry) if entry.first_key <= *key => self.block(at, entry, cache)?.collect(key, after, into),
-                _ => return Ok(()),
-            }
-            walk.advance();
+        let mut blocks = self.blocks_of(key, key)?;
+        if search.depth == Depth::Base {
+            // A key that begins a block seldom has versions in the one before, and after a base they are of no use.
+            blocks.reverse();
         }
+        for (at, entry) in blocks {
+            let block = self.block(at, &entry, cache)?;
+            block.collect_run(key, key, &mut |_, version| search.offer(&version));
+            if after < search.after {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Calls `add` with every version of the keys `first` to `last`, both included.
@@ -207,20 +206,23 @@ impl Layer {
         cache: &BlockCache,
         add: &mut impl FnMut(&Key, Version),
     ) -> Result<(), ReadError> {
-        if self.last_key < *first {
-            return Ok(());
+        for (at, entry) in self.blocks_of(first, last)? {
+            self.block(at, &entry, cache)?.collect_run(first, last, add);
+        }
+        Ok(())
+    }
+
+    /// The blocks that may have versions of the keys `first` to `last`, each with its number.
+    fn blocks_of(&self, first: &Key, last: &Key) -> Result<Vec<(usize, BlockEntry)>, ReadError> {
+        let mut blocks = Vec::new();
+        if self.last_key < *first || self.blocks.first_key().is_none_or(|own| last < own) {
+            return Ok(blocks);
         }
         let mut walk = self.blocks.walk(self.blocks.first_of(first)?);
-        loop {
-            let at = walk.at();
-            match walk.peek(&self.blocks)? {
-                Some(entry) if entry.first_key <= *last => {
-                    self.block(at, entry, cache)?.collect_run(first, last, add);
-                }
-                _ => return Ok(()),
-            }
-            walk.advance();
+        while let Some(entry) = walk.next(&self.blocks)?.filter(|entry| entry.first_key <= *last) {
+            blocks.push((walk.at() - 1, entry));
         }
+        Ok(blocks)
     }
 }
 

@@ -48,6 +48,7 @@ mod recovery;
 mod reserve;
 mod rest;
 mod scrub;
+mod search;
 mod segment_store;
 mod settled;
 mod store;

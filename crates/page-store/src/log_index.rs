@@ -12,7 +12,7 @@ pub(crate) const RANGE_BITS: u32 = 22;
 /// another WAL file, which may have a gigabyte.
 pub(crate) const RANGES_WITH_A_HEADER: u64 = 512;
 
-/// What the damage of a value is told of.
+/// The name that an error gives for a damaged value.
 pub(crate) const VALUE: &str = "a value of the log";
 
 /// A part of the log.

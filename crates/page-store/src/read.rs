@@ -12,6 +12,7 @@ use crate::error::ReadError;
 use crate::key::{Key, Value, Version};
 use crate::layer::BlockCache;
 use crate::marks::Marks;
+use crate::search::Depth;
 use crate::segment_store::SegmentStore;
 
 /// Truncations of one fork: each with the first block that is gone.
@@ -61,15 +62,15 @@ impl Reading<'_> {
         Ok(self.seen_truncations(&marks, read_point))
     }
 
-    fn sees(&self, version: &Version, read_point: Lsn) -> bool {
-        version.position.lsn <= read_point && self.path.sees(version.position)
+    fn sees(&self, position: Position, read_point: Lsn) -> bool {
+        position.lsn <= read_point && self.path.sees(position)
     }
 
     fn seen_truncations(&self, marks: &Marks, read_point: Lsn) -> Truncations {
         let seen = marks
             .truncations
             .iter()
-            .filter(|version| self.sees(version, read_point));
+            .filter(|version| self.sees(version.position, read_point));
         let truncations = seen.filter_map(|version| match version.value {
             Value::Truncation { from_block } => Some((version.position, from_block)),
             _ => None,
@@ -80,7 +81,8 @@ impl Reading<'_> {
     /// An error if a visible record after `known`, up to the read point, could not be read: it may have changed any page.
     fn check_readable(&self, marks: &Marks, known: Position, read_point: Lsn) -> Result<(), ReadError> {
         let mut newest_first = marks.unreadable.iter().rev();
-        let unreadable = newest_first.find(|version| known < version.position && self.sees(version, read_point));
+        let unreadable =
+            newest_first.find(|version| known < version.position && self.sees(version.position, read_point));
         match unreadable {
             Some(Version {
                 position,
@@ -97,8 +99,7 @@ impl Reading<'_> {
     fn made_before(&self, segment: &SegmentStore, key: PageKey, read_point: Lsn) -> Option<Arc<MadePage>> {
         let made = self.pages.get(&(segment.id, key))?;
         let whole = made.generation == segment.generation();
-        let seen = made.newest.lsn <= read_point && self.path.sees(made.newest);
-        (whole && seen).then_some(made)
+        (whole && self.sees(made.newest, read_point)).then_some(made)
     }
 
     /// The page as of the read point.
@@ -132,7 +133,8 @@ impl Reading<'_> {
     ) -> Result<(SentPage, Option<Position>), ReadError> {
         let made = self.made_before(segment, key, read_point);
         let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
-        let versions = segment.visible(&Key::Page(key), self.path, after, read_point, self.blocks)?;
+        let is_seen = |position| self.sees(position, read_point);
+        let versions = segment.versions_of(&Key::Page(key), after, &is_seen, Depth::Base, self.blocks)?;
         let marks = segment.marks(key.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
         self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))

@@ -1,4 +1,4 @@
-//! The end of a store whose process is told to end: the next start finds little to read.
+//! The end of a store whose process is asked to end: the next start finds little to read.
 //!
 //! A start reads every file of the journal. So what only the journal has is written out as layers, and files that nobody needs any
 //! more go. Nothing depends on it: wherever it is cut off, the store is as after a crash.

@@ -1,5 +1,6 @@
 //! What the store holds of one segment: tables, layers, and how far they may be folded.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -20,6 +21,7 @@ use crate::layer::{BlockCache, Layer};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
+use crate::search::{Depth, Search};
 use crate::table::{Table, VERSION_BYTES};
 
 /// What indexing has come to.
@@ -45,6 +47,13 @@ pub(crate) struct Tables {
     pub(crate) active: Table,
     /// Being written out as a layer.
     pub(crate) frozen: Option<Arc<Table>>,
+}
+
+impl Tables {
+    /// The active one, and the frozen one if there is one.
+    pub(crate) fn both(&self) -> impl Iterator<Item = &Table> {
+        std::iter::once(&self.active).chain(self.frozen.as_deref())
+    }
 }
 
 /// One segment's versions.
@@ -189,7 +198,7 @@ impl SegmentStore {
     }
 
     /// Indexes what has arrived. `end` is the journal offset below which everything was handed over. Not for a tail, which has
-    /// [`PageStore::index_whole_tail`](crate::PageStore::settle_tail).
+    /// [`PageStore::index_whole_tail`](crate::PageStore::index_whole_tail).
     pub(crate) fn index_arrivals(&self, end: u64) {
         let mut indexed = self.indexed();
         if self.is_tail() {
@@ -334,33 +343,40 @@ impl SegmentStore {
         read_point: Lsn,
         cache: &BlockCache,
     ) -> Result<Vec<Version>, ReadError> {
-        let wanted = |position: Position| after < position && position.lsn <= read_point && path.sees(position);
-        self.versions_of(key, after, wanted, cache)
+        let is_wanted = |position: Position| position.lsn <= read_point && path.sees(position);
+        self.versions_of(key, after, &is_wanted, Depth::All, cache)
     }
 
-    /// Every version of `key` at a wanted position, oldest first, each position once. None at or below `after` is wanted.
-    fn versions_of(
+    /// The versions of `key` at wanted positions above `after`, oldest first, each position once.
+    pub(crate) fn versions_of(
         &self,
         key: &Key,
         after: Position,
-        wanted: impl Fn(Position) -> bool,
+        is_wanted: &dyn Fn(Position) -> bool,
+        depth: Depth,
         cache: &BlockCache,
     ) -> Result<Vec<Version>, ReadError> {
-        let mut versions = Vec::new();
+        let mut search = Search {
+            key,
+            after,
+            is_wanted,
+            depth,
+            found: Vec::new(),
+        };
         {
             // Tables before layers: what moves from one to the other in between is seen twice, never missed.
             let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-            tables.active.collect(key, &wanted, &mut versions);
-            if let Some(frozen) = &tables.frozen {
-                frozen.collect(key, &wanted, &mut versions);
-            }
+            let of_key = tables.both().filter_map(|table| table.versions.get(key));
+            of_key.flatten().for_each(|version| search.offer(version));
         }
-        for layer in self.layers().iter() {
-            layer.collect(key, after, cache, &mut versions)?;
+        let layers = self.layers();
+        let mut newest_first: Vec<&Arc<Layer>> = layers.iter().collect();
+        newest_first.sort_by_key(|layer| Reverse(layer.extent.newest()));
+        for layer in newest_first {
+            layer.search(&mut search, cache)?;
         }
-        versions.retain(|version| wanted(version.position));
-        order(&mut versions);
-        Ok(versions)
+        order(&mut search.found);
+        Ok(search.found)
     }
 
     /// As [`SegmentStore::visible`], of `count` pages from `first` on, each with its own: with one search for all of them.
@@ -387,7 +403,7 @@ impl SegmentStore {
         {
             // Tables before layers, as above.
             let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-            for table in [Some(&tables.active), tables.frozen.as_deref()].into_iter().flatten() {
+            for table in tables.both() {
                 for (key, versions) in table.versions.range(&first_key..=&last_key) {
                     versions.iter().for_each(|version| add(key, version.clone()));
                 }
@@ -403,7 +419,7 @@ impl SegmentStore {
     /// What ends pages of a fork, and what nobody could read.
     pub(crate) fn marks(&self, fork: ForkKey, cache: &BlockCache) -> Result<Arc<Marks>, ReadError> {
         self.marks.of(fork, || {
-            let every = |key: &Key| self.versions_of(key, Position::ZERO, |_| true, cache);
+            let every = |key: &Key| self.versions_of(key, Position::ZERO, &|_| true, Depth::All, cache);
             let mut truncations = every(&Key::Truncation(fork))?;
             truncations.extend(every(&Key::drop_of(fork.relation))?);
             let unreadable = every(&Key::Unreadable)?;

@@ -52,6 +52,8 @@ pub struct FlushedHeader {
 pub struct StoreStatus {
     /// Bytes in the journal's files.
     pub journal_bytes: u64,
+    /// Where the synced journal ends. It rises by every byte that comes in.
+    pub journal_offset: u64,
     /// Bytes that memory tables hold.
     pub table_bytes: u64,
     /// Bytes of cached blocks and pages.
@@ -397,6 +399,7 @@ impl PageStore {
         let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
+            journal_offset: self.handed_over.load(Ordering::Acquire),
             table_bytes: self.table_bytes(&segments) as u64,
             cache_bytes: (self.blocks.bytes() + self.indexes.bytes() + self.pages.bytes()) as u64,
             layer_bytes: segments

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use units::Position;
-
 use crate::key::{Key, Version};
 
 /// Bytes that a version takes besides its content, about.
@@ -22,12 +20,5 @@ impl Table {
     pub(crate) fn insert(&mut self, key: Key, version: Version) {
         self.bytes += VERSION_BYTES + version.bytes();
         self.versions.entry(key).or_default().push(version);
-    }
-
-    /// Adds the versions of `key` that are wanted to `into`.
-    pub(crate) fn collect(&self, key: &Key, wanted: impl Fn(Position) -> bool, into: &mut Vec<Version>) {
-        if let Some(versions) = self.versions.get(key) {
-            into.extend(versions.iter().filter(|version| wanted(version.position)).cloned());
-        }
     }
 }

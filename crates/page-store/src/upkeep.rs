@@ -47,6 +47,16 @@ pub enum Progress {
 impl PageStore {
     /// One step of background work: at most one table or one merge. `pace` is called often while it lasts, and may sleep.
     pub fn maintain(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
+        self.upkeep_step(self.config.merge_layers, pace)
+    }
+
+    /// The same amid a load or an index build. A merge then waits for twice as many layers, so a short burst ends before it
+    /// and a long one rewrites each byte less often.
+    pub fn maintain_amid_burst(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
+        self.upkeep_step(2 * self.config.merge_layers, pace)
+    }
+
+    fn upkeep_step(&self, merge_layers: usize, pace: &dyn Fn()) -> Result<Progress, ReadError> {
         // However long a step takes, the journal must not run out of files meanwhile.
         let steps = Cell::new(0u32);
         let pace = &|| {
@@ -90,7 +100,7 @@ impl PageStore {
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
-            match self.merge_layers(segment, pace) {
+            match self.merge_layers(segment, merge_layers, pace) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
@@ -234,11 +244,11 @@ impl PageStore {
         Ok(true)
     }
 
-    fn merge_layers(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
+    fn merge_layers(&self, segment: &SegmentStore, layers_min: usize, pace: &dyn Fn()) -> Result<bool, ReadError> {
         let Some(horizon) = self.indexed_horizon(segment) else {
             return Ok(false);
         };
-        let Some(chosen) = merge::choose(&segment.layers(), self.config.merge_layers) else {
+        let Some(chosen) = merge::choose(&segment.layers(), layers_min) else {
             return Ok(false);
         };
         let writer = self.layer_writer();

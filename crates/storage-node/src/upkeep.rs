@@ -1,7 +1,7 @@
 //! The background thread: tables become layers, layers are merged, the journal is recycled.
 
 use std::cell::Cell;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use page_store::Progress;
 use tokio::sync::watch;
@@ -16,11 +16,16 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// Keys merged between two short rests, so that a merge never takes a core for itself.
 const KEYS_PER_REST: u32 = 512;
 const REST: Duration = Duration::from_millis(1);
-/// How much this thread yields to the others (nice level): an acknowledgement that waits for a core waits behind nobody who
-/// merges layers. It keeps a tenth of a busy core.
+/// How much this thread yields to the others (nice level): an acknowledgement that waits for a core waits behind no merge
+/// of its node. It keeps a tenth of a busy core.
 const NICE: i32 = 10;
-/// How often who rests looks whether log still comes in.
+/// How often a resting thread looks whether log still comes in.
 pub(crate) const BUSY_LOOK: Duration = Duration::from_millis(50);
+
+/// Log that comes faster is a burst: a load or an index build.
+const BURST_BYTES_PER_SECOND: f64 = 8e6;
+/// The shortest time over which the thread measures that.
+const BURST_LOOK: Duration = Duration::from_millis(200);
 
 /// Makes the calling thread yield to others.
 pub(crate) fn yield_to_others() {
@@ -36,15 +41,25 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
     let keys = Cell::new(0u32);
     let pace = || {
         keys.set(keys.get().wrapping_add(1));
-        // A node that is told to end waits for a table that is being written out.
+        // A node that is asked to end waits for a table that is being written out.
         if keys.get().is_multiple_of(KEYS_PER_REST) && !*stop.borrow() {
             std::thread::sleep(REST);
         }
     };
+    let (mut looked_at, mut offset) = (Instant::now(), node.store.status().journal_offset);
+    let mut is_burst = false;
     while !*stop.borrow() {
         let status = node.store.status();
         LOAD.hold(status.journal_bytes + status.layer_bytes.values().sum::<u64>());
-        let step = node.store.maintain(&pace);
+        if BURST_LOOK <= looked_at.elapsed() {
+            let bytes = status.journal_offset.saturating_sub(offset);
+            is_burst = BURST_BYTES_PER_SECOND * looked_at.elapsed().as_secs_f64() < bytes as f64;
+            (looked_at, offset) = (Instant::now(), status.journal_offset);
+        }
+        let step = match is_burst {
+            true => node.store.maintain_amid_burst(&pace),
+            false => node.store.maintain(&pace),
+        };
         node.note_damage();
         match step {
             Ok(Progress::Idle) => std::thread::sleep(IDLE_PAUSE),

@@ -6,6 +6,7 @@ use units::Position;
 
 use super::toy::*;
 use super::world::*;
+use crate::Progress;
 use crate::key::Key;
 use crate::layer::Layer;
 
@@ -126,4 +127,39 @@ fn settled_blocks_stay_until_a_truncation_takes_them() {
         "and loaded anew"
     );
     world.check();
+}
+
+#[test]
+fn amid_a_burst_a_merge_waits_for_twice_as_many_layers() {
+    let mut world = World::new();
+    for (part, layers_count) in (0..).zip([1, 2, 3, 4, 5, 1, 2, 3]) {
+        load(&mut world, part, CHANGES_LEFT);
+        world.announce(0, true);
+        while world.store.maintain_amid_burst(&|| ()).expect("a good disk") != Progress::Idle {}
+        assert_eq!(world.store.status().layers_count, layers_count);
+    }
+    world.upkeep();
+    assert_eq!(world.store.status().layers_count, 1);
+    versions(&world, 0..8);
+}
+
+#[test]
+fn a_read_takes_no_block_that_lies_below_an_image() {
+    let mut world = World::new();
+    load(&mut world, 0, CHANGES_LEFT);
+    for _ in 0..CHANGES {
+        world.append(&[vec![1, 20], vec![2, 21], vec![3, 22]], 0);
+    }
+    world.sync();
+    world.announce(0, true);
+    world.store.write_tables().expect("a good disk");
+    assert_eq!(world.store.status().layers_count, 2);
+    let blocks_asked = || {
+        let blocks = world.store.activity().blocks;
+        blocks.hits + blocks.misses
+    };
+    let (path, last, before) = (&world.path, world.last.lsn, blocks_asked());
+    let page = world.store.read_pages(SEGMENT, path, last, FORK.page(2), 1);
+    assert!(page.expect("a page") == [world.model.page(path, last, 2)]);
+    assert_eq!(blocks_asked() - before, 1);
 }

@@ -1,0 +1,37 @@
+//! The search for the versions of one key, from the newest places to the oldest.
+
+use units::Position;
+
+use crate::key::{Key, Version};
+
+/// How far back a search goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Depth {
+    /// To the oldest version.
+    All,
+    /// To the newest version that a page can be made from. The search may find older ones, but reads no block for them.
+    Base,
+}
+
+/// What a search asks for, and what it has found.
+pub(crate) struct Search<'a> {
+    pub(crate) key: &'a Key,
+    /// Versions at or below this are of no use. It rises with each base.
+    pub(crate) after: Position,
+    pub(crate) is_wanted: &'a dyn Fn(Position) -> bool,
+    pub(crate) depth: Depth,
+    /// In the order in which they lie in each place.
+    pub(crate) found: Vec<Version>,
+}
+
+impl Search<'_> {
+    /// Keeps a version of the key, if it is of use.
+    pub(crate) fn offer(&mut self, version: &Version) {
+        if self.after < version.position && (self.is_wanted)(version.position) {
+            if self.depth == Depth::Base && version.is_base() {
+                self.after = version.position;
+            }
+            self.found.push(version.clone());
+        }
+    }
+}
