@@ -3,6 +3,7 @@
 pub mod daemon;
 pub mod order;
 pub mod status;
+pub mod storage;
 
 /// The word that stands for a value in JSON, or a dash for none.
 pub fn word(value: &impl serde::Serialize) -> String {

@@ -11,17 +11,18 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
-use control_plane::message::{Roster, StorageNode, StorageWish};
-use serde_json::{Value, json};
+use control_plane::message::{Roster, StorageWish};
 
 use crate::asking::{copies_on, descriptor, instance_status};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
 use crate::surface::order::Verb;
+use crate::surface::storage::{ListedNode, StorageList};
+use crate::surface::word;
 
 /// How often it is looked how far something is.
 const POLL: Duration = Duration::from_millis(200);
-/// How long the writer may say nothing of an order before that is told.
+/// How long the writer may say nothing of an order before the command says so.
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 /// How long the writer may know of no place for a copy before that is believed: it asks every node how it is once a second.
 const SPARE_LIMIT: Duration = Duration::from_secs(5);
@@ -147,15 +148,6 @@ async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
     })
 }
 
-/// What is wanted of a node, in one word.
-fn wish_word(wish: &StorageWish) -> &'static str {
-    match wish {
-        StorageWish::Keep => "keep",
-        StorageWish::Replace(_) => "replace",
-        StorageWish::Drain => "drain",
-    }
-}
-
 async fn list(cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
     let fleet = fleet(control).await?;
     let descriptor = descriptor(control).await?;
@@ -165,79 +157,77 @@ async fn list(cluster: &Cluster, control: &Client, as_json: bool) -> Result<Exit
         let copies = descriptor
             .as_ref()
             .map_or(0, |descriptor| copies_on(descriptor, &entry.name).len());
-        let of = |value: &dyn Fn(&StorageNode) -> Value| known.map_or(Value::Null, value);
-        nodes.push(json!({
-            "name": entry.name,
-            "zone": entry.zone,
-            "address": format!("127.0.0.1:{}", entry.port),
-            "alive": known.is_some_and(|node| node.is_alive),
-            "silent_ms": of(&|node| json!(node.silent_ms)),
-            "copies": copies,
-            "wish": of(&|node| json!(wish_word(&node.wish))),
-            "disk_used_bytes": of(&|node| json!(node.disk_used_bytes)),
-            "disk_total_bytes": of(&|node| json!(node.disk_total_bytes)),
-            "held_bytes": of(&|node| json!(node.held_bytes)),
-            "sync_us": of(&|node| json!(node.sync_us)),
-        }));
+        nodes.push(ListedNode {
+            name: entry.name.clone(),
+            zone: entry.zone.clone(),
+            address: format!("127.0.0.1:{}", entry.port),
+            alive: known.is_some_and(|node| node.is_alive),
+            silent_ms: known.map(|node| node.silent_ms),
+            copies,
+            wish: known.map(|node| (&node.wish).into()),
+            disk_used_bytes: known.map(|node| node.disk_used_bytes),
+            disk_total_bytes: known.map(|node| node.disk_total_bytes),
+            held_bytes: known.map(|node| node.held_bytes),
+            sync_us: known.and_then(|node| node.sync_us),
+        });
     }
-    let all = json!({
-        "storage": nodes,
-        "replace_after_ms": fleet.replace_after_ms,
-        "heat": fleet.heat,
-    });
+    let all = StorageList {
+        storage: nodes,
+        replace_after_ms: fleet.replace_after_ms,
+        heat: fleet.heat,
+    };
     if as_json {
-        println!("{}", serde_json::to_string_pretty(&all)?);
+        println!("{:#}", serde_json::to_value(&all)?);
     } else {
         print!("{}", table(&all));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn table(all: &Value) -> String {
+fn table(all: &StorageList) -> String {
     let mut out = format!(
         "{:<12} {:<5} {:<16} {:>7}  {:<8} {:>10} {:>9}  {}\n",
         "storage", "zone", "state", "copies", "wish", "holds MiB", "sync ms", "disk"
     );
-    for node in all["storage"].as_array().into_iter().flatten() {
-        let number = |name: &str| node[name].as_u64().unwrap_or(0);
-        let state = match (node["alive"].as_bool(), node["silent_ms"].as_u64()) {
-            (Some(true), _) => "alive".to_owned(),
+    for node in &all.storage {
+        let state = match (node.alive, node.silent_ms) {
+            (true, _) => "alive".to_owned(),
             (_, Some(silent_ms)) => format!("silent for {} s", silent_ms / 1000),
             _ => "never heard of".to_owned(),
         };
-        let disk = match number("disk_total_bytes") {
+        let disk = match node.disk_total_bytes.unwrap_or(0) {
             0 => "-".to_owned(),
             total => format!(
                 "{} % of {} GiB",
-                100 * (number("disk_used_bytes") >> 20) / (total >> 20).max(1),
+                100 * (node.disk_used_bytes.unwrap_or(0) >> 20) / (total >> 20).max(1),
                 total >> 30
             ),
         };
-        let sync = match node["sync_us"].as_u64() {
+        let sync = match node.sync_us {
             Some(micros) => format!("{:.1}", micros as f64 / 1000.0),
             None => "-".to_owned(),
         };
-        let copies = match number("copies") {
+        let copies = match node.copies {
             0 => "spare".to_owned(),
             copies => copies.to_string(),
         };
         out += &format!(
             "{:<12} {:<5} {:<16} {:>7}  {:<8} {:>10} {sync:>9}  {disk}\n",
-            node["name"].as_str().unwrap_or("-"),
-            node["zone"].as_str().unwrap_or("-"),
+            node.name,
+            node.zone,
             state,
             copies,
-            node["wish"].as_str().unwrap_or("-"),
-            number("held_bytes") >> 20,
+            word(&node.wish),
+            node.held_bytes.unwrap_or(0) >> 20,
         );
     }
-    out += match all["heat"].is_null() {
+    out += match all.heat.is_none() {
         true => "\ncopies stay on full and slow disks until somebody asks",
         false => {
             "\ncopies leave full and slow disks by themselves, one after the other, for those that are clearly better"
         }
     };
-    out + &match all["replace_after_ms"].as_u64() {
+    out + &match all.replace_after_ms {
         Some(millis) => format!(
             "\ncopies of a node that is silent for {} s are replaced by themselves\n",
             millis / 1000
@@ -387,16 +377,20 @@ mod tests {
 
     #[test]
     fn the_table_tells_spares_and_silent_nodes() {
-        let all = json!({
-            "storage": [
-                { "name": "storage-3", "zone": "b", "alive": false, "silent_ms": 61_000, "copies": 2, "wish": "keep",
-                  "disk_used_bytes": 50u64 << 30, "disk_total_bytes": 100u64 << 30, "held_bytes": 7u64 << 20,
-                  "sync_us": 12_340 },
-                { "name": "storage-7", "zone": "b", "alive": true, "silent_ms": 100, "copies": 0, "wish": "keep",
-                  "disk_used_bytes": 0, "disk_total_bytes": 0 },
-            ],
-            "replace_after_ms": 600_000,
-        });
+        let silent = ListedNode {
+            silent_ms: Some(61_000),
+            copies: 2,
+            disk_used_bytes: Some(50 << 30),
+            disk_total_bytes: Some(100 << 30),
+            held_bytes: Some(7 << 20),
+            sync_us: Some(12_340),
+            ..ListedNode::default()
+        };
+        let all = StorageList {
+            storage: vec![silent, ListedNode::default()],
+            replace_after_ms: Some(600_000),
+            heat: None,
+        };
         let table = table(&all);
         assert!(
             table.contains("silent for 61 s") && table.contains("50 % of 100 GiB"),
