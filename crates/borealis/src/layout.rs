@@ -47,7 +47,7 @@ pub struct Cluster {
     pub instances: Vec<InstanceEntry>,
     /// What is to stay down until it is started by name.
     pub stopped: Vec<String>,
-    /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for whoever has none.
+    /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.
     #[serde(default)]
     pub metrics: BTreeMap<String, String>,
     /// Where ports of daemons are chosen; if nobody says, anywhere that no outgoing connection gets one by itself.
@@ -209,7 +209,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Where the storage nodes listen: the cluster's file is read whenever somebody asks.
+    /// Where the storage nodes listen: the cluster's file is read whenever a link asks.
     pub fn addresses(&self) -> Addresses {
         let layout = self.clone();
         Addresses::known_to(move |node| match Cluster::load(&layout) {

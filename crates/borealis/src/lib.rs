@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `layout` | what a cluster's directory looks like |
-//! | `setup` | making one, and what its daemons are told |
+//! | `setup` | making one, and the configuration of its daemons |
 //! | `place` | which directory this is |
 //! | `role` | the daemons |
 //! | `agent` | the daemon that keeps the others running |

@@ -5,7 +5,7 @@
 //!
 //! While the cluster runs, a mark stands in each folder that its daemons write to, and says which file it is itself. So it holds
 //! where it was made, through crashes and renaming, and in a snapshot of the whole file system, which has everything as it was at
-//! one moment. Whoever copies file by file meanwhile copies the mark into another file, and that is noticed; also if the copying
+//! one moment. A program that copies file by file meanwhile copies the mark into another file, and that is noticed; also if the copying
 //! began before the cluster was started, or ended after it was stopped, since each folder has a mark of its own.
 
 use std::fs;

@@ -83,7 +83,7 @@ pub fn metrics_address(cluster: &Cluster, name: &str) -> Result<Option<SocketAdd
     Ok(Some(address))
 }
 
-/// Becomes true when the process is told to end.
+/// Becomes true when the process is asked to end.
 fn stop_signal() -> Result<watch::Receiver<bool>> {
     let (told, stop) = watch::channel(false);
     let mut terminate = signal(SignalKind::terminate())?;

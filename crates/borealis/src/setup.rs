@@ -156,7 +156,7 @@ pub fn create(
     Ok(cluster)
 }
 
-/// Refuses a directory that holds anything of somebody else.
+/// Refuses a directory that holds anything of another program.
 pub fn refuse_others(directory: &Path) -> Result<()> {
     if directory.join(UNFINISHED).exists() {
         return Ok(());
@@ -198,7 +198,7 @@ fn configure_storage(layout: &Layout, entry: &StorageEntry) -> Result<()> {
         "zone": entry.zone,
         "directory": format!("storage/{}", entry.name),
     });
-    // Read back, so that defaults stand in the file for whoever wants to change them.
+    // Read back, so that defaults stand in the file for an operator who wants to change them.
     let settings: StorageConfig = serde_json::from_value(settings)?;
     configuration::store(layout, &entry.name, &settings)
 }

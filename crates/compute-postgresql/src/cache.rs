@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// The memory, and what is to be noted in it.
 pub(crate) struct Cache {
     history: Option<History<File>>,
-    /// Something could not be noted: no reign goes on with that memory, whoever kept it.
+    /// Something could not be noted: no reign goes on with that memory, whichever process kept it.
     is_spoilt: bool,
     /// Pages that the flush at hand changes, each with the end of the last record that does.
     changed: HashMap<PageKey, Lsn>,
@@ -45,7 +45,7 @@ impl Default for Cache {
 }
 
 impl Cache {
-    /// A reign begins behind `base`, with the memory of the one before it, or else with what somebody kept. Without any PostgreSQL
+    /// A reign begins behind `base`, with the memory of the one before it, or else with what the agent kept. Without any PostgreSQL
     /// takes some of its own.
     pub(crate) fn begin(&mut self, kept: Option<&Path>, volume: VolumeId, epoch: Epoch, base: Position) {
         self.changed.clear();
@@ -152,7 +152,7 @@ impl Cache {
     }
 }
 
-/// The memory that somebody kept, once no other instance process and no PostgreSQL uses it; else new one.
+/// The memory that the agent kept, once no other instance process and no PostgreSQL uses it; else new one.
 fn take(kept: Option<&Path>) -> io::Result<History<File>> {
     let memory = match kept.map(open_alone) {
         Some(Ok(memory)) => memory,

@@ -1,4 +1,4 @@
-//! What an instance process is told when it starts.
+//! The configuration of an instance process.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ pub const CACHE_MEMORY: &str = "BOREALIS_CACHE_MEMORY";
 /// The same, of its file on disk.
 pub const CACHE_DISK: &str = "BOREALIS_CACHE_DISK";
 
-/// What one instance process is told: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
+/// The configuration of one instance process: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
 /// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
 /// have it, to no effect. Unknown keys are refused.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub struct InstanceConfig {
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
-    /// Where PostgreSQL's programs live, if somebody named their folder; empty: where the system keeps them.
+    /// Where PostgreSQL's programs live, if the user named their folder; empty: where the system keeps them.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub postgresql_bin: PathBuf,
     /// Further arguments for `initdb`, used once, when the volume is made.

@@ -4,7 +4,7 @@
 //! and so a writer that died after a load is back as soon as an idle one.
 //!
 //! Invariants:
-//! - It lies in folders of the data directory itself: on the same disk, and with that directory wherever somebody copies or moves
+//! - It lies in folders of the data directory itself: on the same disk, and with that directory wherever a user copies or moves
 //!   it. The next reign finds there what a process that was killed had not removed yet.
 //! - Where the disk is short, it is gone before anything new is written.
 

@@ -199,7 +199,7 @@ pub(crate) fn end(
         });
         note.write(&data)
     };
-    // Large files take their time, and whoever waits for this process may lose patience.
+    // Large files take their time, and the agent, which waits for this process, may lose patience.
     if let Some(boot) = boot() {
         write(Some(boot))?;
     }
@@ -315,7 +315,7 @@ fn sync_what_stays(data: &Path, folder: &str, unlogged: &BTreeSet<String>) -> Re
     let mut any = false;
     for (path, is_folder) in list(data, folder)? {
         if is_folder {
-            // Somebody may still be removing what is in one of them.
+            // A thread may still be removing what is in one of them.
             any |= !fate::is_disposable(&path) && sync_what_stays(data, &path, unlogged)?;
         } else if fate::of(&path, unlogged) != Fate::Goes {
             let file = data.join(&path);

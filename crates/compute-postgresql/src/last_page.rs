@@ -1,6 +1,6 @@
 //! The page on which the log ends, made again as PostgreSQL wrote it.
 //!
-//! PostgreSQL goes on writing behind it, and whoever walks the log of a data directory (`pg_waldump`) begins at its header.
+//! PostgreSQL goes on writing behind it, and a program that walks the log of a data directory (`pg_waldump`) begins at its header.
 //! The records that stand on it come from the volume. What stood on it before the volume was made comes from the import;
 //! those records are in no flush.
 //!
@@ -172,7 +172,7 @@ impl LastPage {
     }
 
     /// The page where nothing tells what stood on it: up to the end of the log it says to be the rest of an earlier record, so
-    /// that whoever walks the log goes on behind it.
+    /// that a program that walks the log goes on behind it.
     pub(crate) fn unknown(&self) -> Vec<u8> {
         let length = self.end.raw() - self.start.raw();
         let header = self.header(0).len() as u64;

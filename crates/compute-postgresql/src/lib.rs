@@ -3,7 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `database`, `server` | PostgreSQL on this host, and one run of it |
-//! | [`config`], [`settings`] | what the instance is told, and what PostgreSQL is told |
+//! | [`config`], [`settings`] | the instance's configuration, and PostgreSQL's |
 //! | [`settings_files`], [`user_settings`] | what users tell PostgreSQL |
 //! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
 //! | [`import`], `first_contents` | what a new volume begins with |

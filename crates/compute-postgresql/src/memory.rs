@@ -54,7 +54,7 @@ impl MemorySettings {
 pub(crate) struct Room {
     /// The least of what the machine has and what any cgroup around this process allows.
     bytes: u64,
-    /// What somebody could still have: free, or files that can be read again.
+    /// What a process could still have: free, or files that can be read again.
     available: u64,
 }
 

@@ -20,7 +20,7 @@ const READ_BYTES: usize = 256 << 10;
 /// How much of a piece of memory must be left for another read.
 const READ_BYTES_MIN: usize = 32 << 10;
 const CONNECT_PAUSE: Duration = Duration::from_millis(4);
-/// PostgreSQL is told at least so often how far its log is durable: a walsender that has not caught up yet releases no commit.
+/// PostgreSQL hears at least so often how far its log is durable: a walsender that has not caught up yet releases no commit.
 const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How long PostgreSQL may refuse the stream before it is taken at its word: a role that was changed just now, or a walsender that is
 /// still ending, is in the way for a moment only.
@@ -208,7 +208,7 @@ async fn connect(walsender: Walsender, start: Lsn, attempt: Attempt) -> Result<C
         };
         match error.code() {
             Some(DUPLICATE_OBJECT) => has_slot = true,
-            // Whoever ended the stream dropped the slot as well. The log may still be there.
+            // The session that ended the stream dropped the slot as well. The log may still be there.
             Some(UNDEFINED_OBJECT) => has_slot = false,
             _ => {}
         }
@@ -236,7 +236,7 @@ struct Connection {
 }
 
 impl Connection {
-    /// Connects, as somebody who may stream.
+    /// Connects, as a role that may stream.
     async fn open(walsender: &Walsender) -> Result<Connection, ReplicationError> {
         let Walsender { socket, name, .. } = walsender;
         let mut connection = Connection {

@@ -118,7 +118,7 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
 mod tests {
     use super::*;
 
-    /// What stands on the command line cannot be changed by anything a user does, so whoever tries is told.
+    /// What stands on the command line cannot be changed by anything a user does, so the attempt gets an error.
     #[test]
     fn everything_on_the_command_line_is_refused_to_users() {
         let config = serde_json::from_value(serde_json::json!({

@@ -97,7 +97,7 @@ fn ask(
         answer(&output).map_err(|said| SettingsError::Refused(complaints(&said, directory, scratch, files)))
     };
     let libraries = ask(PRELOAD)?;
-    // There is none before the first start: what is wrong with libraries is told after it.
+    // There is none before the first start: what is wrong with libraries is reported after it.
     if let Some(control) = control_file(directory) {
         fs::create_dir(scratch.join("global"))?;
         fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;

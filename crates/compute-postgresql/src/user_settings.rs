@@ -152,7 +152,7 @@ mod tests {
         write(&of("instance-2"), "a = 5", 14);
         adopt(&directory).expect("taken over");
         assert_eq!(fs::read(&kept).expect("settings"), b"a = 5");
-        // The clock was set back, and somebody changed a setting.
+        // The clock was set back, and a user changed a setting.
         write(&kept, "a = 6", 1);
         adopt(&directory).expect("nothing to take over");
         assert_eq!(fs::read(&kept).expect("settings"), b"a = 6");

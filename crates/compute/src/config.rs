@@ -1,4 +1,4 @@
-//! What an instance process of any engine is told when it starts.
+//! The configuration of an instance process of any engine.
 
 use std::path::PathBuf;
 

@@ -18,7 +18,7 @@ use crate::groups::Groups;
 use crate::metrics::{COMMIT_SECONDS, COPY_REFUSALS, FLUSH_BYTES, FLUSHES_IN_FLIGHT};
 use crate::system::now_us;
 
-/// How often the shipper is told that time passes.
+/// How often the shipper gets a tick.
 pub(crate) const TICK: Duration = Duration::from_millis(10);
 
 /// A shipper with its connections.

@@ -1,4 +1,4 @@
-//! What the control process is told when it starts.
+//! The configuration of the control process.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

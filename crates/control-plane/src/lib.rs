@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`config`] | what it is told |
+//! | [`config`] | its configuration |
 //! | `store` | the one file, `metadata.redb` |
 //! | `registry` | the storage nodes: who there is, who is silent, what is wanted of them |
 //! | [`message`] | what is asked and answered, one line of JSON each |

@@ -1,7 +1,7 @@
 //! The seam between what Borealis does and what the machine does: here its disk.
 //!
 //! Shells pass [`RealDisk`]; tests and the simulator pass [`MemoryDisk`], which can lose power, fill up and fail to sync.
-//! Everything is synchronous: whoever must not wait calls from a thread of its own.
+//! Everything is synchronous: code that must not wait calls from a thread of its own.
 
 mod at_once;
 mod direct;

@@ -1,7 +1,7 @@
 //! Who connects to storage nodes, and how it finds them.
 //!
 //! What is recorded of a volume names each copy's node together with the address that it had then. Ports change hands, and a
-//! copied directory has others than its original has: whoever connects asks for the node by its name, each time anew.
+//! copied directory has others than its original has: a link asks for the node by its name, each time anew.
 
 use std::fmt;
 use std::sync::Arc;

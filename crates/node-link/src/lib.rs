@@ -1,4 +1,4 @@
-//! A connection to a storage node, for whoever asks one: instances, peers, the command line.
+//! A connection to a storage node, for all its callers: instances, peers, the command line.
 //!
 //! [`handshake`] is both sides of the greeting and the reading of frames; [`link`] keeps one connection up; [`Caller`] is who
 //! connects, and knows where; [`Outbox`] is how what is said gets written.

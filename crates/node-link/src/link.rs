@@ -1,6 +1,6 @@
 //! One connection to a storage node, kept up for as long as the reign lasts.
 //!
-//! A link reconnects by itself, with a pause that grows. It never resends: whoever used it hears `Disconnected` and
+//! A link reconnects by itself, with a pause that grows. It never resends: its owner hears `Disconnected` and
 //! decides.
 
 use std::cell::{Cell, RefCell};
@@ -69,7 +69,7 @@ struct Reply {
     _in_flight: InFlight,
 }
 
-/// One call until it is answered or its connection ends, also if whoever waits for it gives up: a node that answers nothing
+/// One call until it is answered or its connection ends, also if the caller gives up: a node that answers nothing
 /// must not look idle.
 struct InFlight(Rc<Cell<usize>>);
 

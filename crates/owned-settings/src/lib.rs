@@ -1,6 +1,6 @@
 //! PostgreSQL's settings that Borealis owns, each with its reason.
 //!
-//! One list for every place where somebody might set one: the environment of `borealis up`, settings files, and SQL.
+//! One list for every place where a user might set one: the environment of `borealis up`, settings files, and SQL.
 //!
 //! Invariant: what the instance process gives PostgreSQL on its command line is in this list, but for
 //! `shared_preload_libraries`, where what users name follows our library.

@@ -11,7 +11,7 @@ use units::{Lsn, PageKey, RelationKey};
 #[repr(C, align(64))]
 pub struct PartitionHeader {
     pub(crate) changing: AtomicU32,
-    /// Counts pages stored: how long ago a page was used is told by it.
+    /// Counts pages stored: it measures how long ago a page was used.
     pub(crate) clock: u32,
     /// The life of PostgreSQL that looked at the partition last.
     pub(crate) life: u64,

@@ -1,7 +1,7 @@
 //! Which pages the log changed, as the instance process notes it in the cache's memory before it sends the log anywhere.
 //!
 //! A table indexed by a hash of the name: names that share a slot only make each other's pages look stale. What the log cuts or drops
-//! needs no note: such blocks are behind their fork's end, and whoever makes a fork longer removes what is here of the new part.
+//! needs no note: such blocks are behind their fork's end, and the backend that makes a fork longer removes what is here of the new part.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,7 +3,7 @@
 //! Rules and layout alone: PostgreSQL's library maps the memory and holds the locks, the instance process writes to it as to a
 //! file what the log did.
 //!
-//! While PostgreSQL runs, a page here is as it was last written or read: whoever writes a page stores it here, or removes it. So
+//! While PostgreSQL runs, a page here is as it was last written or read: the process that writes a page stores it here, or removes it. So
 //! the cache is to Borealis what its files are to stock PostgreSQL, with holes. After a crash it is worth as much as such files
 //! before recovery: what the log changed since the last checkpoint is stale, and there is nobody who would redo it. The instance
 //! process notes every change before it sends the log that has it ([`History`]), and the next life of PostgreSQL takes over
@@ -14,7 +14,7 @@
 //!
 //! Invariants:
 //! - A key has one entry at most.
-//! - Nobody reads behind a fork's end, and whoever makes a fork longer removes or stores every page of the new part.
+//! - Nobody reads behind a fork's end, and the backend that makes a fork longer removes or stores every page of the new part.
 //! - No page of a life is taken over that knows of log behind the end that the next life begins with.
 //! - Whatever is torn by a kill in the middle of a change is forgotten.
 

@@ -1,6 +1,6 @@
 //! One partition of a tier: sets of a few places each, of which a page may use two.
 //!
-//! Whoever calls holds the partition's lock.
+//! The caller holds the partition's lock.
 //!
 //! Invariants:
 //! - A place with a tag has an entry whose key leads to its set and to its tag.
@@ -29,7 +29,7 @@ pub type PageBytes = [u8; PAGE_BYTES];
 
 /// Where the pages of a partition are.
 pub trait Pages {
-    /// Whether somebody else could damage them.
+    /// Whether another program could damage them.
     const ARE_CHECKED: bool;
     /// Copies one out.
     fn read(&self, at: usize, page: &mut PageBytes) -> io::Result<()>;

@@ -1,7 +1,7 @@
 //! A partition's pages in memory, and those that had to leave it on disk.
 //!
-//! Invariant: the disk has the latest version of a page, or none. So whoever stores a page removes what the disk has of it, and what
-//! memory lets go of may be forgotten at any time.
+//! Invariant: the disk has the latest version of a page, or none. So the process that stores a page removes what the disk has of it, and what
+//! memory evicts may be forgotten at any time.
 
 use std::fs::File;
 use std::io;

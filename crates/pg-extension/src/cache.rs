@@ -1,6 +1,6 @@
 //! Pages that were read or written, beside shared buffers: most reads need no other process.
 //!
-//! Unlike the overlay it may forget any page at any time. Whoever writes a page stores it here, so it is as new as a file of stock
+//! Unlike the overlay it may forget any page at any time. The process that writes a page stores it here, so it is as new as a file of stock
 //! PostgreSQL's would be; `page_cache` says what that is worth after a crash.
 //!
 //! Invariant: what is here of a block behind its fork's end is never read. `skip_to` in `storage_manager.rs` removes it
@@ -30,7 +30,7 @@ fn store(key: PageKey, page: &PageBytes, facts: Facts) {
     with_partition(&key, |tiers| tiers.store(key, page, facts));
 }
 
-/// Stores a page that PostgreSQL writes, copied after the log stood at `inserted`: whoever changes a page logs that afterwards, or
+/// Stores a page that PostgreSQL writes, copied after the log stood at `inserted`: the backend that changes a page logs that afterwards, or
 /// has it locked meanwhile. It is noted as written at `written`. A hint that it has tells of what is flushed by now.
 ///
 /// A sequence gives values without logging them, since its last record is ahead of it: redo does not make this page, but one that no
@@ -60,7 +60,7 @@ pub fn keep_read(key: PageKey, page: &PageBytes, needed: Lsn) {
 }
 
 /// Stores a page that nobody asked for yet, if none is here and nobody wrote a newer one since: it has all log up to `needed`.
-/// Whoever writes a page notes that first, and stores it then, so either is seen.
+/// The process that writes a page notes that first, and stores it then, so either is seen.
 ///
 /// What the overlay has is not what the log makes of it, perhaps until it is logged: only then the volume's page is worth something. And
 /// nobody notes when a page of a map changed: its log comes later, or tells of another page.
@@ -118,7 +118,7 @@ pub fn remove_database(database: u32) {
     }
 }
 
-/// Gives memory back if it is short: each partition does when somebody looks at it.
+/// Gives memory back if it is short: each partition does when a backend looks at it.
 pub fn look() {
     if is_short() {
         for_all_partitions(|_| {});

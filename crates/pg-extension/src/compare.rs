@@ -19,7 +19,7 @@ const SPGIST_META_BLOCK: u32 = 0;
 const GIST_FLAGS_AT: usize = PAGE_BYTES - 4;
 const GIST_TUPLES_DELETED: u8 = 1 << 2;
 /// Where a page of a free space map begins to say something: behind its header, which a page that was never logged does not have,
-/// and `fp_next_slot`, which whoever searches changes at any time.
+/// and `fp_next_slot`, which a searching backend changes at any time.
 const FREE_SPACE_AT: usize = 28;
 
 unsafe extern "C-unwind" {

@@ -1,16 +1,16 @@
 //! Free numbers for the files of new relations, also once object ids have begun anew.
 //!
-//! PostgreSQL takes the next object id and looks whether there is a file of that name (`GetNewRelFileNode`, `access`). Whoever
+//! PostgreSQL takes the next object id and looks whether there is a file of that name (`GetNewRelFileNode`, `access`). A backend that
 //! makes a relation a new file comes this way: CREATE, TRUNCATE, REINDEX, VACUUM FULL, SET TABLESPACE. But relations that an
 //! earlier writer made have no files here, and a million empty ones would hold up every start. So the server's call of
 //! `access` is answered by us: a file exists, too, if the volume has the relation.
 //!
-//! - Numbers in use often stand in long rows. Whoever meets one of a row moves the counter of object ids behind its end: the
+//! - Numbers in use often stand in long rows. A backend that meets one of a row moves the counter of object ids behind its end: the
 //!   row costs one look at the volume's list, not one for each number. Numbers left out are no loss; a crash leaves out more.
-//! - A number must stay taken until whoever drops the relation has let go of its pages, and its file, at the next checkpoint.
+//! - A number must stay taken until the dropped relation's pages are gone, and its file, at the next checkpoint.
 //!   In stock PostgreSQL the file itself sees to that. So relations get their missing files just before the drop is committed.
 //!
-//! Invariant: no new relation gets the number of one that the volume has, or whose pages are still being let go of.
+//! Invariant: no new relation gets the number of one that the volume has, or whose pages are still being dropped.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::fs::OpenOptions;

@@ -1,4 +1,4 @@
-//! A hash table of fixed capacity in memory that somebody else owns: shared memory in the server, a vector in tests.
+//! A hash table of fixed capacity in memory that the caller owns: shared memory in the server, a vector in tests.
 //!
 //! Entries keep their index while they live, so that others may refer to them by it. Nothing is ever allocated.
 //!

@@ -12,7 +12,7 @@
 //! - Nothing is logged where that is forbidden: in recovery, in a critical section, during the last checkpoint of a server that
 //!   shuts down. The page then stays in the overlay.
 //! - Reading writes such pages out, too, and must go on without a write quorum. So a record raises nobody's last-written LSN: a page
-//!   leaves the overlay once the volume has its record, and whoever reads it then asks for all that is durable
+//!   leaves the overlay once the volume has its record, and a backend that reads it then asks for all that is durable
 //!   (`storage_manager::read_from_volume`).
 //! - A relation may be dropped between the look at its page and the record; the catalog ignores a map without a relation.
 
@@ -85,7 +85,7 @@ pub fn log(key: &PageKey, page: &PageBytes) -> Option<Keep> {
     Some(until(end))
 }
 
-/// Whether this process may insert log now. Once the checkpointer is told to shut down, any record but its own ends the server in
+/// Whether this process may insert log now. Once the checkpointer is asked to shut down, any record but its own ends the server in
 /// a panic (`CreateCheckPoint`), and walsenders still run then.
 fn may_log() -> bool {
     // SAFETY: plain variables of this process, and a look at shared memory.
@@ -152,7 +152,7 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
 fn write_out(relation: RelationKey) {
     let (node, map) = (node(relation), ForkNumber::FSM_FORKNUM);
     // SAFETY: the transaction still holds its locks, so the relation stays. A buffer is pinned if `ReadRecentBuffer` says so, and
-    // locked as `FlushOneBuffer` wants it, which does nothing to one that is clean. An error lets go of both.
+    // locked as `FlushOneBuffer` wants it, which does nothing to one that is clean. An error releases both.
     unsafe {
         let manager = pg_sys::smgropen(node, pg_sys::InvalidBackendId);
         if !pg_sys::smgrexists(manager, map) {

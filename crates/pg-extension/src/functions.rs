@@ -76,7 +76,7 @@ pub extern "C-unwind" fn borealis_counters(_call: FunctionCallInfo) -> Datum {
 }
 
 /// `borealis_evict_all() → bigint`: writes out and drops the shared buffers of this database's permanent user relations, and what
-/// the page cache has of them; gives how many relations. One that somebody uses right now is left alone: an exclusive lock is what makes this safe.
+/// the page cache has of them; gives how many relations. One that a session uses right now is left alone: an exclusive lock is what makes this safe.
 #[unsafe(no_mangle)]
 #[pg_guard]
 pub extern "C-unwind" fn borealis_evict_all(_call: FunctionCallInfo) -> Datum {

@@ -72,7 +72,7 @@ pub fn install() {
 
 #[pgrx::pg_guard]
 unsafe extern "C-unwind" fn after_authentication(port: *mut PortBeginning, status: c_int) {
-    // SAFETY: set in `install`; whoever hooked before expects to be called, with what we were given.
+    // SAFETY: set in `install`; the library that hooked before expects to be called, with what we were given.
     if let Some(previous) = unsafe { PREVIOUS } {
         // SAFETY: as above.
         unsafe { previous(port, status) };

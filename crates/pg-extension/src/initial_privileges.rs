@@ -93,7 +93,7 @@ fn first_database() -> Option<u32> {
     first
 }
 
-/// What somebody has set for a database must neither forbid what we do nor decide which functions it calls, and what we define is nothing
+/// What a user has set for a database must neither forbid what we do nor decide which functions it calls, and what we define is nothing
 /// to the event triggers of users.
 fn leave_settings_of_users() {
     for (name, value) in [

@@ -14,8 +14,8 @@
 //!   room for what must stay. Until the next VACUUM, inserts then find less free space.
 //! - The visibility map: every change is in the log, but a bit is cleared before the record that says so is, and the page
 //!   may be written in between. With that page gone, a read needs the log up to the moment it happens
-//!   (`storage_manager::read_from_volume`): whoever clears a bit pins the page until the record is in the log, and a pinned
-//!   page is not read; whoever truncates has the relation for itself. Such reads wait for the volume, so these pages, too,
+//!   (`storage_manager::read_from_volume`): a backend that clears a bit pins the page until the record is in the log, and a pinned
+//!   page is not read; one that truncates has the relation for itself. Such reads wait for the volume, so these pages, too,
 //!   go only when there is no room.
 
 use pgrx::pg_sys;

@@ -2,7 +2,7 @@
 //!
 //! A commit that waits for its quorum gives up when the postmaster dies (`SyncRepWaitForLSN` in syncrep.c), and is then visible to
 //! other sessions until the kernel has killed them all, although the volume may lose it. So whatever a session has found out, it
-//! asks before it sends it whether the postmaster lives: the pipe by which a postmaster's death is told is closed before any wait
+//! asks before it sends it whether the postmaster lives: the pipe that signals a postmaster's death is closed before any wait
 //! for a quorum ends by it, and what was found out after that is never sent.
 //!
 //! Invariant: between the last look at the pipe and any byte on the way to a client, nothing was added to what is sent.

@@ -53,7 +53,7 @@ pub fn needed(key: &PageKey) -> Lsn {
     of(key).max(of(&key.fork.page(WHOLE_FORK))).max(settings::start_lsn())
 }
 
-/// Whether this is more than every page needs: somebody may have changed the page since the server started.
+/// Whether this is more than every page needs: a backend may have changed the page since the server started.
 pub fn is_noted(needed: Lsn) -> bool {
     settings::start_lsn() < needed
 }

@@ -126,7 +126,7 @@ fn hook_shared_memory() {
 
 #[pgrx::pg_guard]
 unsafe extern "C-unwind" fn request_shared_memory() {
-    // SAFETY: set in `hook_shared_memory`; whoever hooked before expects to be called.
+    // SAFETY: set in `hook_shared_memory`; the library that hooked before expects to be called.
     if let Some(previous) = unsafe { PREVIOUS_REQUEST } {
         // SAFETY: as above.
         unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous()) };

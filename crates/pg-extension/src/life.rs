@@ -59,7 +59,7 @@ unsafe fn arm() -> bool {
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) == 0 }
 }
 
-/// Runs in whoever forks, right before.
+/// Runs in the process that forks, right before.
 unsafe extern "C" fn note_parent() {
     // SAFETY: no arguments, no memory.
     FORKING.store(unsafe { libc::getpid() }, Ordering::Relaxed);
@@ -69,7 +69,7 @@ unsafe extern "C" fn note_parent() {
 unsafe extern "C" fn arm_child() {
     // SAFETY: only async-signal-safe system calls.
     unsafe {
-        // Another parent than the one that forked us: it died before we asked, and somebody adopted us.
+        // Another parent than the one that forked us: it died before we asked, and another process adopted us.
         if !arm() || libc::getppid() != FORKING.load(Ordering::Relaxed) {
             libc::_exit(1);
         }

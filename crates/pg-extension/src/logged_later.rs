@@ -2,7 +2,7 @@
 //!
 //! A sorted GiST build writes pages right to the storage manager and logs them afterwards, as do the builders of INIT forks
 //! (`gist_indexsortbuild_flush_ready_pages`, `btbuildempty`, `spgbuildempty`). What was written keeps the mark of a page that
-//! nobody logged, so the overlay would keep it for ever. But whoever writes past the buffers has to have logged everything
+//! nobody logged, so the overlay would keep it for ever. But a backend that writes past the buffers has to have logged everything
 //! by the commit: a crash right behind it must not cost the pages (`log_newpage` in xloginsert.c). So they go then.
 //!
 //! Invariants:

@@ -110,7 +110,7 @@ pub fn store(key: PageKey, page: &PageBytes, keep: Keep) {
 
 /// Keeps a page, whatever the volume would give back.
 pub fn insist(key: PageKey, page: &PageBytes, keep: Keep) {
-    // A bulk builder's pages are often ahead of what is flushed, and would fill the overlay until somebody flushes.
+    // A bulk builder's pages are often ahead of what is flushed, and would fill the overlay until a commit flushes.
     let mut flushes = 1;
     let mut waits = 0;
     let mut room = WaitForRoom::new();

@@ -1,6 +1,6 @@
 //! One partition of the overlay: pages that the volume does not have yet, in memory or in the spill file.
 //!
-//! The rules alone: whoever calls holds the partition's lock, and says what may be forgotten.
+//! The rules alone: the caller holds the partition's lock, and says what may be forgotten.
 //!
 //! Invariants:
 //! - An entry has either a slot in memory or a block of the spill file, never both, never none.

@@ -6,7 +6,7 @@
 //!
 //! 1. of a page in shared buffers, the flag of its buffer (`BM_PERMANENT`), set before the page is read or extended;
 //! 2. of a page in its writer's own memory (index builds, CLUSTER, maps), the relation that the writer has open;
-//! 3. of a copy to another tablespace, which nobody has open yet, the log: whoever makes a file for a permanent relation logs
+//! 3. of a copy to another tablespace, which nobody has open yet, the log: a backend that makes a file for a permanent relation logs
 //!    that right behind it, before the first page (`RelationCreateStorage`).
 
 use std::cell::Cell;
@@ -32,7 +32,7 @@ thread_local! {
     static COPY: Cell<Option<(RelationKey, Persistence)>> = const { Cell::new(None) };
 }
 
-/// What whoever reads or writes `page` says of its relation; `None` for pages of copies.
+/// What the backend that reads or writes `page` says of its relation; `None` for pages of copies.
 pub fn told(relation: SMgrRelation, page: *const c_char) -> Option<Persistence> {
     of_buffer(page).or_else(|| of_owner(relation))
 }

@@ -1,6 +1,6 @@
 //! What Borealis owns cannot be set by SQL: not for a session, a role, a database or the whole server.
 //!
-//! Most of it stands on the command line and could not be changed anyway, but whoever tries shall be told. Some settings a
+//! Most of it stands on the command line and could not be changed anyway, but the attempt shall get an error. Some settings a
 //! role's or a session's value would win over.
 
 use std::sync::OnceLock;

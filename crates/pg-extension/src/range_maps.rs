@@ -132,7 +132,7 @@ fn pinned(relation: RelationKey, block: u32, mode: ReadBufferMode::Type) -> pg_s
         dbNode: Oid::from_u32(relation.database),
         relNode: Oid::from_u32(relation.relation),
     };
-    // SAFETY: nobody else uses the relation, and it has the blocks that it was copied with. An error of PostgreSQL's lets go of pin
+    // SAFETY: nobody else uses the relation, and it has the blocks that it was copied with. An error of PostgreSQL's releases pin
     // and lock at the transaction's end.
     unsafe {
         let strategy = std::ptr::null_mut();

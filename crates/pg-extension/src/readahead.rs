@@ -84,7 +84,7 @@ impl Announced {
         Announced { runs: Vec::new() }
     }
 
-    /// Adds a page, and says whether there are enough to tell somebody.
+    /// Adds a page, and says whether there are enough to announce to the broker.
     pub fn add(&mut self, key: PageKey) -> bool {
         match self.runs.last_mut() {
             Some((first, count))
@@ -97,7 +97,7 @@ impl Announced {
         ANNOUNCED_RUNS_MAX <= self.runs.len()
     }
 
-    /// All of them, which are told now.
+    /// All of them, which the caller announces now.
     pub fn take(&mut self) -> impl Iterator<Item = (PageKey, u16)> {
         self.runs.drain(..)
     }

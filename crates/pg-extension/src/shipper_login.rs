@@ -154,7 +154,7 @@ unsafe fn become_bootstrap_superuser(port: *mut Port) {
     }
 }
 
-/// Lets a role log in and replicate, as far as this process knows. A change of any role makes it read the row again: whoever is let in by
+/// Lets a role log in and replicate, as far as this process knows. A change of any role makes it read the row again: a session that is let in by
 /// then needs these rights no more, and the log shipper tries again.
 ///
 /// # Safety

@@ -183,7 +183,7 @@ unsafe fn prepare(
                     TransactionStmtKind::TRANS_STMT_COMMIT_PREPARED,
                     TransactionStmtKind::TRANS_STMT_ROLLBACK_PREPARED,
                 ];
-                // Anywhere else PostgreSQL refuses it, and nothing would tell the guard when to let go.
+                // Anywhere else PostgreSQL refuses it, and nothing would tell the guard when to end.
                 let at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL
                     && !pg_sys::IsTransactionBlock()
                     && !pg_sys::IsSubTransaction();

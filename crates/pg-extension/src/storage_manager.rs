@@ -308,7 +308,7 @@ unsafe extern "C-unwind" fn unlink(node: RelFileNodeBackend, number: ForkNumber:
 
 /// Removes the pages of forks of which not even the size is known. That takes a look at everything in the overlay, so it is
 /// done once for all forks of a relation, and only if the size of any fork was ever left out. An INIT fork alone is no
-/// reason: its few pages are logged, so they go when there is no room, and whoever makes a new fork of that name writes it
+/// reason: its few pages are logged, so they go when there is no room, and the backend that makes a new fork of that name writes it
 /// before it is read.
 fn remove_unknown(relation: RelationKey) {
     let is_unknown = |number: u8| sizes::get(relation.fork(number)).is_none();
@@ -369,7 +369,7 @@ unsafe extern "C-unwind" fn write(
     keep(&fork.page(block), bytes, false);
     let is_compared = is_compared(relation, fork);
     if may_grow {
-        // A file grows when somebody writes behind its end, as the makers of INIT forks do (`btbuildempty`).
+        // A file grows when a backend writes behind its end, as the makers of INIT forks do (`btbuildempty`).
         sizes::grow(fork, block + 1, is_compared);
     }
     if is_compared {

@@ -3,12 +3,12 @@
 //! If the cache has more than there are buffers, relations come first of which it has fewest pages: small ones, and indexes before
 //! their tables. Then come pages that the last server had, and changed shortly before it died: those the volume gives.
 //!
-//! One worker writes the list, and has another one for each database in turn. That stays connected for a moment only, since whoever wants
+//! One worker writes the list, and has another one for each database in turn. That stays connected for a moment only, since a session that wants
 //! a database for himself (`DROP DATABASE`) gives others five seconds to leave it; the next one goes on where it stopped.
 //!
 //! Invariants:
 //! - No storage node is asked for a page that the cache had, and it ends as soon as no buffer is free.
-//! - A page is read with its relation locked, as by any query. A relation that somebody else wants for himself is left out.
+//! - A page is read with its relation locked, as by any query. A relation that another session locks exclusively is left out.
 //! - Nobody needs it: whatever it cannot do is left to those who read, without a word in the log.
 //!
 //! Source: autoprewarm.c, relfilenodemap.c of PostgreSQL 15.
@@ -45,7 +45,7 @@ unsafe extern "C-unwind" {
 /// Starts the first worker, if there is anything for it to do and a place is free; in any process of a new server.
 pub fn start() {
     if settings::warm_start() && cache::takes_over() {
-        // Without a place, pages come when somebody reads them.
+        // Without a place, pages come when a backend reads them.
         let _ = worker("borealis_warm_start", 0).load_dynamic();
     }
 }
@@ -152,7 +152,7 @@ fn leave_out(list: &PageList, is_left_out: impl Fn(&PageKey) -> bool) {
     list.note_done(list.rest().iter().take_while(|page| is_left_out(page)).count());
 }
 
-/// Whether there is such a database that takes connections; `None`: somebody wants it for himself right now.
+/// Whether there is such a database that takes connections; `None`: a session locks it exclusively right now.
 fn is_open(database: u32) -> Option<bool> {
     let mut is_there = false;
     databases(|row| is_there |= row.oid.to_u32() == database && row.datallowconn);
@@ -194,7 +194,7 @@ pub extern "C-unwind" fn borealis_warm_database(argument: Datum) {
     }
 }
 
-/// Runs `body` in a transaction. An error ends that, and only somebody who cancels it ends more: then it is `false`.
+/// Runs `body` in a transaction. An error ends that, and only a cancel request ends more: then it is `false`.
 fn in_transaction(body: impl FnOnce()) -> bool {
     let all = || {
         // SAFETY: this process is in no transaction.
@@ -245,7 +245,7 @@ fn bring(list: &PageList, relation: RelationKey, began: Instant) {
     unsafe { pg_sys::relation_close(opened, pg_sys::NoLock as pg_sys::LOCKMODE) };
 }
 
-/// Locks and opens the permanent relation that has this file, unless somebody else wants it for himself.
+/// Locks and opens the permanent relation that has this file, unless another session locks it exclusively.
 fn open(relation: RelationKey) -> Option<pg_sys::Relation> {
     // SAFETY: in a transaction, connected to the relation's database. One that is gone by now does not open; one that has got another
     // file is closed again.

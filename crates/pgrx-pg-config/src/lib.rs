@@ -1,4 +1,4 @@
-//! Where PostgreSQL's headers are, for whoever generates the binding to them.
+//! Where PostgreSQL's headers are, for the build script that generates the binding to them.
 //!
 //! The root's `[patch]` puts this crate in the place of the one of that name, as far as the generator asks it. That one wants a file in
 //! the user's home, or a variable that only a build inside the checkout would set: `cargo install` reads no settings of the checkout's.

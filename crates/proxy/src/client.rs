@@ -102,7 +102,7 @@ impl Endpoint {
         }
     }
 
-    /// Hands the client's message to whoever is the writer, as often as it takes. A writer that accepts but does not answer is
+    /// Hands the client's message to the current writer, as often as it takes. A writer that accepts but does not answer is
     /// left as soon as another one is named.
     async fn route(&self, startup: &Startup, mut declined: Option<Routed>) -> Routed {
         let mut writer = self.writer.clone();

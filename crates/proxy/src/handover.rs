@@ -1,7 +1,7 @@
 //! Clients that are handed to their backends, so that nothing passes through here any more.
 //!
 //! A backend asks for its client's socket once the client is authenticated. It gets it if nothing is on its way, and from
-//! then on the endpoint only watches: it cuts the client when the writer is replaced, and lets go of it when the backend
+//! then on the endpoint only watches: it cuts the client when the writer is replaced, and closes its own handle when the backend
 //! ends.
 
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! The cluster endpoint: a stable address in front of whoever is the writer.
+//! The cluster endpoint: a stable address in front of the current writer.
 //!
 //! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
 //! one. Connections of a writer that was replaced or that ended are cut. What passes is not looked at beyond the first
@@ -38,7 +38,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections beyond `connections_max` that wait to be told so; any more are closed without a word.
 const REFUSALS_MAX: usize = 100;
 
-/// What the proxy is told: its settings, read from `DIR/config/proxy.json`, and beside them what follows from the cluster's
+/// The proxy's configuration: its settings, read from `DIR/config/proxy.json`, and beside them what follows from the cluster's
 /// directory and is never written to the file. Unknown keys are refused.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -26,7 +26,7 @@ pub(crate) struct Postmasters {
 struct Seen {
     /// The postmaster of the writer that was last connected to.
     writer: Option<(Writer, Listener)>,
-    /// Somebody else, who was told of in the log.
+    /// Another program, which the log names.
     stranger: Option<Listener>,
 }
 
@@ -38,7 +38,7 @@ impl Postmasters {
         }
     }
 
-    /// Connects to a writer that takes clients. An error if it is not there or not ready, or if somebody else is in its place.
+    /// Connects to a writer that takes clients. An error if it is not there or not ready, or if another program is in its place.
     pub(crate) async fn connect(&self, writer: &Writer) -> io::Result<TcpStream> {
         // A second time if the postmaster is a new one: by then it is known.
         for _ in 0..2 {

@@ -278,7 +278,7 @@ impl Checker {
             return Ok(());
         }
         let what = format!("{at} has a part in {group}, which no record names");
-        Err(Promise::RecordLeads.broken(what))
+        Err(Promise::DescriptorLeads.broken(what))
     }
 
     /// Which copies of a group count, each with its node.

@@ -218,7 +218,7 @@ impl Disk {
         self.memory.fail_syncs(fail);
     }
 
-    /// A sync fails, and whoever asked for it goes on as if it had not.
+    /// A sync fails, and the code that asked for it goes on as if it had not.
     pub(crate) fn lie_about_syncs(&self, lie: bool) {
         self.memory.lie_about_syncs(lie);
     }

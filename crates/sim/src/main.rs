@@ -225,7 +225,7 @@ fn run(options: &Options) -> ExitCode {
         eprintln!("{file}: {error}");
         return ExitCode::FAILURE;
     }
-    // Once more: whoever sees only how the run ended learns which seeds to run again.
+    // Once more: a person who sees only how the run ended learns which seeds to run again.
     for failure in total.failures.values().take(FAILURES_MAX) {
         eprintln!("{failure}");
     }

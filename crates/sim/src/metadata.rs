@@ -13,7 +13,7 @@ struct Content {
     descriptor: VolumeDescriptor,
 }
 
-/// The store. Every change is atomic and durable, as the rules expect of the real one, until somebody puts an old copy in its
+/// The store. Every change is atomic and durable, as the rules expect of the real one, until an operator puts an old copy in its
 /// place.
 #[derive(Debug)]
 pub(crate) struct Metadata {
@@ -69,7 +69,7 @@ impl Metadata {
         self.content.revision
     }
 
-    /// Whether nothing was changed since: whoever does not know how its swap ended may try again.
+    /// Whether nothing was changed since: a writer that does not know how its swap ended may try again.
     pub(crate) fn is_unchanged(&self, epoch: Epoch, revision: u64) -> bool {
         epoch == self.content.epoch && revision == self.content.revision
     }

@@ -47,8 +47,8 @@ macro_rules! mistakes {
                     | Broken::NewListFenced
                     | Broken::NewbornVotes
                     | Broken::ReplacedBeforeCopied
-                    | Broken::SettledTooEarly => Focus::Replacements,
-                    Broken::StripesBeforeSegments | Broken::StripesBeforeRecord => Focus::Growth,
+                    | Broken::ReplacedTooEarly => Focus::Replacements,
+                    Broken::StripesBeforeSegments | Broken::StripesBeforeDescriptor => Focus::Growth,
                     Broken::MendsFromLaggards | Broken::LostLogLeftOut => Focus::Rot,
                     Broken::TruncationForgotten
                     | Broken::OtherGroupNotFenced
@@ -78,9 +78,9 @@ mistakes! {
     /// An opener looks at a segment without fencing it (hole 6).
     LookWithoutFencing: AcknowledgedStays | PowerTakesNothing,
     /// The record's change is not bound to what the opener read (hole 1).
-    LooseSwap: RecordLeads | AcknowledgedStays,
+    LooseSwap: DescriptorLeads | AcknowledgedStays,
     /// An unknown outcome of the record's change is taken for a success (hole 1).
-    UnknownSwapBelieved: RecordLeads | AcknowledgedStays,
+    UnknownSwapBelieved: DescriptorLeads | AcknowledgedStays,
     /// Batches link by LSN alone instead of (epoch, LSN) (hole 2a).
     LinksByLsn: QuorumKeeps | PowerTakesNothing,
     /// An opener takes flushes of any reign for the end of the log (hole 2b).
@@ -142,11 +142,11 @@ mistakes! {
     /// An opening records new copies in the place of lost ones before they have anything (hole 8).
     ReplacedBeforeCopied: QuorumKeeps | AcknowledgedStays,
     /// The record has the new list alone before the new copy is whole (hole 7).
-    SettledTooEarly: QuorumKeeps | AcknowledgedStays,
+    ReplacedTooEarly: QuorumKeeps | AcknowledgedStays,
     /// Stripes are assigned to a group whose segments do not exist.
     StripesBeforeSegments: QuorumKeeps | CopiesBecomeEqual,
     /// Stripes are assigned to a group that the record does not name (hole 7).
-    StripesBeforeRecord: RecordLeads,
+    StripesBeforeDescriptor: DescriptorLeads,
     /// What is truncated or dropped is not told to the other groups that have some of it (hole 16).
     TruncationForgotten: PagesAreExact,
     /// A group that a flush names is looked at without fencing it (hole 6).

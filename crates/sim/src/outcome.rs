@@ -18,7 +18,7 @@ pub enum Promise {
     /// The durable LSN only goes forward within a timeline.
     DurableNeverGoesBack,
     /// No copy ever knows a timeline that the volume's descriptor does not have.
-    RecordLeads,
+    DescriptorLeads,
     /// A page shows exactly the visible records up to an LSN: at least those that are needed, none above the read point, none
     /// from an abandoned branch.
     PagesAreExact,

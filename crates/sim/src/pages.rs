@@ -45,7 +45,7 @@ impl Checker {
         listed
     }
 
-    /// Somebody was shown the whole catalog as of an LSN.
+    /// A writer was shown the whole catalog as of an LSN.
     pub(crate) fn catalog_shown(&self, path: &Path, through: Lsn, shown: &[CatalogEntry]) -> Result<(), Violation> {
         let expected = self.catalog(path, through);
         if shown == expected {
@@ -55,7 +55,7 @@ impl Checker {
         Err(Promise::PagesAreExact.broken(what))
     }
 
-    /// Somebody was shown a page who needs everything up to the first LSN of `between` and nothing above the second.
+    /// A page went to a client that needs everything up to the first LSN of `between` and nothing above the second.
     pub(crate) fn page_shown(
         &self,
         path: &Path,

@@ -72,7 +72,7 @@ counted! {
 }
 
 counted! {
-    /// What whoever writes or opens the volume is doing, and how the copy stands that a fault hits.
+    /// What the instance that writes or opens the volume is doing, and how the copy stands that a fault hits.
     State {
         NoWriter => "nobody",
         Promising => "promising",

@@ -131,7 +131,7 @@ impl Weather {
         self.strengths[fault as usize]
     }
 
-    /// Whether somebody can still write when so many copies of one list are lost.
+    /// Whether an instance can still write when so many copies of one list are lost.
     pub(crate) fn survives(&self, losses: u64) -> bool {
         losses <= LOSSES_MAX
     }

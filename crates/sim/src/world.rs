@@ -58,7 +58,7 @@ pub(crate) struct World {
     scheduled: u64,
     events: BTreeMap<(Duration, u64), Event>,
     pub(crate) nodes: Vec<Node>,
-    /// What somebody wants of each.
+    /// What the operator wants of each.
     pub(crate) wishes: Vec<Wish>,
     /// Every segment that was ever made, or was to be.
     pub(crate) homes: BTreeMap<SegmentId, Home>,

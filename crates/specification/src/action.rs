@@ -5,7 +5,7 @@ use std::fmt;
 use crate::descriptor::Membership;
 use crate::names::{Epoch, Flush, Lsn, Seat};
 
-/// One step of somebody.
+/// One step of one actor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(
     missing_docs,
@@ -42,7 +42,7 @@ pub enum Action {
     Wipe { seat: Seat },
     /// A writer acknowledges its next flush.
     Acknowledge { epoch: Epoch },
-    /// A tail lets go what a writer says to be on every full copy.
+    /// A tail discards what a writer says to be on every full copy.
     Discard { epoch: Epoch, seat: Seat },
     /// A writer makes the new member and counts by both lists.
     CountJointly { epoch: Epoch },

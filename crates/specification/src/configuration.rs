@@ -33,7 +33,7 @@ pub struct Configuration {
     pub joint: bool,
     /// Openers may replace lost members outright.
     pub replacements: bool,
-    /// So many of the copies keep log only, and let go what every full copy has. In group 0 alone, without changes of its list.
+    /// So many of the copies keep log only, and discard what every full copy has. In group 0 alone, without changes of its list.
     pub tails: u8,
 }
 

@@ -2,7 +2,7 @@
 //! group 0's membership. Every change is a compare-and-swap; who may change it, the openers and writers decide.
 //!
 //! A compare-and-swap whose outcome is unknown is read again before the next step. In the model that is one step which takes
-//! long: whoever does not know yet does nothing.
+//! long: a writer that does not know yet does nothing.
 
 use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Seats};
 
@@ -47,7 +47,7 @@ pub struct Timeline {
     pub branch: Lsn,
     /// Its recovered end, once it has been left.
     pub end: Option<Lsn>,
-    /// Whether somebody wanted to go back: then the branch may lie below the end of the timeline that was left.
+    /// Whether the operator wanted to go back: then the branch may lie below the end of the timeline that was left.
     pub backtracks: bool,
 }
 

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
     /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).
-    NoCheckOfRecord,
+    NoCheckOfDescriptor,
     /// An opener is content with one promise fewer.
     OnePromiseFewer,
     /// A batch links to the LSN before it, whatever epoch's (hole 2a).
@@ -37,6 +37,6 @@ pub enum Mistake {
     CompletenessKeptOverUndo,
     /// A group that no recovered flush names is used without being fenced first: nobody knows its last batch (step 6).
     NoLateFence,
-    /// A tail lets go what is durable, whoever has it (hole 29).
+    /// A tail discards what is durable, whichever copy has it (hole 29).
     DiscardTooEarly,
 }

@@ -9,7 +9,7 @@ use crate::properties::{
 impl Mistake {
     /// All of them.
     pub const ALL: [Mistake; 18] = [
-        Mistake::NoCheckOfRecord,
+        Mistake::NoCheckOfDescriptor,
         Mistake::OnePromiseFewer,
         Mistake::LinksByLsnAlone,
         Mistake::CandidateOfAnyEpoch,
@@ -29,7 +29,7 @@ impl Mistake {
         Mistake::DiscardTooEarly,
     ];
 
-    /// As it is called on the command line: `NoCheckOfRecord` is `no-check-of-record`.
+    /// As it is called on the command line: `NoCheckOfDescriptor` is `no-check-of-descriptor`.
     pub fn name(self) -> String {
         let mut name = String::new();
         for letter in format!("{self:?}").chars() {
@@ -50,7 +50,7 @@ impl Mistake {
             ..PLAIN
         };
         match self {
-            Mistake::NoCheckOfRecord => Configuration {
+            Mistake::NoCheckOfDescriptor => Configuration {
                 epochs: 3,
                 flushes: [0, 1, 0, 0],
                 ..PLAIN

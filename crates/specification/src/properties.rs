@@ -15,7 +15,7 @@ pub struct Property {
 }
 
 /// What epoch p ever acknowledged, also as a zombie, is a prefix of the history of every timeline that is opened later,
-/// unless somebody wanted to go back in between.
+/// unless the operator wanted to go back in between.
 pub const ACKNOWLEDGED_STAYS: Property = Property {
     name: "what was acknowledged stays",
     holds: acknowledged_stays,
@@ -78,7 +78,7 @@ fn acknowledged_stays(_: &Model, state: &State) -> bool {
         flushes.all(|(flush, lsn)| state.descriptor.flush_at(later, lsn) == flush)
     };
     let mut later = state.descriptor.opened();
-    // Backwards from each timeline, until one that somebody wanted to be shorter.
+    // Backwards from each timeline, until one that the operator wanted to be shorter.
     later.all(|(later, timeline)| {
         let mut wanted_shorter = timeline.backtracks;
         later.below().rev().all(|earlier| {

@@ -1,7 +1,7 @@
 //! Members that keep log only (hole 29).
 //!
 //! The holder of the epoch hears how far every full copy is complete, and tells the tails. What is durable and on every full
-//! copy they let go: whoever opens the volume later has a full copy among those that promise.
+//! copy they discard: the instance that opens the volume later has a full copy among those that promise.
 
 use crate::action::Action;
 use crate::mistake::Mistake;

@@ -1,4 +1,4 @@
-//! What a storage node is told when it starts.
+//! The configuration of a storage node.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::StorageError;
 
-/// What one storage node is told: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
+/// The configuration of one storage node: its settings, read from `DIR/config/NAME.json`, and beside them what follows from the
 /// cluster's directory. That is never written to the file, so that a directory may be copied and moved; files of earlier builds
 /// have it, to no effect. Unknown keys are refused.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The end of a node that is told to end: its next start finds little to read.
+//! The end of a node that is asked to end: its next start finds little to read.
 //!
 //! Nothing depends on it: everything acknowledged is on disk at any moment. A node that is killed, or is not done in time, reads
 //! more of its journal when it starts, and that is all.

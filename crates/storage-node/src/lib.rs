@@ -7,13 +7,13 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`config`] | what the node is told when it starts |
+//! | [`config`] | the node's configuration |
 //! | `contained` | the engine, whose panics are errors |
 //! | `identity` | whose files these are |
 //! | [`load`] | how loaded the node is |
 //! | `node` | the segments and the store, shared by all threads |
 //! | `turns` | the journal thread |
-//! | `farewell` | the end of a node that is told to end |
+//! | `farewell` | the end of a node that is asked to end |
 //! | `reads` | the reading threads |
 //! | `network` | connections of instances and peers |
 //! | `peers` | questions to other nodes |

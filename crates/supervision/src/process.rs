@@ -62,7 +62,7 @@ impl Process {
         named.and_then(same).unwrap_or(false)
     }
 
-    /// Writes a pid file in the name of a directory, whole or not at all: whoever reads half of one would start the daemon a
+    /// Writes a pid file in the name of a directory, whole or not at all: an agent that reads half of one would start the daemon a
     /// second time.
     pub fn write_file(&self, file: &Path, directory: &Path) -> io::Result<()> {
         let mut new = file.as_os_str().to_owned();

@@ -3,7 +3,7 @@
 //! A binary declares its metrics in one table, with [`crate::metrics!`]; the operator's page `docs/metrics.md` is made from the
 //! same tables. What happens is counted where it happens, by [`Counter`], [`CounterBy`], [`Gauge`] and [`Histogram`]: one
 //! relaxed atomic addition, no lock, no allocation. What merely stands somewhere (a queue's length, a copy's lag) is a
-//! [`Sampled`] one, and costs nothing until somebody asks.
+//! [`Sampled`] one, and costs nothing until a collector asks.
 //!
 //! | module | job |
 //! |---|---|
@@ -78,7 +78,7 @@ pub trait Metric: Sync {
     fn write(&self, scrape: &mut Scrape);
 }
 
-/// The metrics of one component, in the order in which they are told.
+/// The metrics of one component, in the order in which they are printed.
 pub type Table = [&'static dyn Metric];
 
 /// Counts what happens.
@@ -259,7 +259,7 @@ pub const BYTES: [u64; 9] = [
 pub struct Histogram<const N: usize> {
     description: Description,
     bounds: &'static [u64; N],
-    /// Of each bound: observations that are above the bound before it. Summed up only when they are told.
+    /// Of each bound: observations that are above the bound before it. Summed up only when they are printed.
     counts: [AtomicU64; N],
     /// Observations above the last bound.
     above: AtomicU64,
@@ -318,7 +318,7 @@ impl<const N: usize> Metric for Histogram<N> {
     }
 }
 
-/// A metric whose values are looked up when somebody asks: see [`Scrape::set`].
+/// A metric whose values are looked up when a collector asks: see [`Scrape::set`].
 #[derive(Debug)]
 pub struct Sampled {
     description: Description,
@@ -332,7 +332,7 @@ impl Sampled {
         }
     }
 
-    /// Only rises while the process lives; somebody else counts it.
+    /// Only rises while the process lives; other code counts it.
     pub const fn counter(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Sampled {
         Sampled {
             description: describe(name, Kind::Counter, Unit::One, labels, help),

@@ -224,7 +224,7 @@ impl Opening {
     /// Asks for the promise, or once the descriptor is changed tells the path.
     fn greet(&self, segment: SegmentId, effects: &mut Vec<OpeningEffect>) {
         let request = match &self.phase {
-            // Other groups are told when they are first used.
+            // Other groups hear of it when they are first used.
             Phase::Installing { .. } if !self.lead.copies.contains_key(&segment) => return,
             Phase::Installing { path, .. } => Request::Install {
                 segment,

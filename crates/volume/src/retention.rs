@@ -136,11 +136,6 @@ impl Retention {
             .map_or(Lsn::ZERO, |mark| mark.durable)
     }
 
-    /// Since when everything that became durable is kept, in microseconds since 1970; `None`: nothing is kept.
-    pub fn kept_since_us(&self) -> Option<u64> {
-        self.marks.front().map(|mark| mark.at_us)
-    }
-
     /// The marks, if they are others than those that were taken last: they go with the next flush.
     pub fn take_unsaved(&mut self) -> Option<Bytes> {
         if std::mem::replace(&mut self.is_saved, true) {

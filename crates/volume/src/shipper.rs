@@ -6,7 +6,7 @@
 //! flush lies on a write quorum of its group, as part of a complete prefix.
 //!
 //! A group that nobody uses sleeps: its copies hear nothing, and it costs nothing. When it is first used in a reign, its
-//! copies are told of the reign, and three of them tell its last batch, to which the next one links. Flushes that need it wait
+//! copies hear of the reign, and three of them tell its last batch, to which the next one links. Flushes that need it wait
 //! for that, and those behind them.
 
 mod announcing;

@@ -22,7 +22,7 @@ const SOUND_AFTER: Duration = Duration::from_secs(10);
 /// Deaths in a row after which a daemon is called failed.
 const FAILING_AFTER: u32 = 3;
 
-/// Whoever has a daemon's port for so long keeps it. The daemon itself gives it back when it dies.
+/// A program that has a daemon's port for so long keeps it. The daemon itself gives it back when it dies.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How a daemon's memory allocator, glibc's, is set up: its memory has a limit, and the allocator keeps in each arena what it once
@@ -33,7 +33,7 @@ const ALLOCATOR: [(&str, &str); 2] = [("MALLOC_ARENA_MAX", "2"), ("MALLOC_MMAP_T
 pub(crate) struct Launcher {
     program: PathBuf,
     /// The page cache's memory, and a file without a name for its second tier, each with the variable that tells where it is. Kept
-    /// here, they outlive writers, and whoever takes over from one on this host has them; they are gone with the agent.
+    /// here, they outlive writers, and the writer that takes over from one on this host has them; they are gone with the agent.
     cache: Vec<(&'static str, OwnedFd)>,
 }
 
@@ -151,7 +151,7 @@ impl Component {
     }
 
     /// Starts it if it is dead and shall live. One that an earlier agent had just started is adopted. A storage node is not started
-    /// while somebody else listens on its port. An instance finds out by itself: its port is PostgreSQL's, and one that was killed
+    /// while another program listens on its port. An instance finds out by itself: its port is PostgreSQL's, and one that was killed
     /// keeps it for a moment.
     pub(crate) fn start_if_due(&mut self, layout: &Layout, cluster: &Cluster, launcher: &Launcher, now: Duration) {
         if self.process.is_some() || self.stopped || !self.rule.may_start(now) {
@@ -184,7 +184,7 @@ impl Component {
         }
     }
 
-    /// Whether somebody else has had its port for so long that it needs another one. Said once; again only after as long.
+    /// Whether another program has had its port for so long that it needs another one. Said once; again only after as long.
     pub(crate) fn has_lost_its_port(&mut self, now: Duration) -> bool {
         let is_over = |since: &mut Duration| PORT_PATIENCE <= now.saturating_sub(*since);
         self.port_taken_since.take_if(is_over).is_some()

@@ -37,7 +37,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(100);
 pub const ORDERS_MAX: usize = 16;
 /// The longest order that is read.
 pub const ORDER_BYTES_MAX: u64 = 64 << 10;
-/// How long somebody may take to say what is wanted.
+/// How long a command may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
 
 /// The agent's state.
@@ -95,7 +95,7 @@ impl Agent {
             .push(Component::adopt(&self.layout, kind, name, stopped));
     }
 
-    /// A daemon keeps its address for good, so that whoever collects metrics finds it again. It works without one, too.
+    /// A daemon keeps its address for good, so that the program that collects metrics finds it again. It works without one, too.
     fn choose_metrics_address(&mut self, name: &str) {
         match setup::choose_metrics_address(&mut self.cluster, name) {
             Ok(true) => self.store(),
@@ -144,7 +144,7 @@ impl Agent {
         }
     }
 
-    /// Gives other ports to daemons that cannot listen because somebody else does. They are started at the next look.
+    /// Gives other ports to daemons that cannot listen because another program does. They are started at the next look.
     fn replace_ports(&mut self) {
         let components = &self.components;
         let runs = |name: &str| name == "agent" || components.iter().any(|one| one.name == name && one.is_alive());

@@ -180,7 +180,7 @@ fn start(agent: &Shared, name: &str) -> Result<Answer> {
 }
 
 /// Freezes a daemon and everything below it, and returns when it stands still: a signal to stop is taken some time after it
-/// was sent, and whoever was forked in the meantime has not got it.
+/// was sent, and a child that was forked in the meantime has not got it.
 async fn pause(agent: &Shared, name: &str) -> Result<Answer> {
     let name = resolve(&agent.borrow(), name)?;
     let running = process(&agent.borrow(), &name).with_context(|| not_running(&name))?;

@@ -16,7 +16,7 @@ use units::Lsn;
 use crate::asking::credentials;
 use crate::layout::{Cluster, Layout};
 
-/// How often it is told how far the export is.
+/// How often the command says how far the export is.
 const TELLING_PAUSE: Duration = Duration::from_secs(1);
 
 /// What may be done with the log.

@@ -13,7 +13,7 @@ use crate::layout::{Cluster, Layout, StorageEntry};
 
 /// How often it is looked how far a pass is.
 const POLL: Duration = Duration::from_millis(200);
-/// How often that is told.
+/// How often the command says that.
 const TELL: Duration = Duration::from_secs(2);
 /// How long a node may say nothing before it is given up.
 const SILENCE_LIMIT: Duration = Duration::from_secs(30);

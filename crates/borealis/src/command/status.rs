@@ -298,7 +298,7 @@ pub fn run(layout: &Layout, as_json: bool) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What to do about groups without a write quorum: nothing mends them but the nodes that are missing, or somebody who says that
+/// What to do about groups without a write quorum: nothing mends them but the nodes that are missing, or an operator who says that
 /// those are lost for good.
 fn hopeless(descriptor: &VolumeDescriptor, counting: &BTreeSet<SegmentId>) -> Option<String> {
     let is_short = |group: &&GroupDescriptor| !group.membership().writable(counting);

@@ -202,7 +202,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// An instance that waits before its next attempt, because its last one needed a person, makes that now: whoever says `up` has put
+/// An instance that waits before its next attempt, because its last one needed a person, makes that now: a user who says `up` has put
 /// things right. No PostgreSQL of it runs.
 fn try_again(layout: &Layout) -> Result<()> {
     let cluster = Cluster::load(layout)?;
@@ -217,7 +217,7 @@ fn try_again(layout: &Layout) -> Result<()> {
 
 /// Readies a cluster to go on where it was stopped: in this directory, or in one that it is a copy of.
 fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
-    // What cannot be understood is told before anything else.
+    // What cannot be understood is reported before anything else.
     Cluster::load(layout)?;
     // One at a time: two would make two secrets.
     let file = match std::fs::File::options().write(true).open(layout.cluster_file()) {
@@ -258,7 +258,7 @@ fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
     let runs = |name: &str| living.iter().any(|(living, _)| living == name);
     let replaced = ports::replace_taken(&mut cluster, runs)?;
     if cluster.writer().is_some_and(|writer| replaced.contains(&writer.name)) {
-        // What the endpoint remembers of it is where somebody else listens.
+        // What the endpoint remembers of it is where another program listens.
         remove_file(&layout.writer_file())?;
     }
     cluster.store(layout)?;
@@ -299,7 +299,7 @@ fn end_at_once(process: Process) -> Result<()> {
     Ok(())
 }
 
-/// Daemons that live, whoever started them.
+/// Daemons that live, whichever agent started them.
 pub fn living(layout: &Layout) -> Result<Vec<(String, Process)>> {
     let mut found = Vec::new();
     let folder = layout.directory().join("run");
@@ -417,7 +417,7 @@ fn end_of_log(layout: &Layout, name: &str) -> String {
     )
 }
 
-/// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until somebody
+/// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
 /// else's `down` did. An agent that dies is started again.
 fn in_foreground(layout: &Layout, port: u16, retention: Option<u64>) -> Result<ExitCode> {
     let interrupted = signals()?;
@@ -439,7 +439,7 @@ fn in_foreground(layout: &Layout, port: u16, retention: Option<u64>) -> Result<E
         }
         Ok(false) => {}
         Err(error) => {
-            // Whoever started this in the foreground expects nothing behind it.
+            // A user who started this in the foreground expects nothing behind it.
             super::down::run(layout)?;
             return Err(error);
         }

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Files that were copied while their cluster ran are never opened by themselves: each is of another moment, and neither journals
 //!   nor layers nor the metadata store promise anything then.
-//! - A copy has another secret than its original. So neither's daemons ever talk to the other's, whoever has which port.
+//! - A copy has another secret than its original. So neither's daemons ever talk to the other's, whichever of them has which port.
 
 use std::fs::{self, File, Permissions};
 use std::io::ErrorKind;
@@ -90,7 +90,7 @@ fn bring_up_to_date(layout: &Layout, cluster: &mut Cluster, place: &Place, is_tr
     cluster.store(layout)
 }
 
-/// Says that the control process writes from now on: whoever copies the directory meanwhile gets files of different moments. Storage
+/// Says that the control process writes from now on: a program that copies the directory meanwhile gets files of different moments. Storage
 /// nodes have marks of their own, since one that is down may be moved to another disk.
 pub fn mark_running(layout: &Layout) -> Result<()> {
     let control = layout.metadata_file().parent().map(Path::to_owned);

@@ -1,4 +1,4 @@
-//! What each daemon is told when it starts: its settings, from `DIR/config/NAME.json`, and what follows from the cluster's
+//! The configuration of each daemon when it starts: its settings, from `DIR/config/NAME.json`, and what follows from the cluster's
 //! directory.
 //!
 //! Invariant: the files name no port, and no path but such as are seen from the directory, unless a person named another one. So
@@ -56,7 +56,7 @@ pub(super) fn store<T: Serialize>(layout: &Layout, name: &str, settings: &T) -> 
     write_atomically(&layout.config_file(name), &serde_json::to_vec_pretty(settings)?)
 }
 
-/// What a storage node is told.
+/// A storage node's configuration.
 pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<StorageConfig> {
     let entry = cluster.storage.iter().find(|entry| entry.name == name);
     let entry = entry.with_context(|| format!("the cluster has no {name}"))?;
@@ -71,7 +71,7 @@ pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Stor
     })
 }
 
-/// What an instance is told.
+/// An instance's configuration.
 pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<InstanceConfig> {
     let entry = cluster.instances.iter().find(|entry| entry.name == name);
     let entry = entry.with_context(|| format!("the cluster has no {name}"))?;
@@ -92,7 +92,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
     })
 }
 
-/// The folder that somebody named, unless this machine has no PostgreSQL there.
+/// The folder that the user named, unless this machine has no PostgreSQL there.
 fn postgresql_bin(named: PathBuf) -> PathBuf {
     if named.as_os_str().is_empty() {
         return Layout::postgresql_bin();
@@ -123,7 +123,7 @@ fn first_nodes(nodes: &[StorageEntry]) -> Vec<StorageAddress> {
     first
 }
 
-/// What the cluster endpoint is told.
+/// The cluster endpoint's configuration.
 pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let settings: ProxyConfig = read(layout, "proxy")?;
     let within = |path: Option<PathBuf>| path.map(|path| layout.directory().join(path));
@@ -137,7 +137,7 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     })
 }
 
-/// What the control process is told. Clusters of earlier builds have no settings of it.
+/// The control process's configuration. Clusters of earlier builds have no settings of it.
 pub fn of_control(layout: &Layout, cluster: &Cluster) -> Result<ControlConfig> {
     let settings: ControlConfig = read_optional(layout, "control")?.unwrap_or_default();
     let address = |entry: &InstanceEntry| {

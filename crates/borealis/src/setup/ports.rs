@@ -52,7 +52,7 @@ pub fn is_taken(port: u16) -> bool {
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
-/// Gives other ports to daemons whose own somebody else has by now, unless they run. Whom it concerns; then the cluster has to be
+/// Gives other ports to daemons whose own another program has by now, unless they run. Whom it concerns; then the cluster has to be
 /// stored. Everybody asks for a daemon by its name, so nobody else has to know.
 pub fn replace_taken(cluster: &mut Cluster, runs: impl Fn(&str) -> bool) -> Result<Vec<String>> {
     let mut replaced = Vec::new();

@@ -31,8 +31,8 @@ const END_OF_STREAM: c_int = -1;
 
 static mut STOCK_RECEIVE: pg_sys::walrcv_receive_fn = None;
 
-/// Begins to watch what this process is told, if it is a worker. Called before every commit: a worker loads its table of
-/// functions before its first transaction, and is told nothing before its second one.
+/// Begins to watch what this process receives, if it is a worker. Called before every commit: a worker loads its table of
+/// functions before its first transaction, and receives nothing before its second one.
 pub fn watch() {
     // SAFETY: plain variables of this process; the table belongs to a library that is never unloaded, and is writable.
     unsafe {
@@ -58,7 +58,7 @@ unsafe extern "C-unwind" fn receive(
     message: *mut *mut c_char,
     socket: *mut pg_sys::pgsocket,
 ) -> c_int {
-    // What was to be rolled back may not have been there: then no transaction's end has let go.
+    // What was to be rolled back may not have been there: then no transaction's end has released the guard.
     commit_guard::release();
     // SAFETY: set in `watch`, before this function could be called; the arguments are PostgreSQL's own. A message is as
     // long as PostgreSQL says.

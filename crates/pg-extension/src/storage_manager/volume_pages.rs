@@ -54,7 +54,7 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
     };
     last_written::note_page(key, written);
     cache::keep_written(*key, &page, inserted, written);
-    // Whoever extends a map with more than a blank page copies it, and has logged the copy.
+    // A backend that extends a map with more than a blank page copies it, and has logged the copy.
     let logged = match extends {
         true => free_space::blank(key, &page),
         false => free_space::log(key, &page),
@@ -68,7 +68,7 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
         pg_sys::MyBackendType == pg_sys::BackendType::B_CHECKPOINTER
             && (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0
     };
-    // The checkpointer is told to shut down when nobody is left who could read: the log has nearly everything that stays.
+    // The postmaster ends the checkpointer when no backend is left that could read: the log has nearly everything that stays.
     if is_shutdown {
         final_pages::keep(*key, &page, keep);
     } else {

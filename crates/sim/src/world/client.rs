@@ -1,4 +1,4 @@
-//! Whoever reads pages in the instance of a simulated writer: backends, and what is read ahead for them.
+//! What reads pages in the instance of a simulated writer: backends, and what is read ahead for them.
 //!
 //! As the page broker does, a question says as of where (the read point) and what the page must have at least (*needed*:
 //! where its last change that the writer knows of ends). A page that was read ahead is given to a backend only if its copy
@@ -71,7 +71,7 @@ impl Client {
         }
     }
 
-    /// Whoever has all batches of the group up to here has everything durable of it.
+    /// A copy that has all batches of the group up to here has everything durable of it.
     pub(crate) fn group_advanced(&mut self, group: GroupId, durable: Lsn) {
         self.groups.insert(group, durable);
     }

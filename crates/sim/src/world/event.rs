@@ -37,7 +37,7 @@ pub(crate) enum Event {
         node: usize,
         boot: u64,
     },
-    /// Whoever mends looks what there is to do.
+    /// The node's mender looks what there is to do.
     Mend {
         node: usize,
         boot: u64,
@@ -121,7 +121,7 @@ pub(crate) enum Event {
         node: usize,
     },
     PutMetadataBack,
-    /// What somebody wanted of a node is over.
+    /// What the operator wanted of a node is over.
     WishEnds {
         node: usize,
     },

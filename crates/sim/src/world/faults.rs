@@ -173,7 +173,7 @@ impl World {
         self.all_nodes().filter(|node| zone_of(*node) == zone).collect()
     }
 
-    /// Somebody wants something of a node, or of a copy, or does not want it any more.
+    /// The operator wants something of a node, or of a copy, or does not want it any more.
     fn wish(&mut self, fault: Fault, node: usize) {
         if !self.weather.spares || (fault == Fault::WishCalledOff) == (self.wishes[node] == Wish::Keep) {
             return;
@@ -428,7 +428,7 @@ impl World {
         }
     }
 
-    /// The metadata store comes back from an old copy. Whoever uses it is restarted with it.
+    /// The metadata store comes back from an old copy. Every writer that uses it is restarted with it.
     fn go_back(&mut self) {
         let reign = self.metadata.last_opened();
         if !self.checker.has_acknowledged(reign) || !self.metadata.go_back(&mut self.random) {
@@ -463,7 +463,7 @@ impl World {
         }
     }
 
-    /// Whoever watches the writers starts a new one when none seems to be there.
+    /// The agent starts a new writer when none seems to be there.
     pub(crate) fn supervise(&mut self) {
         if self.living().all(|at| self.writers[at].paused) {
             self.new_writer();

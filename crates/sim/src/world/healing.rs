@@ -232,7 +232,7 @@ impl World {
         self.nodes[node_named(&member.node)].segments.get(&member.segment)
     }
 
-    /// No group has lost its write quorum for good that whoever opens the volume could give another one.
+    /// No group has lost its write quorum for good that the instance that opens the volume could give another one.
     fn nobody_can_be_helped(&self) -> Result<(), Violation> {
         let descriptor = self.metadata.newest();
         let short = short_groups(descriptor, |member| {

@@ -175,7 +175,7 @@ impl World {
         let changes = holding
             .holder
             .changes()
-            .filter(|_| self.broken == Some(Broken::SettledTooEarly));
+            .filter(|_| self.broken == Some(Broken::ReplacedTooEarly));
         let said_to_be_whole: Vec<SegmentId> = changes.map(|running| running.change.joining().segment).collect();
         let copies_of = |group| {
             let mut copies = shipper.standing_of(group);
@@ -246,7 +246,7 @@ impl World {
             HolderEffect::Call { node, request } => self.call_for_holder(at, &node, request)?,
             HolderEffect::Swap(descriptor) => {
                 let has_new_group = holding.holder.descriptor().groups.len() < descriptor.groups.len();
-                if has_new_group && self.broken == Some(Broken::StripesBeforeRecord) {
+                if has_new_group && self.broken == Some(Broken::StripesBeforeDescriptor) {
                     return self.swapped(at, true);
                 }
                 self.ask_to_swap(at, descriptor);

@@ -156,7 +156,7 @@ impl World {
         let Some(until) = self.cut_until(from, to) else {
             return (!self.lost(node)).then(|| self.now() + self.travel(node));
         };
-        // Sent again and again until the partition ends, unless somebody gives up before.
+        // Sent again and again until the partition ends, unless the sender gives up before.
         self.random.chance(600).then(|| until + self.travel(node))
     }
 

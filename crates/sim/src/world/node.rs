@@ -43,11 +43,11 @@ pub(crate) enum ReplyTo {
         connection: u64,
         segment: SegmentId,
     },
-    /// To whoever reads pages in the instance of a writer; each question has its number.
+    /// To the client that reads pages in the instance of a writer; each question has its number.
     Reader { writer: WriterId, question: u64 },
     /// To a writer that has something made or removed, on a connection of its own.
     Caller { writer: WriterId, segment: SegmentId },
-    /// To the segment of another node, or to whoever mends there, as long as that has not been restarted.
+    /// To the segment of another node, or to the mender there, as long as that has not been restarted.
     Peer {
         node: usize,
         boot: u64,

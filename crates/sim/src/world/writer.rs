@@ -272,7 +272,7 @@ impl World {
             return Ok(());
         }
         let what = format!("the store never went back in time, but: {error}");
-        Err(Promise::RecordLeads.broken(what))
+        Err(Promise::DescriptorLeads.broken(what))
     }
 
     pub(crate) fn perform_opening(&mut self, at: WriterId, effects: Vec<OpeningEffect>) -> Result<(), Violation> {
@@ -334,7 +334,7 @@ impl World {
         if swapped {
             if self.metadata.went_back() {
                 let what = format!("{epoch:?} opened the volume with an old copy of the metadata store");
-                return Err(Promise::RecordLeads.broken(what));
+                return Err(Promise::DescriptorLeads.broken(what));
             }
             self.writers[at].revision = self.metadata.revision();
             let path = descriptor.path().expect("whoever changes the record keeps its path");
@@ -404,7 +404,7 @@ impl World {
         writer.stage = Stage::Writing(Box::new(shipper));
         (writer.last, writer.boundary) = (last, branch);
         writer.client.durable_advanced(branch);
-        // The connections stay; whoever is connected is told of the reign.
+        // The connections stay; each connected node hears of the reign.
         let segments = self.connected_to(at);
         self.tell(at, News::Connected { segments })
     }

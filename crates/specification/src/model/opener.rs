@@ -299,7 +299,7 @@ impl Model {
 
     fn open_actions(&self, state: &State, epoch: Epoch, candidate: Lsn, actions: &mut Vec<Action>) {
         // The compare-and-swap: by the holder of the taken epoch, on what it read. If it is refused, nothing happens.
-        let unchanged = state.descriptor.taken == epoch || self.mistake == Some(Mistake::NoCheckOfRecord);
+        let unchanged = state.descriptor.taken == epoch || self.mistake == Some(Mistake::NoCheckOfDescriptor);
         if !unchanged || !self.is_copied(state, epoch, candidate) {
             return;
         }

@@ -2,7 +2,7 @@
 //!
 //! A segment has no opinion: it takes whatever the newest epoch that it knows of sends, in any order and any number of times,
 //! and refuses everything older. Its messages stand beside it, in [`Reply`]: what an answer says was true when it was sent, and
-//! stays a fact; that it is late, lost or overtaken only means that whoever it is for acts later, or never.
+//! stays a fact; that it is late, lost or overtaken only means that its receiver acts later, or never.
 //!
 //! Invariants:
 //! - A promise and the answer to it are one step, and both are synced before anybody hears of them.
@@ -36,7 +36,7 @@ pub struct Segment {
     pub held: FlushSet,
     /// The batches that a restart takes away.
     pub unsynced: FlushSet,
-    /// Of what it holds, what a tail has let go: it still knows that it had it, and cannot give it any more.
+    /// Of what it holds, what a tail has discarded: it still knows that it had it, and cannot give it any more.
     pub gone: FlushSet,
     /// What it has told each epoch.
     pub replies: [Reply; EPOCHS_MAX],

@@ -1,6 +1,6 @@
 //! `GET /metrics`, over HTTP/1.1, on a loopback address: nothing else is served, and nobody else is let in.
 //!
-//! There is no secret: whoever reaches loopback may read counts. Everything is bounded: connections at once, bytes of a
+//! There is no secret: any program that reaches loopback may read counts. Everything is bounded: connections at once, bytes of a
 //! request, the time one may take. A connection is closed after its answer.
 
 use std::convert::Infallible;
@@ -83,7 +83,7 @@ pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: 
                     process::look_up(scrape);
                     look_up(scrape);
                 });
-                // Whoever asked may have gone.
+                // The collector may have gone.
                 let _ = answer.send(text);
             }
         }

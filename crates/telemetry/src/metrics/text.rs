@@ -1,6 +1,6 @@
 //! Prometheus' text format, version 0.0.4.
 //!
-//! Every metric of a table is told with its `HELP` and `TYPE` lines, also one that has no sample just now; buckets of a
+//! Every metric of a table is printed with its `HELP` and `TYPE` lines, also one that has no sample just now; buckets of a
 //! histogram are cumulative, and its last bucket is its count.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Step 6: the new timeline is recorded; group 0 is told of it, and tells the engine's marks.
+//! Step 6: the new timeline is recorded; group 0 hears of it, and tells the engine's marks.
 
 use bytes::Bytes;
 use timeline::Branch;

@@ -20,7 +20,7 @@ const HEARTBEAT: Duration = Duration::from_millis(500);
 const FLOOR_PAUSE: Duration = Duration::from_secs(5);
 
 impl Shipper {
-    /// Wakes a group that is to be written or read: its copies are told of the reign. Harmless if it is awake.
+    /// Wakes a group that is to be written or read: its copies hear of the reign. Harmless if it is awake.
     pub fn wake(&mut self, group: GroupId, effects: &mut Vec<ShipperEffect>) {
         if let Some(group) = self.others.get_mut(&group).filter(|group| !group.awake) {
             group.awake = true;
@@ -53,8 +53,8 @@ impl Shipper {
         }
     }
 
-    /// The copy's node is connected: it is told the path first; what it lacks follows its answer. Copies of groups that sleep
-    /// are told nothing.
+    /// The copy's node is connected: it gets the path first; what it lacks follows its answer. Copies of groups that sleep
+    /// get nothing.
     pub fn connected(&mut self, segment: SegmentId, effects: &mut Vec<ShipperEffect>) {
         let Some((_, copy, flights)) = self.copy_of_mut(segment) else {
             return;

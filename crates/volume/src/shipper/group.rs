@@ -28,7 +28,7 @@ pub(super) struct ShippedGroup {
     pub(super) membership: Membership,
     pub(super) copies: BTreeMap<SegmentId, ShippedCopy>,
     pub(super) sent: VecDeque<Sent>,
-    /// Whether its copies are told of this reign. A group that nobody writes or reads is left asleep.
+    /// Whether its copies hear of this reign. A group that nobody writes or reads is left asleep.
     pub(super) awake: bool,
     /// The group's last batch, to which the next one links; `None` until three copies told it.
     pub(super) last: Option<Position>,

@@ -8,7 +8,7 @@ use super::{Shipper, ShipperEffect};
 
 impl Shipper {
     /// From now on `membership` counts for the group, and `members` are its copies: all of either list, if it is joint. New
-    /// ones are connected to, those that are gone are forgotten, and every copy is told who its peers are. The durable LSN
+    /// ones are connected to, those that are gone are forgotten, and every copy learns who its peers are. The durable LSN
     /// stays where it is, whatever the new lists have.
     ///
     /// The holder keeps the order: a joint membership counts before the descriptor names it, the next single list only

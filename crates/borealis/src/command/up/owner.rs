@@ -1,7 +1,7 @@
 //! A cluster's directory that root copied or restored: PostgreSQL never runs as root, so the account that it runs as gets it.
 //!
 //! Invariant: only what is root's changes hands, and only below a directory that nobody but root can write to. Folders are entered by
-//! their descriptors, and no link is followed: whoever else owns a folder in there leads root nowhere.
+//! their descriptors, and no link is followed: another user who owns a folder in there leads root nowhere.
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fchown, fstat, openat, statat};
 
 const ROOT: u32 = 0;
-/// Whoever is in the group, and everybody.
+/// Members of the group, and all other users.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
 /// Gives a directory of root's to an account, itself last: what breaks off is done again.

@@ -171,7 +171,7 @@ impl Node {
         self.segments.contains_key(&id) && !self.turn.removed.contains(&id)
     }
 
-    /// The journal did not take this turn: segments forget it, and nobody is told anything else.
+    /// The journal did not take this turn: segments forget it, and no answer says otherwise.
     pub(super) fn roll_back(&mut self, error: &str) {
         let unreadable = self.segments.roll_back(&self.turn, self.disk.store());
         assert!(

@@ -1,4 +1,4 @@
-//! A node that is told to end, as the real one does it: what all copies have is let go, and the store is put at rest.
+//! A node that is asked to end, as the real one does it: what all copies have is released, and the store is put at rest.
 
 use segment::Forgets;
 
@@ -13,7 +13,7 @@ impl World {
             let changes = random.below(2 * UPKEEP_CHANGES);
             self.nodes[at].disk.stop_after(changes);
         }
-        // The first turn journals what is let go, the second one tells the store.
+        // The first turn journals what is released, the second one tells the store.
         for _ in 0..2 {
             self.tick_segments(at, Forgets::WhatAllHave);
             self.ask_peers(at);
