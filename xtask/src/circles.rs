@@ -53,6 +53,11 @@ fn uses(modules: &BTreeMap<String, String>) -> Uses {
             homes.extend(path.map(|item| (item, module)));
         }
     }
+    // The compiler puts an exported macro into the root, wherever it stands.
+    for (module, text) in modules {
+        let macros = text.split("#[macro_export]\nmacro_rules!").skip(1);
+        homes.extend(macros.filter_map(|rest| Some((words(rest).next()?, &**module))));
+    }
     homes.extend(modules.keys().map(|module| (&**module, &**module)));
     let used_by = |module: &str, text: &str| -> BTreeSet<String> {
         if module == ROOT {
@@ -107,13 +112,14 @@ mod tests {
                 ("a", "use crate::{b, d};"),
                 ("b", "crate::c::f()"),
                 ("c", last),
-                ("d", ""),
+                ("d", "#[macro_export]\nmacro_rules! made {}"),
             ];
             let modules = texts.map(|(name, text)| (name.to_owned(), code(text))).into();
             circle_through("c", &uses(&modules)).map(|circle| circle.join(" "))
         };
         assert_eq!(circle("use crate::Two;").as_deref(), Some("a b c"));
         assert_eq!(circle("use crate::helper;").as_deref(), Some("c the root"));
+        assert_eq!(circle("use crate::made;"), None);
         assert_eq!(circle("use crate::d; // crate::a\nmod tests {\nuse crate::a;"), None);
     }
 }
