@@ -254,6 +254,7 @@ impl Broker {
             }
             arriving.await;
         }
+        self.ahead.borrow_mut().note_miss(key, count);
         self.read_ahead(key, count);
         let mut pages = self.source.read(key, 1, needed).await?;
         pages.pop().ok_or_else(|| ReadPagesError::Wrong {
@@ -269,10 +270,8 @@ impl Broker {
         }
         let fork_blocks = self.forks.borrow().fork(key.fork).blocks.unwrap_or(0);
         let count = count.saturating_mul(DISTANCE);
-        let begun = self.ahead.borrow_mut().begin(key, count, fork_blocks);
-        if let Some(keys) = begun {
-            self.fetch(keys);
-        }
+        let runs = self.ahead.borrow_mut().begin(key, count, fork_blocks);
+        runs.into_iter().for_each(|keys| self.fetch(keys));
     }
 
     /// Starts reading what a backend says that it will ask for.

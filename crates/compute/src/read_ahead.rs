@@ -1,7 +1,7 @@
 //! Pages that will be wanted next, by scans or because a backend said so.
 //!
 //! Invariants:
-//! - A page is kept with the LSN up to which the copy that it came from was complete, and given only to who needs no more, or
+//! - A page is kept with the LSN up to which the copy that it came from was complete, and given only to a backend that needs no more, or
 //!   together with that LSN.
 //! - Bounded: the oldest page goes first.
 
@@ -17,7 +17,10 @@ const BATCH_PAGES_MAX: u16 = 128;
 pub(crate) struct ReadAhead {
     /// Each with the LSN up to which its copy was complete.
     pages: BTreeMap<PageKey, (Lsn, SentPage)>,
-    /// Oldest first; some may be gone already.
+    /// Pages that backends got lately, and keep in the page cache. The workers of a parallel scan read ahead into each other's
+    /// blocks: without this memory each page would come twice.
+    given: BTreeSet<PageKey>,
+    /// Of both, oldest first; some may be gone already.
     order: VecDeque<PageKey>,
     pages_max: usize,
     on_the_way: BTreeSet<PageKey>,
@@ -28,6 +31,7 @@ impl ReadAhead {
     pub(crate) fn new(pages_max: usize) -> ReadAhead {
         ReadAhead {
             pages: BTreeMap::new(),
+            given: BTreeSet::new(),
             order: VecDeque::new(),
             pages_max,
             on_the_way: BTreeSet::new(),
@@ -36,13 +40,26 @@ impl ReadAhead {
 
     /// The page, if its copy was complete up to `needed`. Leaves either way: a page is asked for once.
     pub(crate) fn take(&mut self, key: PageKey, needed: Lsn) -> Option<SentPage> {
-        let (complete, page) = self.pages.remove(&key)?;
+        let (complete, page) = self.take_early(key)?;
         (needed <= complete).then_some(page)
     }
 
     /// The page with the LSN up to which its copy was complete, for a backend that keeps it until it needs it. It leaves.
     pub(crate) fn take_early(&mut self, key: PageKey) -> Option<(Lsn, SentPage)> {
-        self.pages.remove(&key)
+        let page = self.pages.remove(&key)?;
+        self.given.insert(key);
+        Some(page)
+    }
+
+    /// A backend waits for a page that is not here, and expects to read `count` from it on. If the page was given before, the
+    /// page cache has lost it, and most likely those behind it.
+    pub(crate) fn note_miss(&mut self, key: PageKey, count: u16) {
+        if self.given.insert(key) {
+            return self.note_newest(key);
+        }
+        for block in (key.block..=u32::MAX).take(count.into()).skip(1) {
+            self.given.remove(&key.fork.page(block));
+        }
     }
 
     /// Whether it is here or on its way.
@@ -55,28 +72,35 @@ impl ReadAhead {
         self.on_the_way.contains(key)
     }
 
-    /// What to ask for now, so that the `count - 1` pages after `key` will be here: those that are neither here nor on their
-    /// way, once half of a batch is missing. They count as on their way until [`ReadAhead::arrived`].
-    pub(crate) fn begin(&mut self, key: PageKey, count: u16, fork_blocks: u32) -> Option<Vec<PageKey>> {
+    /// The runs to ask for now, so that the `count - 1` pages after `key` will be here: none while the first half of them is
+    /// here, on its way, or given. They count as on their way until [`ReadAhead::arrived`].
+    pub(crate) fn begin(&mut self, key: PageKey, count: u16, fork_blocks: u32) -> Vec<Vec<PageKey>> {
         let count = count.min(BATCH_PAGES_MAX);
         let end = fork_blocks.min(key.block.saturating_add(u32::from(count)));
-        let first = (key.block + 1..end).find(|block| !self.is_known(&key.fork.page(*block)))?;
-        if count < 2 || end - first < u32::from(count / 2) {
-            return None;
+        let is_missing = |key: &PageKey| !self.is_known(key) && !self.given.contains(key);
+        let mut missing = (key.block + 1..end)
+            .map(|block| key.fork.page(block))
+            .filter(is_missing)
+            .peekable();
+        if missing
+            .peek()
+            .is_none_or(|first| end - first.block < u32::from(count / 2))
+        {
+            return Vec::new();
         }
-        let keys: Vec<PageKey> = (first..end).map(|block| key.fork.page(block)).collect();
-        self.on_the_way.extend(&keys);
-        Some(keys)
+        self.begin_runs(missing.collect())
     }
 
-    /// What to ask for now, since a backend will want these pages: those that are neither here nor on their way, each with how many
-    /// follow each other from it on.
+    /// The runs to ask for now, since a backend will want these pages: those that are neither here nor on their way.
     pub(crate) fn begin_wanted(&mut self, key: PageKey, count: u16, fork_blocks: u32) -> Vec<Vec<PageKey>> {
         let end = fork_blocks.min(key.block.saturating_add(u32::from(count.min(BATCH_PAGES_MAX))));
         let wanted = (key.block..end).map(|block| key.fork.page(block));
-        let unknown: Vec<PageKey> = wanted.filter(|key| !self.is_known(key)).collect();
-        self.on_the_way.extend(&unknown);
-        let runs = unknown.chunk_by(|one, next| one.block + 1 == next.block);
+        self.begin_runs(wanted.filter(|key| !self.is_known(key)).collect())
+    }
+
+    fn begin_runs(&mut self, keys: Vec<PageKey>) -> Vec<Vec<PageKey>> {
+        self.on_the_way.extend(&keys);
+        let runs = keys.chunk_by(|one, next| one.block + 1 == next.block);
         runs.map(<[PageKey]>::to_vec).collect()
     }
 
@@ -93,11 +117,16 @@ impl ReadAhead {
 
     fn put(&mut self, key: PageKey, complete: Lsn, page: SentPage) {
         if self.pages.insert(key, (complete, page)).is_none() {
-            self.order.push_back(key);
+            self.note_newest(key);
         }
+    }
+
+    fn note_newest(&mut self, key: PageKey) {
+        self.order.push_back(key);
         while self.pages_max < self.pages.len() || 2 * self.pages_max < self.order.len() {
             let Some(oldest) = self.order.pop_front() else { break };
             self.pages.remove(&oldest);
+            self.given.remove(&oldest);
         }
     }
 }
@@ -119,7 +148,7 @@ mod tests {
 
     const NONE: [u32; 0] = [];
 
-    fn blocks(keys: Option<Vec<PageKey>>) -> Vec<u32> {
+    fn blocks(keys: Vec<Vec<PageKey>>) -> Vec<u32> {
         keys.into_iter().flatten().map(|key| key.block).collect()
     }
 
@@ -151,8 +180,8 @@ mod tests {
             NONE,
             "less than half is missing"
         );
-        let keys = ahead.begin(FORK.page(2), 4, 100).expect("half is missing");
-        assert_eq!(blocks(Some(keys.clone())), [4, 5]);
+        let keys = ahead.begin(FORK.page(2), 4, 100).concat();
+        assert_eq!(blocks(vec![keys.clone()]), [4, 5]);
         ahead.arrived(&keys, Lsn::from_raw(9), Vec::new());
         assert!(!ahead.is_on_the_way(&FORK.page(4)), "a failed read is over, too");
         assert_eq!(blocks(ahead.begin(FORK.page(97), 8, 100)), NONE, "near the fork's end");
@@ -160,6 +189,21 @@ mod tests {
             blocks(ahead.begin(FORK.page(10), u16::MAX, 1000)).len(),
             usize::from(BATCH_PAGES_MAX) - 1
         );
+    }
+
+    #[test]
+    fn what_another_worker_got_is_not_read_again_until_a_backend_misses_it() {
+        let mut ahead = ReadAhead::new(100);
+        ahead.note_miss(FORK.page(3), 3);
+        let keys = ahead.begin(FORK.page(3), 3, 100).concat();
+        ahead.arrived(&keys, Lsn::ZERO, vec![Page::zeroed().into(); 2]);
+        assert!(ahead.take(FORK.page(4), Lsn::ZERO).is_some());
+        assert!(ahead.take_early(FORK.page(5)).is_some());
+        assert_eq!(blocks(ahead.begin(FORK.page(0), 8, 100)), [1, 2, 6, 7]);
+        ahead.note_miss(FORK.page(3), 3);
+        assert_eq!(blocks(ahead.begin(FORK.page(3), 3, 100)), [4, 5]);
+        (0..1000).for_each(|block| ahead.note_miss(FORK.page(block), 1));
+        assert_eq!(ahead.given.len(), 200, "bounded");
     }
 
     #[test]

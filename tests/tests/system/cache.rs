@@ -110,3 +110,24 @@ fn pages_that_memory_has_no_place_for_are_on_disk_and_damage_is_noticed() -> Res
     ensure!(1000 < read_again - read_anew, "the damage was not noticed");
     Ok(())
 }
+
+#[test]
+fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()> {
+    let cluster = Cluster::up("workers", &["autovacuum=off"])?;
+    cluster
+        .sql("CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 20000)")?;
+    cluster.sql("VACUUM ANALYZE wide")?;
+    cluster.sql("SELECT borealis_evict_all()")?;
+    let served = || {
+        cluster.status_with("pages served", |status| {
+            let nodes = status["storage"].as_array()?.iter();
+            nodes.map(|node| node["pages_read"].as_u64()).sum::<Option<u64>>()
+        })
+    };
+    let before = served()?;
+    let plan = cluster.sql("SET parallel_setup_cost = 0; EXPLAIN ANALYZE SELECT count(*) FROM wide")?;
+    ensure!(plan.contains("Workers Launched: 2"), "{plan}");
+    let pages = served()? - before;
+    ensure!((20_000..30_000).contains(&pages), "{pages} pages for 20000");
+    Ok(())
+}
