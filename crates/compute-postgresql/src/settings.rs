@@ -55,6 +55,10 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
     command.arg("-D").arg(config.data_directory());
     // Otherwise the library's errors would show their stack to clients.
     command.env_remove("RUST_BACKTRACE");
+    // Backends allocate as those of a stock server do.
+    for (name, _) in supervision::ALLOCATOR {
+        command.env_remove(name);
+    }
     let directory = config.directory.display();
     let spill = config.spill_file();
     let settings: Vec<(&str, String)> = vec![

@@ -13,3 +13,12 @@ pub use home::Home;
 pub use listener::Listener;
 pub use process::{Process, descendants};
 pub use restart::{PAUSE_MAX, PAUSE_MIN, RestartRule};
+
+/// The environment that sets up a daemon's memory allocator, glibc's. A daemon's memory has a limit, and each arena keeps what it
+/// once had: so there are few, and pieces of megabytes go back to the system as soon as they are free.
+pub const ALLOCATOR: [(&str, &str); 3] = [
+    ("MALLOC_ARENA_MAX", "2"),
+    ("MALLOC_MMAP_THRESHOLD_", "2097152"),
+    // With the one above set, glibc no longer adapts this one, and every run of pages would take fresh memory.
+    ("MALLOC_TRIM_THRESHOLD_", "4194304"),
+];

@@ -25,10 +25,6 @@ const FAILING_AFTER: u32 = 3;
 /// A program that has a daemon's port for so long keeps it. The daemon itself gives it back when it dies.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
-/// How a daemon's memory allocator, glibc's, is set up: its memory has a limit, and the allocator keeps in each arena what it once
-/// had. What is large goes back to the system as soon as it is free: versions of whole segments come in pieces of megabytes.
-const ALLOCATOR: [(&str, &str); 2] = [("MALLOC_ARENA_MAX", "2"), ("MALLOC_MMAP_THRESHOLD_", "2097152")];
-
 /// What daemons are started with.
 pub(crate) struct Launcher {
     program: PathBuf,
@@ -208,7 +204,7 @@ impl Component {
             .command(self.kind)
             .args(["role", &word(&self.kind), &self.name, "--dir"])
             .arg(layout.directory())
-            .envs(ALLOCATOR)
+            .envs(supervision::ALLOCATOR)
             .current_dir(layout.directory())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
