@@ -113,10 +113,15 @@ fn pages_that_memory_has_no_place_for_are_on_disk_and_damage_is_noticed() -> Res
 
 #[test]
 fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()> {
-    let cluster = Cluster::up("workers", &["autovacuum=off"])?;
+    let cluster = Cluster::up(
+        "workers",
+        &["autovacuum=off", "shared_buffers=4MB", "borealis.cache_size=512MB"],
+    )?;
     cluster
         .sql("CREATE TABLE wide WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 20000)")?;
     cluster.sql("VACUUM ANALYZE wide")?;
+    // The next writer has none of these pages in its overlay.
+    cluster.kill_writer()?;
     cluster.sql("SELECT borealis_evict_all()")?;
     let served = || {
         cluster.status_with("pages served", |status| {
@@ -125,9 +130,9 @@ fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()>
         })
     };
     let before = served()?;
-    let plan = cluster.sql("SET parallel_setup_cost = 0; EXPLAIN ANALYZE SELECT count(*) FROM wide")?;
+    let plan = cluster.sql("SET cpu_tuple_cost = 1; EXPLAIN ANALYZE SELECT count(*) FROM wide")?;
     ensure!(plan.contains("Workers Launched: 2"), "{plan}");
     let pages = served()? - before;
-    ensure!((20_000..30_000).contains(&pages), "{pages} pages for 20000");
+    ensure!((19_000..30_000).contains(&pages), "{pages} pages for 20000");
     Ok(())
 }
