@@ -54,6 +54,11 @@ fn nothing_that_a_load_leaves_is_waited_for_by_the_next_start() -> Result<()> {
             cluster.sql(load)?;
         }
         let rows = cluster.sql(ROWS)?;
+        // Journals rightly keep what a copy still lacks.
+        cluster.status_with("every copy to have all log", |status| {
+            let has_all = |node: &serde_json::Value| node["complete_lsn"] == status["volume"]["durable_lsn"];
+            status["storage"].as_array()?.iter().all(has_all).then_some(())
+        })?;
         cluster.borealis(&["down"])?;
         let journals = journals(&cluster)?;
         ensure!(
