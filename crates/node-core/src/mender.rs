@@ -313,6 +313,10 @@ impl JournalJob {
             };
             let effect = match sources.peers.get(self.refusals.count) {
                 Some(peer) => MendEffect::Ask(peer.clone(), sources.batch_of(peer, lost.position).into()),
+                None if self.refusals.is_collected && self.mend.is_replaceable(lost) => {
+                    self.pass();
+                    continue;
+                }
                 None if self.refusals.is_collected => {
                     self.pass();
                     self.has_forgone = true;

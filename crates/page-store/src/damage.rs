@@ -56,6 +56,23 @@ impl PageStore {
         }
     }
 
+    /// Any version of the segment may be lost. The manifest says so when this succeeds.
+    pub(crate) fn note_lost_versions(&self, segment: &SegmentStore, why: &ReadError) -> Result<(), ReadError> {
+        self.note_damage(segment, why, |damage| damage.in_layers = Loss::Layers);
+        self.save_damage()
+    }
+
+    /// Writes down what could not be written down when it was found lost.
+    pub(crate) fn save_damage(&self) -> Result<(), ReadError> {
+        let manifest = self.manifest.lock();
+        if !self.damage_saved.load(Ordering::Acquire) {
+            let saved = manifest.save(&*self.disk);
+            saved.map_err(|error| ReadError::io(Manifest::FILE, &error))?;
+            self.damage_saved.store(true, Ordering::Release);
+        }
+        Ok(())
+    }
+
     /// A file of the journal is whole again, or gone, and nobody needed it: it costs nobody a vote any more.
     pub(crate) fn note_journal_whole(&self, start: u64, segments: &[Arc<SegmentStore>]) -> Result<(), ReadError> {
         let holders: Vec<_> = segments

@@ -8,6 +8,7 @@
 //! Invariants:
 //! - The file that is written to is left first: what takes a file's place is never appended to.
 //! - Every batch stays where it was. Until the file has its new content, durably, it counts as lost.
+//! - A tail does without a batch that it still has to give only once the manifest says that its versions come from peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -53,12 +54,19 @@ pub struct JournalMend {
     gaps: Vec<(Range<usize>, LostBatches)>,
     /// Batches that layers have, and that peers would not ask for: nobody may have them in a journal any more.
     unneeded: BTreeSet<LostBatch>,
+    /// Batches that peers would not ask for by name, but that a tail has in no layer and may not discard yet.
+    replaceable: BTreeSet<LostBatch>,
 }
 
 impl JournalMend {
     /// The batches that are wanted.
     pub fn lost(&self) -> impl Iterator<Item = LostBatch> + '_ {
         self.gone().filter(|batch| !self.unneeded.contains(batch))
+    }
+
+    /// Whether versions from the layers of peers can stand for a wanted batch that no peer has in its journal any more.
+    pub fn is_replaceable(&self, batch: LostBatch) -> bool {
+        self.replaceable.contains(&batch)
     }
 
     /// The batches that were there.
@@ -109,12 +117,13 @@ impl PageStore {
         };
         let gaps: Vec<_> = gaps.into_iter().map(|gap| (gap.clone(), among(&gap))).collect();
         let lost = gaps.iter().flat_map(|(_, batches)| batches.values());
-        let unneeded = self.unneeded_of(&file, lost)?;
+        let (unneeded, replaceable) = self.unneeded_and_replaceable(&file, lost)?;
         Ok(Some(JournalMend {
             start,
             bytes,
             gaps,
             unneeded,
+            replaceable,
         }))
     }
 
@@ -123,12 +132,12 @@ impl PageStore {
         self.journal_files.lock().files.get(&start).cloned()
     }
 
-    /// Which batches of a file nobody needs. What only a table has of those that nobody wants is written out first.
-    fn unneeded_of<'a>(
+    /// Sorts the lost batches that peers would not ask for. What only a table has of them the store writes out first.
+    fn unneeded_and_replaceable<'a>(
         &self,
         file: &JournalFile,
         lost: impl Iterator<Item = &'a (LostBatch, Location)>,
-    ) -> Result<BTreeSet<LostBatch>, ReadError> {
+    ) -> Result<(BTreeSet<LostBatch>, BTreeSet<LostBatch>), ReadError> {
         let segments = self.all_segments();
         let released = upkeep::released(&segments);
         let held = |(batch, location): &(LostBatch, Location)| Held {
@@ -153,12 +162,19 @@ impl PageStore {
                 self.write_table(segment, &|| ())?;
             }
         }
-        let unneeded = unwanted.into_iter().filter(|lost| is_kept(lost));
-        Ok(unneeded.map(|(batch, _)| *batch).collect())
+        let (mut unneeded, mut replaceable) = (BTreeSet::new(), BTreeSet::new());
+        for lost @ (batch, _) in unwanted {
+            if is_kept(lost) {
+                unneeded.insert(*batch);
+            } else if segments.iter().any(|one| one.id == batch.segment && one.is_tail()) {
+                replaceable.insert(*batch);
+            }
+        }
+        Ok((unneeded, replaceable))
     }
 
-    /// Writes the file anew with these batches. Those that are not among them are forgotten: nobody needs them, or no history sees
-    /// them any more.
+    /// Writes the file anew with these batches. Those that are not among them are forgotten: nobody needs them, no history sees
+    /// them any more, or they are replaceable. For these the tail's layers count as lost, and are mended next.
     pub fn end_journal_mend(
         &self,
         mut mend: JournalMend,
@@ -170,6 +186,13 @@ impl PageStore {
             for (gap, lost) in &mend.gaps {
                 let filled = self.fill(mend.start, gap, lost, batches)?;
                 mend.bytes[gap.clone()].copy_from_slice(&filled);
+            }
+            for tail in &segments {
+                let mut of_tail = mend.replaceable.iter().filter(|batch| batch.segment == tail.id);
+                if of_tail.any(|batch| !batches.contains_key(batch)) {
+                    let why = ReadError::corrupt(&file_name(mend.start), "no peer's journal has what it lost");
+                    self.note_lost_versions(tail, &why)?;
+                }
             }
             self.replace_file(mend.start, &mend.bytes)?;
             let forgotten = mend.gone().filter(|batch| !batches.contains_key(batch));

@@ -330,12 +330,8 @@ impl PageStore {
         let Some(start) = self.unneeded_file(segments) else {
             return Ok(false);
         };
-        if !self.damage_saved.load(Ordering::Acquire) {
-            // The file may be all that tells of it.
-            let saved = self.manifest.lock().save(&*self.disk);
-            saved.map_err(|error| ReadError::io("manifest", &error))?;
-            self.damage_saved.store(true, Ordering::Release);
-        }
+        // The file may be all that tells of a loss.
+        self.save_damage()?;
         let forgotten = self.journal_files.lock().forget_batches(start);
         drop(forgotten);
         // One after the other, each durably, so that no power cut leaves a gap.

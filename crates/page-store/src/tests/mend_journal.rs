@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use io::Disk;
 use proptest::prelude::*;
-use units::Lsn;
+use units::{Lsn, Position};
 
+use super::copies::Target;
+use super::mend::Twins;
 use super::toy::*;
 use super::world::*;
 use crate::journal_files::file_name;
@@ -14,7 +16,10 @@ use crate::{JournalEntry, JournalMend};
 
 /// A journal of several files: name, and how many bytes count.
 fn with_journal() -> (World, Vec<(u64, u64)>) {
-    let mut world = World::new();
+    journaled(World::new())
+}
+
+fn journaled(mut world: World) -> (World, Vec<(u64, u64)>) {
     for _ in 0..3 {
         appended(&mut world, 40);
         let state = JournalEntry::State {
@@ -163,4 +168,32 @@ fn what_nobody_wants_is_done_without() {
     assert!(world.store.damaged().is_empty());
     world.restart(None);
     assert_eq!(pages(&world, last), before);
+}
+
+/// Peers have recycled the batch, and a full copy that is away still lacks it.
+#[test]
+fn a_tail_takes_from_layers_what_no_journal_has_any_more() {
+    let mut tail = World::new();
+    tail.discarded = Some(Position::ZERO);
+    tail.announce(0, true);
+    let (mut tail, files) = journaled(tail);
+    tail.announce(0, true);
+    let (start, bytes) = files[0];
+    rot(&tail, start, bytes / 2);
+    let mend = begin(&tail, start);
+    assert!(0 < mend.lost().count() && mend.lost().all(|batch| mend.is_replaceable(batch)));
+    tail.store
+        .end_journal_mend(mend, &BTreeMap::new())
+        .expect("a good disk");
+    assert!(tail.store.rotten_journal_files().is_empty());
+    assert_eq!(tail.store.damaged(), [SEGMENT], "it has no vote without the versions");
+
+    let mut twins = Twins {
+        rotten: tail,
+        peer: with_journal().0,
+    };
+    twins.mend();
+    let mut lagging = Target::new();
+    lagging.finish_pass(&twins.rotten);
+    lagging.check(&twins.rotten);
 }
