@@ -33,6 +33,8 @@ pub use programs::{Lines, end_of};
 pub const SOON: Duration = Duration::from_secs(180);
 /// Between two looks at a condition.
 const PAUSE: Duration = Duration::from_millis(20);
+/// The same in a long wait.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// How often `up` is tried if somebody else took its port in between.
 const UP_ATTEMPTS_MAX: u32 = 5;
 
@@ -87,6 +89,12 @@ pub fn program() -> PathBuf {
     above.unwrap_or(folder).join("borealis")
 }
 
+/// Rests between two questions to a cluster, the longer the longer the wait has lasted. Each question starts a process, which
+/// takes the processor from what is waited for.
+fn pause(waiting_since: Instant) {
+    std::thread::sleep((waiting_since.elapsed() / 8).clamp(PAUSE, PAUSE_MAX));
+}
+
 /// Another number at each call.
 fn random() -> u64 {
     RandomState::new().hash_one(0)
@@ -132,6 +140,12 @@ impl Cluster {
 
     /// The same, with no other cluster of this program beside it: for tests that hold it to a time.
     pub fn up_alone(name: &str, settings: &[&str]) -> Result<Cluster> {
+        // On one core the tests run in the main thread, which has no test's name.
+        let is_marked = |test: &str| test.ends_with("_in_time") || test == "main";
+        ensure!(
+            std::thread::current().name().is_some_and(is_marked),
+            "`make test` runs other programs beside a test whose name does not end in `_in_time`"
+        );
         Cluster::at_its_turn(Turn::alone, name, settings)?.started(&[])
     }
 
@@ -285,7 +299,7 @@ impl Cluster {
             if SOON < started.elapsed() {
                 bail!(self.in_vain(format!("for {SOON:?} status did not tell {what}: {status:#}")));
             }
-            std::thread::sleep(PAUSE);
+            pause(started);
         }
     }
 
@@ -366,7 +380,7 @@ impl Cluster {
                     "waited {limit:?} in vain for: {what} (last: {last:?})\n{status}"
                 )));
             }
-            std::thread::sleep(PAUSE);
+            pause(started);
         }
     }
 

@@ -8,6 +8,7 @@ mod instructions;
 mod manual;
 mod package;
 mod steps;
+mod suite;
 mod tidy;
 mod up;
 
@@ -59,7 +60,7 @@ fn main() -> Result<()> {
         ["build"] => steps::build(),
         ["check"] => steps::check(),
         ["tidy"] => tidy::check(),
-        ["test"] => steps::test(),
+        ["test"] => suite::run(),
         ["sim", options @ ..] => steps::package("sim", options),
         ["oracle", options @ ..] => steps::package("oracle", options),
         ["instructions"] => steps::build().and_then(|()| instructions::run(false)),

@@ -34,7 +34,7 @@ fn said_done(mut child: Child) -> Result<bool> {
 }
 
 #[test]
-fn no_commit_is_reported_without_its_quorum() -> Result<()> {
+fn without_a_quorum_no_commit_is_reported_and_down_ends_in_time() -> Result<()> {
     let cluster = Cluster::up_alone("no-way-around", &[])?;
     cluster.sql("CREATE TABLE t (who text)")?;
     // Refused, and without effect if it stands in the file all the same.

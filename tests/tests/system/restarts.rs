@@ -47,7 +47,7 @@ fn exists(guard: &(String, String)) -> Result<bool> {
 }
 
 #[test]
-fn a_killed_postmaster_or_instance_process_is_back_without_recovery() -> Result<()> {
+fn a_killed_postmaster_or_instance_process_is_back_in_time() -> Result<()> {
     let cluster = Cluster::up_alone("restarts", &[])?;
     let ledger = Ledger::start(&cluster, 4)?;
     ledger.wait_for_more(100, SOON)?;
