@@ -185,6 +185,11 @@ mod tests {
             assert!(found.is_held_by(std::process::id()));
             assert!(!found.is_held_by(1), "another process has it");
             drop(first);
+            // A child that another test has just forked holds the socket until it runs its program.
+            let closed = std::time::Instant::now();
+            while Listener::at(address).unwrap().is_some() && closed.elapsed().as_secs() < 10 {
+                std::thread::yield_now();
+            }
             assert_eq!(Listener::at(address).unwrap(), None);
             // Its connections are still open, as those of a server that was started anew.
             let socket = match address {

@@ -33,9 +33,10 @@ fn journals(cluster: &Cluster) -> Result<Vec<u64>> {
     (1..=6).map(of_node).collect()
 }
 
+/// Alone: a writer that ends waits half a second for the last copies, and journals keep what those have not confirmed.
 #[test]
-fn nothing_that_a_load_leaves_is_waited_for_by_the_next_start() -> Result<()> {
-    let mut cluster = Cluster::up("starts", &[])?;
+fn what_a_load_leaves_is_out_of_the_way_of_the_next_start_in_time() -> Result<()> {
+    let mut cluster = Cluster::up_alone("starts", &[])?;
     cluster.sql(LOAD)?;
     let rows = cluster.sql(ROWS)?;
     let data = cluster.directory().join("instances/instance-1/data");
