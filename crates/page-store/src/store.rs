@@ -206,7 +206,11 @@ impl PageStore {
         }
         segment.index_arrivals(end);
         if segment.is_tail() {
-            self.index_whole_tail(&segment)?;
+            match self.index_whole_tail(&segment) {
+                // A read needs no room on the disk. The rest stays in memory, and the journal cannot grow meanwhile.
+                Err(ReadError::DiskFull { .. }) => self.index_tail(&segment, end, usize::MAX).map(drop)?,
+                indexed => indexed?,
+            }
         }
         Ok(segment)
     }
