@@ -181,8 +181,9 @@ mod tests {
             std::fs::create_dir_all(directory).expect("a temporary folder");
         }
         let mut child = std::process::Command::new("sh")
-            .args(["-c", "sleep 100; true", "--dir"])
+            .args(["-c", "read line", "--dir"])
             .arg(&home)
+            .stdin(std::process::Stdio::piped())
             .spawn()
             .expect("sh");
         let process = Process::of(child.id()).expect("it lives");
