@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down package fresh test sim mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions metrics limits dependencies
+.PHONY: linker build up down package fresh test test-long sim mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -15,6 +15,7 @@ package: linker ; @cargo xtask package
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check
 test: dependencies ; @cargo xtask test
+test-long: dependencies ; @cargo xtask test-long
 sim: ; @cargo xtask sim $(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGUMENTS)
 mistakes: ; @cargo xtask sim mistakes $(ARGUMENTS)
 oracle: dependencies ; @cargo xtask oracle $(ARGUMENTS)

@@ -20,7 +20,8 @@ usage: cargo xtask COMMAND
   build          build everything, in the one profile
   check          formatting, clippy with warnings denied, documentation, the arrows between crates
   tidy           only the arrows, the layout, and the manual's lengths and links
-  test           check, then every test, whole clusters included
+  test           check, then the tests, whole clusters included
+  test-long      build, then the tests that take minutes each
   sim            simulated histories of the volume, on all cores, until it is stopped (--seeds COUNT|FROM..TO, --minutes M,
                  --seed N: one; --coverage FILE: which faults hit which states; mistakes: every broken rule is found)
   oracle         redo of every kind of record against stock PostgreSQL, page by page; the table of what is covered
@@ -61,6 +62,7 @@ fn main() -> Result<()> {
         ["check"] => steps::check(),
         ["tidy"] => tidy::check(),
         ["test"] => suite::run(),
+        ["test-long"] => suite::run_long(),
         ["sim", options @ ..] => steps::package("sim", options),
         ["oracle", options @ ..] => steps::package("oracle", options),
         ["instructions"] => steps::build().and_then(|()| instructions::run(false)),

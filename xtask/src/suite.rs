@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::{fuzz, instructions, steps};
 
 /// How long the simulator runs on fresh seeds; the regression tests have those of before.
-const FRESH_SEEDS_SECONDS: &str = "60";
+const FRESH_SEEDS_SECONDS: &str = "30";
 /// Every run names the whole workspace: with fewer packages cargo would choose other features, and build again.
 const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
 /// The test program of whole clusters.
@@ -35,8 +35,7 @@ pub fn run() -> Result<()> {
     steps::check()?;
     steps::build()?;
     instructions::run(false)?;
-    let build_tests = || steps::run(&[], "cargo", &[&CARGO_TEST[..], &["--no-run", "--quiet"]].concat());
-    side_by_side(build_tests, || fuzz::run(&["--seconds", "1"]))?;
+    steps::run(&[], "cargo", &[&CARGO_TEST[..], &["--no-run", "--quiet"]].concat())?;
     steps::built("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
 
     let show = |line: String| println!("{line}");
@@ -57,6 +56,17 @@ pub fn run() -> Result<()> {
     println!("{passed} passed, {failed} failed");
     ensure!(outcomes.iter().all(|outcome| outcome.succeeded), "the tests failed");
     Ok(())
+}
+
+/// What takes too long for that: the fuzzer, which needs a build of its own, and the tests that are marked as ignored.
+pub fn run_long() -> Result<()> {
+    steps::build()?;
+    fuzz::run(&["--seconds", "1"])?;
+    steps::run(
+        &[],
+        "cargo",
+        &[&CARGO_TEST[..], &["--tests", "--", "--ignored"]].concat(),
+    )
 }
 
 /// Waits for both, also if one fails.

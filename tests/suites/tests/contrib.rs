@@ -9,6 +9,7 @@ use system_tests::Cluster;
 const ELSEWHERE: [&str; 3] = ["rum", "postgis", "pg_partman"];
 
 #[test]
+#[ignore = "takes minutes"]
 fn extensions_of_contrib_answer_the_same_by_index_and_by_scan_before_and_after_restarts() -> Result<()> {
     let settings = [
         "shared_buffers=1MB",
