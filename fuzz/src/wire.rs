@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use segment::SegmentState;
 use volume::descriptor::VolumeDescriptor;
 use wire_format::broker::{ANSWER_HEADER_BYTES, AnswerHeader, BrokerRequest, FORK_SIZE_BYTES, ForkSize, REQUEST_BYTES};
+use wire_format::feed::{FeedEvent, FeedRequest};
 use wire_format::frame::{self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX};
 use wire_format::{Batch, CatalogKey, CodecError};
 
@@ -47,6 +48,12 @@ fn read(frame: Frame) {
     if let Ok(request) = frame::decode_request(frame.clone()) {
         let encoded = frame::encode_request(request.0, &request.1);
         reads_back(&request, encoded, frame::decode_request);
+    }
+    if let Ok(request) = frame::decode_fed::<FeedRequest>(frame.clone()) {
+        reads_back(&request, [frame::encode_fed(&request), Bytes::new()], frame::decode_fed);
+    }
+    if let Ok(event) = frame::decode_fed::<FeedEvent>(frame.clone()) {
+        reads_back(&event, [frame::encode_fed(&event), Bytes::new()], frame::decode_fed);
     }
     if let Ok(response) = frame::decode_response(frame) {
         let encoded = frame::encode_response(response.0, &response.1);

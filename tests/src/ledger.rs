@@ -22,6 +22,8 @@ struct Book {
     last: Option<Instant>,
     /// The longest time between two acknowledgements of one client.
     longest_gap: Duration,
+    /// The longest time without any acknowledgement, since that was last asked for.
+    longest_stall: Duration,
     errors: u64,
     last_error: Option<String>,
 }
@@ -68,6 +70,11 @@ impl Ledger {
     pub fn silence(&self) -> Duration {
         let last = self.book.lock().expect("no client panics with the book").last;
         last.map_or(Duration::MAX, |last| last.elapsed())
+    }
+
+    /// The longest time between two acknowledgements, to whichever clients, since the last call.
+    pub fn take_longest_stall(&self) -> Duration {
+        std::mem::take(&mut self.book.lock().expect("no client panics with the book").longest_stall)
     }
 
     /// Waits until `count` more inserts are acknowledged.
@@ -166,7 +173,8 @@ async fn session(url: &str, next: &mut i64, last: &mut Instant, stop: &AtomicBoo
                 let mut book = book.lock().expect("no client panics with the book");
                 book.acknowledged.insert(id);
                 book.longest_gap = book.longest_gap.max(now - *last);
-                book.last = Some(now);
+                let stall = book.last.replace(now).map_or(Duration::ZERO, |last| now - last);
+                book.longest_stall = book.longest_stall.max(stall);
                 *last = now;
             }
             Ok(Err(error)) => {

@@ -10,6 +10,7 @@ mod ledger;
 mod object_ids;
 mod ports;
 mod programs;
+mod session;
 pub mod small_table;
 
 use std::hash::{BuildHasher, RandomState};
@@ -27,6 +28,7 @@ pub use ledger::Ledger;
 pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
 pub use programs::{Lines, end_of};
+pub use session::Session;
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy
 /// machine with a slow disk is no failure of the product: what must be fast is held to a time of its own.
@@ -252,12 +254,15 @@ impl Cluster {
         password.map_or("", |(_, password)| password)
     }
 
-    /// `borealis ARGUMENTS --dir …`, not started yet. `up` chooses among the cluster's ports.
+    /// `borealis ARGUMENTS --dir …`, not started yet. `up` chooses among the cluster's ports, and makes no reader unless it is told to.
     pub fn borealis_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.args(arguments);
         if arguments.first() == Some(&"up") {
             command.args(["--ports", &self.ports.of_daemons()]);
+            if !arguments.contains(&"--readers") {
+                command.args(["--readers", "0"]);
+            }
         }
         command
             .arg("--dir")

@@ -103,7 +103,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("proxy", &["control-plane", "wire-format", "supervision", "telemetry"]),
     (
         "pg-extension",
-        &["units", "wire-format", "owned-settings", "page-cache"],
+        &["units", "wal", "wire-format", "owned-settings", "page-cache"],
     ),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),

@@ -32,10 +32,15 @@ pub fn instance_status_blocking(layout: &Layout, name: &str) -> Option<InstanceS
 
 /// The same, without blocking.
 pub async fn instance_status(layout: &Layout, name: &str) -> Option<InstanceStatus> {
-    let layout = layout.clone();
-    let name = name.to_owned();
-    let asked = tokio::task::spawn_blocking(move || instance_status_blocking(&layout, &name));
-    asked.await.ok().flatten()
+    let ask = async {
+        let (mut stream, mut text) = (
+            tokio::net::UnixStream::connect(layout.status_socket(name)).await.ok()?,
+            String::new(),
+        );
+        stream.read_to_string(&mut text).await.ok()?;
+        serde_json::from_str(&text).ok()
+    };
+    tokio::time::timeout(ANSWER_LIMIT, ask).await.ok()?
 }
 
 /// Who this command is to storage nodes.

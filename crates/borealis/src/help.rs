@@ -6,7 +6,7 @@ Begin with `borealis up`: it makes a cluster in one directory, starts six storag
 writer, and prints the URL to connect to. `borealis status` shows how everything is, `borealis down` stops it all and keeps
 the data. `borealis COMMAND --help` tells more of each.
 
-Names: storage-1 and so on, instance-1 and so on, control, proxy; `writer` is the instance in that role.
+Names: storage-1, instance-1, reader-1 and so on, control, proxy; `writer` is the instance in that role.
 PostgreSQL's settings: DIR/postgresql.conf, or BOREALIS_PG_<SETTING> in the environment of `up`, such as
 BOREALIS_PG_SHARED_BUFFERS=1GB. PostgreSQL 15's programs: /usr/lib/postgresql/15/bin, or BOREALIS_POSTGRESQL_BIN.
 Exit codes: 0 done, 1 failed, 2 misused.";
@@ -168,8 +168,26 @@ Examples:
 
 /// Of `failover`.
 pub const FAILOVER: &str = "\
-A new instance takes the next epoch, from where the storage nodes refuse the old one. Clients of the cluster endpoint are cut off
+A reader becomes the writer with its sessions and its pages, and the old writer returns as a reader; without a reader a new
+instance starts. The storage nodes refuse the old writer from then on. Clients of the cluster endpoint are cut off
 and can connect again at once: the endpoint holds them until the new writer is there.";
+
+/// Of `reader`.
+pub const READER: &str = "\
+A reader is a hot standby on the writer's volume: it copies no data, and takes over when the writer dies. The reader endpoint
+spreads new connections over the readers. A cluster has up to 15.
+
+Examples:
+  borealis reader add --tier 0
+  borealis reader remove reader-1";
+
+/// Of `endpoint`.
+pub const ENDPOINT: &str = "\
+A custom endpoint keeps its port and its instances, whichever role they get.
+
+Examples:
+  borealis endpoint add reports reader-2 reader-3
+  borealis endpoint add web --except reader-2 reader-3";
 
 /// Of `psql`.
 pub const PSQL: &str = "\

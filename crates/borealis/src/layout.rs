@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use compute::config::Readers;
 use node_link::Addresses;
 use serde::{Deserialize, Serialize};
 
@@ -43,8 +44,14 @@ pub struct Cluster {
     pub port: u16,
     /// The storage nodes.
     pub storage: Vec<StorageEntry>,
-    /// The instances, oldest first; the last one is the writer.
+    /// The instances, oldest first.
     pub instances: Vec<InstanceEntry>,
+    /// Port of the reader endpoint, from the first reader on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader_port: Option<u16>,
+    /// Endpoints that people have named.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<EndpointEntry>,
     /// What is to stay down until it is started by name.
     pub stopped: Vec<String>,
     /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.
@@ -90,6 +97,57 @@ pub struct InstanceEntry {
     pub port: u16,
     /// Another instance is the writer now: it is not started again.
     pub retired: bool,
+    /// It follows the writer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reader: bool,
+    /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier: Option<u8>,
+}
+
+/// The promotion tier of an instance for which none was named.
+pub const USUAL_TIER: u8 = 1;
+/// The last promotion tier.
+pub const TIER_MAX: u8 = 15;
+/// Endpoints that people may name.
+pub const ENDPOINTS_MAX: usize = 32;
+
+/// A custom endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndpointEntry {
+    /// As its maker called it.
+    pub name: String,
+    /// Its port.
+    pub port: u16,
+    /// Who takes its clients.
+    pub members: Selection,
+}
+
+/// Some of the instances, in whichever role they are.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Selection {
+    /// These.
+    Only(Vec<String>),
+    /// All others, also those that are added later.
+    Except(Vec<String>),
+}
+
+impl Selection {
+    /// Whether an instance is among them.
+    pub fn has(&self, name: &String) -> bool {
+        match self {
+            Selection::Only(names) => names.contains(name),
+            Selection::Except(names) => !names.contains(name),
+        }
+    }
+
+    /// The instances that it names.
+    pub fn names(&mut self) -> &mut Vec<String> {
+        let (Selection::Only(names) | Selection::Except(names)) = self;
+        names
+    }
 }
 
 impl Cluster {
@@ -138,7 +196,15 @@ impl Cluster {
 
     /// The writer.
     pub fn writer(&self) -> Option<&InstanceEntry> {
-        self.instances.iter().rev().find(|instance| !instance.retired)
+        self.instances
+            .iter()
+            .rev()
+            .find(|instance| !instance.retired && !instance.reader)
+    }
+
+    /// The readers.
+    pub fn readers(&self) -> impl Iterator<Item = &InstanceEntry> {
+        self.instances.iter().filter(|instance| instance.reader)
     }
 }
 
@@ -221,6 +287,15 @@ impl Layout {
                 tracing::warn!(node, "node.find: {error:#}");
                 None
             }
+        })
+    }
+
+    /// Which instances are readers: the cluster's file is read whenever an instance asks.
+    pub fn readers(&self) -> Readers {
+        let layout = self.clone();
+        Readers::known_to(move || match Cluster::load(&layout) {
+            Ok(cluster) => Ok(cluster.readers().map(|reader| reader.name.clone()).collect()),
+            Err(error) => Err(std::io::Error::other(format!("{error:#}"))),
         })
     }
 

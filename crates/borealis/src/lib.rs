@@ -19,6 +19,7 @@ mod help;
 mod layout;
 #[cfg(test)]
 mod limits_page;
+mod members;
 #[cfg(test)]
 mod metrics_page;
 mod place;
@@ -116,10 +117,22 @@ enum Command {
         #[command(subcommand)]
         what: Option<command::settings::SettingsCommand>,
     },
-    /// Fence the writer and start a new one.
+    /// Add or remove readers.
+    #[command(after_help = help::READER)]
+    Reader {
+        #[command(subcommand)]
+        what: command::reader::ReaderCommand,
+    },
+    /// Show, add or remove endpoints.
+    #[command(after_help = help::ENDPOINT)]
+    Endpoint {
+        #[command(subcommand)]
+        what: command::endpoint::EndpointCommand,
+    },
+    /// Fence the writer, and make a reader or a new instance the next one.
     #[command(after_help = help::FAILOVER)]
     Failover {
-        /// The reader that is to be the writer. There are no readers yet: leave it away.
+        /// The reader that is to be the writer [default: the one of the lowest tier]
         #[arg(long, value_name = "NAME")]
         to: Option<String>,
     },
@@ -221,7 +234,9 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Log { what } => command::log::run(&layout, what),
         Command::Retention { time } => command::retention::run(&layout, time),
         Command::Settings { what } => command::settings::run(&layout, what),
-        Command::Failover { to } => command::failover(&layout, to.as_deref()),
+        Command::Reader { what } => command::reader::run(&layout, what),
+        Command::Endpoint { what } => command::endpoint::run(&layout, what),
+        Command::Failover { to } => command::reader::failover(&layout, to.as_deref()),
         Command::Psql { arguments } => command::psql::run(&layout, &arguments),
         Command::Logs { follow, name } => command::logs(&layout, &name, follow),
         Command::Version => command::version(),

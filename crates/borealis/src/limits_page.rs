@@ -9,6 +9,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use compute::config::READERS_MAX;
 use compute_postgresql::settings::OWNED;
 use owned_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
 use serde::Serialize;
@@ -16,7 +17,8 @@ use serde_json::{Value, json};
 use storage_node::StorageConfig;
 use volume::stripes::{Geometry, STRIPES_BEYOND_SIZE};
 
-use crate::layout::DIRECTORY_BYTES_MAX;
+use crate::agent::failover::BEHIND_MAX;
+use crate::layout::{DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
 
 /// With it in the environment the pages are written, not compared: `cargo xtask limits`.
 const RENEW: &str = "BOREALIS_RENEW_LIMITS_PAGE";
@@ -125,6 +127,9 @@ const INSTANCE: &[Setting] = &[
         "one copy's time for a page",
         "a second copy is asked as well",
     ),
+    ("limits.hold_lease_ms", "silence of a reader", "it opens anew"),
+    ("limits.hold_bytes_max", "log that a reader lacks", "it opens anew"),
+    ("limits.promotion_ms_max", "a promotion", "PostgreSQL starts anew"),
 ];
 
 const PROXY: &[Setting] = &[
@@ -311,6 +316,13 @@ fn fixed() -> String {
             "free bytes of a disk that may get another copy",
             size(volume::placement::DISK_FREE_BYTES_MIN),
             "another node gets it",
+        ),
+        ("readers", READERS_MAX.to_string(), "refused"),
+        ("custom endpoints", ENDPOINTS_MAX.to_string(), "refused"),
+        (
+            "log that the next writer lacks",
+            size(BEHIND_MAX.0),
+            "that reader is passed over",
         ),
         ("retention window", time(volume::retention::WINDOW_MAX), "refused"),
         (

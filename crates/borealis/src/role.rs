@@ -11,10 +11,10 @@ use supervision::Process;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::heartbeat;
 use crate::layout::{Cluster, Layout};
 use crate::setup::configuration;
 use crate::surface::daemon::Kind;
+use crate::{heartbeat, members};
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
@@ -135,7 +135,12 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 let config = configuration::of_control(layout, &cluster)?;
                 control_plane::run(&layout.metadata_file(), &layout.control_socket(), config, metrics, stop).await?;
             }
-            Kind::Proxy => proxy::run(configuration::of_proxy(layout, &cluster)?, metrics, stop).await?,
+            Kind::Proxy => {
+                let config = configuration::of_proxy(layout, &cluster)?;
+                let (told, further) = watch::channel(Vec::new());
+                tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told));
+                proxy::run(config, further, metrics, stop).await?;
+            }
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
                 match apart(compute_postgresql::run(config, metrics, stop)).await {

@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use compute::config::READERS_MAX;
 use compute_postgresql::config::InstanceConfig;
 use control_plane::ControlConfig;
 use proxy::ProxyConfig;
@@ -132,6 +133,8 @@ pub fn create(
         port,
         storage: Vec::new(),
         instances: Vec::new(),
+        reader_port: None,
+        endpoints: Vec::new(),
         stopped: Vec::new(),
         metrics: BTreeMap::new(),
         ports,
@@ -233,9 +236,9 @@ pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: &str) -> Result
     Ok(entry)
 }
 
-/// Deletes what a storage node that is no more has left: its folder and its settings.
-pub fn remove_storage(layout: &Layout, name: &str) -> Result<()> {
-    let folder = layout.directory().join("storage").join(name);
+/// Deletes what a daemon that is no more has left: its folder below `parent`, and its settings.
+pub fn remove_daemon(layout: &Layout, parent: &str, name: &str) -> Result<()> {
+    let folder = layout.directory().join(parent).join(name);
     match fs::remove_dir_all(&folder) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             return Err(error).with_context(|| format!("remove {}", folder.display()));
@@ -256,8 +259,39 @@ fn configure_proxy(layout: &Layout) -> Result<()> {
 
 /// Writes the settings of the instance that is to be the writer after `old`. It belongs to the cluster once it is added.
 pub fn configure_successor(layout: &Layout, cluster: &Cluster, old: &str) -> Result<InstanceEntry> {
-    let mut settings: InstanceConfig = configuration::read(layout, old)?;
-    let entry = next_instance(cluster)?;
+    configure_like(layout, next_instance(cluster, "instance")?, old)
+}
+
+/// One more reader, with the writer's settings. The cluster has to be stored after that.
+pub fn add_reader(layout: &Layout, cluster: &mut Cluster, tier: Option<u8>) -> Result<InstanceEntry> {
+    if READERS_MAX <= cluster.readers().count() {
+        bail!(
+            "the cluster has {READERS_MAX} readers, and cannot have more\nhint:  `borealis reader remove NAME` removes one"
+        );
+    }
+    let writer = cluster
+        .writer()
+        .context("no instance is the writer\nhint:  `borealis failover` starts a new one")?
+        .name
+        .clone();
+    if cluster.reader_port.is_none() {
+        cluster.reader_port = Some(ports::beside_endpoint(cluster)?);
+    }
+    let entry = configure_like(
+        layout,
+        InstanceEntry {
+            reader: true,
+            tier,
+            ..next_instance(cluster, "reader")?
+        },
+        &writer,
+    )?;
+    cluster.instances.push(entry.clone());
+    Ok(entry)
+}
+
+fn configure_like(layout: &Layout, entry: InstanceEntry, other: &str) -> Result<InstanceEntry> {
+    let mut settings: InstanceConfig = configuration::read(layout, other)?;
     settings.name.clone_from(&entry.name);
     configuration::store(layout, &entry.name, &settings)?;
     Ok(entry)
@@ -273,18 +307,22 @@ pub fn configure_instances(layout: &Layout, cluster: &Cluster, change: impl Fn(&
     Ok(())
 }
 
-/// Name and port of one more instance.
-fn next_instance(cluster: &Cluster) -> Result<InstanceEntry> {
+/// Name and port of one more instance. It keeps its name, whichever role it gets later.
+fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
+    let number = |entry: &InstanceEntry| entry.name.strip_prefix(stem)?.strip_prefix('-')?.parse::<u32>().ok();
+    let last = cluster.instances.iter().filter_map(number).max().unwrap_or(0);
     Ok(InstanceEntry {
-        name: format!("instance-{}", cluster.instances.len() + 1),
+        name: format!("{stem}-{}", last + 1),
         port: ports::next(cluster)?,
         retired: false,
+        reader: false,
+        tier: None,
     })
 }
 
 /// Adds an instance, which is to be the writer. The cluster has to be stored after that.
 fn add_instance(layout: &Layout, cluster: &mut Cluster, initdb_arguments: &[String], division: Division) -> Result<()> {
-    let entry = next_instance(cluster)?;
+    let entry = next_instance(cluster, "instance")?;
     let settings = serde_json::json!({
         "name": entry.name,
         "listen_address": "127.0.0.1",
@@ -368,7 +406,7 @@ mod tests {
         assert_eq!(add("").zone, "c");
         assert!(add_storage(&layout, &mut cluster, "d").is_err());
         assert!(layout.config_file("storage-10").exists());
-        remove_storage(&layout, "storage-10").expect("ours");
+        remove_daemon(&layout, "storage", "storage-10").expect("ours");
         assert!(!layout.config_file("storage-10").exists());
         fs::remove_dir_all(layout.directory()).expect("it is ours");
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use compute::status::CacheStatus;
 use engine::Touch;
 use page_cache::{History, WAYS};
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
 
 use crate::memory::Room;
@@ -30,6 +30,8 @@ pub(crate) struct Cache {
     checkpoint: Lsn,
     /// Ways of each set that PostgreSQL may use; fewer than all while memory is short.
     ways: usize,
+    /// A reader shares the memory of one cache with the others.
+    ways_max: usize,
 }
 
 impl Default for Cache {
@@ -40,11 +42,41 @@ impl Default for Cache {
             changed: HashMap::new(),
             checkpoint: Lsn::ZERO,
             ways: WAYS,
+            ways_max: WAYS,
         }
     }
 }
 
 impl Cache {
+    /// For one of so many readers. No process notes in it what the log changes, so it is worth nothing to a later server.
+    pub(crate) fn of_reader(readers_count: usize, volume: VolumeId, start: Position) -> Cache {
+        let mut cache = Cache {
+            ways_max: (WAYS / readers_count.max(1)).max(1),
+            ..Cache::default()
+        };
+        cache.begin(None, volume, start.epoch, start);
+        cache
+    }
+
+    /// A promoted reader's reign begins behind `base` with the `writers` memory, as soon as the last writer's processes are gone.
+    pub(crate) async fn adopt(writers: File, volume: VolumeId, epoch: Epoch, base: Position) -> io::Result<Cache> {
+        let memory = tokio::task::spawn_blocking(|| lock_alone(writers, 4 * ATTEMPTS_MAX)).await??;
+        let mut history = history_in(memory)?;
+        let takes_over = history.begin(volume, epoch, base)?;
+        tracing::info!(takes_over, "cache.adopt");
+        Ok(Cache {
+            history: Some(history),
+            ..Cache::default()
+        })
+    }
+
+    /// Gives back memory that PostgreSQL has mapped and uses no more. The kernel takes its time for gigabytes.
+    pub(crate) fn discard(self) -> io::Result<()> {
+        let Some(history) = self.history else { return Ok(()) };
+        let (memory, flags) = (history.memory(), FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE);
+        Ok(fallocate(memory, flags, 0, memory.metadata()?.len())?)
+    }
+
     /// A reign begins behind `base`, with the memory of the one before it, or else with what the agent kept. Without any PostgreSQL
     /// takes some of its own.
     pub(crate) fn begin(&mut self, kept: Option<&Path>, volume: VolumeId, epoch: Epoch, base: Position) {
@@ -67,9 +99,9 @@ impl Cache {
 
     /// Where PostgreSQL finds the memory; empty if there is none.
     pub(crate) fn path(&self) -> String {
-        self.history.as_ref().map_or_else(String::new, |history| {
-            format!("/proc/{}/fd/{}", std::process::id(), history.memory().as_raw_fd())
-        })
+        self.history
+            .as_ref()
+            .map_or_else(String::new, |history| path_of(history.memory()))
     }
 
     /// How full it is, and how often it had what PostgreSQL wanted; `None`: no PostgreSQL uses it yet.
@@ -101,7 +133,7 @@ impl Cache {
         let Some(history) = &mut self.history else {
             return false;
         };
-        let ways = room.ways(self.ways, size_bytes / WAYS as u64);
+        let ways = room.ways(self.ways, size_bytes / WAYS as u64).min(self.ways_max);
         if ways == self.ways {
             return false;
         }
@@ -111,7 +143,7 @@ impl Cache {
         }
         let is_short = ways < self.ways;
         self.ways = ways;
-        if is_short {
+        if is_short && ways < self.ways_max {
             tracing::info!(parts = ways, of = WAYS, "cache.shrink: memory is short on this host");
         }
         is_short
@@ -154,7 +186,7 @@ impl Cache {
 
 /// The memory that the agent kept, once no other instance process and no PostgreSQL uses it; else new one.
 fn take(kept: Option<&Path>) -> io::Result<History<File>> {
-    let memory = match kept.map(open_alone) {
+    let memory = match kept.map(|path| lock_alone(open(path)?, ATTEMPTS_MAX)) {
         Some(Ok(memory)) => memory,
         kept => {
             if let Some(Err(error)) = kept {
@@ -163,6 +195,10 @@ fn take(kept: Option<&Path>) -> io::Result<History<File>> {
             File::from(memfd_create("borealis-cache", MemfdFlags::CLOEXEC)?)
         }
     };
+    history_in(memory)
+}
+
+fn history_in(memory: File) -> io::Result<History<File>> {
     // Where this process writes there must be something.
     let bytes = page_cache::Layout::new(1, 0).bytes() as u64;
     if memory.metadata()?.len() < bytes {
@@ -171,12 +207,20 @@ fn take(kept: Option<&Path>) -> io::Result<History<File>> {
     Ok(History::new(memory))
 }
 
-/// Opens memory that nobody else has open and locked. Every PostgreSQL locks it, too, until its last process is gone.
-fn open_alone(path: &Path) -> io::Result<File> {
-    let memory = File::options().read(true).write(true).open(path)?;
+pub(crate) fn open(path: &Path) -> io::Result<File> {
+    File::options().read(true).write(true).open(path)
+}
+
+/// Where PostgreSQL finds memory that this process has open.
+pub(crate) fn path_of(memory: &File) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd())
+}
+
+/// Locks memory that no other process has locked. Every writer's PostgreSQL locks it, too, until its last process is gone.
+fn lock_alone(memory: File, attempts_max: u32) -> io::Result<File> {
     let mut attempts = 1;
     while let Err(error) = memory.try_lock() {
-        if attempts == ATTEMPTS_MAX {
+        if attempts == attempts_max {
             return Err(error.into());
         }
         attempts += 1;

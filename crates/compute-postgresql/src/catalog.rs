@@ -6,7 +6,7 @@ use bytes::Bytes;
 use compute::catalog::Catalog;
 use skeleton::blob::{self, Blob};
 use units::{ForkKey, Lsn, RelationKey, fork};
-use wal::StateChange;
+use wal::{Prepare, StateChange};
 use wire_format::{CatalogEntry, CatalogKey};
 
 /// Content of a database's `PG_VERSION`.
@@ -116,6 +116,19 @@ fn is_left_over(catalog: &Catalog, fork: ForkKey) -> bool {
 pub(crate) fn init_forks(catalog: &Catalog) -> impl Iterator<Item = (RelationKey, u32)> + '_ {
     let forks = catalog.forks().iter().filter(|(key, _)| key.fork == fork::INIT);
     forks.map(|(key, blocks)| (key.relation, *blocks))
+}
+
+/// The prepared transactions. Each was read once before, when its record was shipped.
+pub(crate) fn prepared(catalog: &Catalog) -> impl Iterator<Item = Prepare<'_>> {
+    let blobs = catalog
+        .blobs()
+        .iter()
+        .filter(|(name, _)| matches!(Blob::parse(name), Some(Blob::TwoPhase { .. })));
+    blobs.filter_map(|(name, value)| {
+        Prepare::read(value)
+            .inspect_err(|error| tracing::warn!(name, %error, "catalog.prepared_transaction"))
+            .ok()
+    })
 }
 
 /// Tablespaces that users made, with the locations that they named.

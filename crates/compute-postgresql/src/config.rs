@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use compute::config::{Instance, Limits, StorageAddress};
+use compute::config::{Instance, Limits, Readers, StorageAddress};
+use compute::topology::Topology;
 use node_link::{Addresses, Caller, Credentials, Secret};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -68,6 +69,9 @@ pub struct InstanceConfig {
     /// Where storage nodes listen. Not a setting.
     #[serde(skip)]
     pub addresses: Addresses,
+    /// Which instances are readers. Not a setting.
+    #[serde(skip)]
+    pub readers: Readers,
     /// The page cache's memory, if the agent keeps it: then it outlives this process, too. Not a setting.
     #[serde(skip)]
     pub cache_memory: Option<PathBuf>,
@@ -113,6 +117,8 @@ impl InstanceConfig {
             group_bytes: self.group_bytes,
             stripe_bytes: self.stripe_bytes,
             limits: self.limits.clone(),
+            readers: self.readers.clone(),
+            topology: Topology::new(&self.name).into(),
         })
     }
 
@@ -129,6 +135,11 @@ impl InstanceConfig {
     /// The folder of PostgreSQL's and the broker's unix sockets.
     pub fn socket_directory(&self) -> PathBuf {
         self.instance_directory().join("sockets")
+    }
+
+    /// The socket that PostgreSQL's clients take for this port.
+    pub(crate) fn postgresql_socket(&self, port: u16) -> PathBuf {
+        self.socket_directory().join(format!(".s.PGSQL.{port}"))
     }
 
     /// The page broker's socket.

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 use skeleton::control_file::CONTROL_FILE;
 use skeleton::{ControlFile, Skeleton};
-use units::{Position, VolumeId};
+use units::{Lsn, Position, VolumeId};
 use wire_format::broker::TABLESPACE_LOCATIONS;
 
 use crate::config::InstanceConfig;
@@ -23,14 +23,48 @@ pub(crate) fn write<'a>(
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     (volume, last): (VolumeId, Position),
 ) -> Result<(), DirectoryError> {
-    let data = config.data_directory();
     let inheritance = inheritance::take(config, volume, last, &skeleton.unlogged)?;
+    fill(
+        config,
+        skeleton,
+        locations,
+        inheritance.unlogged_lsn,
+        MemorySettings::of_host(),
+    )
+}
+
+/// The same for a reader, which keeps nothing of its own.
+pub(crate) fn write_for_reader<'a>(
+    config: &InstanceConfig,
+    skeleton: &Skeleton,
+    locations: impl Iterator<Item = (u32, &'a Bytes)>,
+) -> Result<(), DirectoryError> {
+    inheritance::take_as_reader(config)?;
+    let readers = config.readers.names().map_err(at(&config.directory))?;
+    fill(
+        config,
+        skeleton,
+        locations,
+        None,
+        MemorySettings::of_host().shared_by(readers.len()),
+    )
+}
+
+/// `unlogged_lsn` is known if the files of unlogged relations have stayed.
+fn fill<'a>(
+    config: &InstanceConfig,
+    skeleton: &Skeleton,
+    locations: impl Iterator<Item = (u32, &'a Bytes)>,
+    unlogged_lsn: Option<Lsn>,
+    memory: MemorySettings,
+) -> Result<(), DirectoryError> {
+    let data = config.data_directory();
     for folder in &skeleton.directories {
         make(&data.join(folder))?;
     }
     for (name, bytes) in &skeleton.files {
         let path = data.join(name);
-        match inheritance.unlogged_lsn {
+        match unlogged_lsn {
             Some(_) if skeleton.unlogged.contains(name) && path.exists() => {}
             Some(lsn) if name == CONTROL_FILE => {
                 let control = ControlFile::parse(bytes).map_err(|error| at(&path)(io::Error::other(error)))?;
@@ -52,7 +86,7 @@ pub(crate) fn write<'a>(
         file.set_len(piece.file_bytes).map_err(at(&path))?;
         file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
     }
-    let mut defaults = MemorySettings::of_host().lines();
+    let mut defaults = memory.lines();
     if config.cache_disk_bytes != 0 {
         defaults += &format!("borealis.cache_disk_size = {}MB\n", config.cache_disk_bytes >> 20);
     }

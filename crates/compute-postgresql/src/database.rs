@@ -6,26 +6,28 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use compute::catalog::Catalog;
-use compute::database::{Database, FirstContents, VolumeEnd};
+use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
 use compute::metrics::SPILL_BYTES;
 use compute::pages::PageSource;
 use compute::system::now_us;
+use compute::topology::Topology;
 use compute::{Ended, broken};
-use skeleton::Skeleton;
+use skeleton::{Skeleton, blob};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Position};
-use volume::{FlushParts, Share};
-use wal::{DecodedRecord, Marks};
-use wire_format::Item;
+use volume::FlushParts;
 
 use crate::cache::Cache;
 use crate::catalog::tablespaces;
 use crate::config::InstanceConfig;
-use crate::server::{KILL_LIMIT, Restored, Running};
+use crate::first_flush::{checkpoint_flush, marks_of};
+use crate::launched::KILL_LIMIT;
+use crate::server::{Restored, Running};
 use crate::settings_check::{self, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::settings_that_worked::SettingsThatWorked;
-use crate::{data_directory, first_contents, import, inheritance, postgresql, state, user_settings};
+use crate::standby::HotStandby;
+use crate::{data_directory, first_contents, import, inheritance, log_end, postgresql, state, user_settings};
 
 /// How often the settings files are looked at while PostgreSQL does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
@@ -33,6 +35,7 @@ const SETTINGS_POLL: Duration = Duration::from_millis(200);
 /// What outlives each run of PostgreSQL.
 pub(crate) struct PostgreSql {
     config: Rc<InstanceConfig>,
+    topology: Rc<Topology>,
     cache: Rc<RefCell<Cache>>,
     /// The files that were checked last,
     checked: RefCell<Option<SettingsFiles>>,
@@ -41,9 +44,10 @@ pub(crate) struct PostgreSql {
 }
 
 impl PostgreSql {
-    pub(crate) fn new(config: InstanceConfig) -> PostgreSql {
+    pub(crate) fn new(config: InstanceConfig, topology: Rc<Topology>) -> PostgreSql {
         PostgreSql {
             config: Rc::new(config),
+            topology,
             cache: Rc::default(),
             checked: RefCell::default(),
             accepted: RefCell::default(),
@@ -56,6 +60,7 @@ impl Database for PostgreSql {
     const NAME: &str = "PostgreSQL";
     type Restored = Restored;
     type Server = Running;
+    type Standby = HotStandby;
 
     fn check_settings(&self) -> Result<(), Ended> {
         self.checked.replace(Some(SettingsFiles::read(&self.config.directory)));
@@ -79,26 +84,20 @@ impl Database for PostgreSql {
             Position::new(opened.last.epoch, opened.branch),
         );
         self.cache.borrow_mut().begin(memory, volume, epoch, base);
-        let mut marks =
-            Marks::decode(&opened.marks).map_err(|error| broken("the marks at the end of the log", &error))?;
-        if marks.end != opened.branch {
-            let why = format!(
-                "the log ends at {}, but its marks are as of {}",
-                opened.branch, marks.end
-            );
-            return Err(Ended::Unusable(why));
-        }
-        let inputs = state::skeleton_inputs(end.reader, end.catalog, &mut end.log, marks, now_us() / 1_000_000).await;
-        let inputs = inputs.map_err(|error| broken("the state at the end of the log", &error))?;
+        let mut marks = marks_of(opened)?;
+        let inputs = state::skeleton_inputs(end.reader, end.catalog, marks, now_us() / 1_000_000).await;
+        let mut inputs = inputs.map_err(|error| broken("the state at the end of the log", &error))?;
+        let imported = end.catalog.blobs().get(blob::IMPORTED_LOG_END);
+        inputs.last_page = log_end::last_page(&mut end.log, &marks, &inputs.control, imported).await;
         let wal_file_bytes = inputs.control.wal_file_bytes();
         let skeleton = Skeleton::build(inputs).map_err(|error| broken("the skeleton", &error))?;
         // Again: a writer before this one could change them until now.
         let settings = user_settings(config, self.accepted.take())?;
-        let begun = Position::new(epoch, skeleton.checkpoint.end);
+        let begun = Position::new(epoch, skeleton.last.end);
         data_directory::write(config, &skeleton, tablespaces(end.catalog), (volume, opened.last))
             .and_then(|()| inheritance::expect(config, volume, opened.last, begun))
             .map_err(|error| broken("write the data directory", &error))?;
-        let flush = checkpoint_flush(&skeleton, &mut marks)?;
+        let flush = checkpoint_flush(&skeleton.last, &mut marks)?;
         let restored = Restored {
             volume,
             epoch,
@@ -115,7 +114,21 @@ impl Database for PostgreSql {
         catalog: Rc<RefCell<Catalog>>,
         source: Rc<PageSource>,
     ) -> Result<Running, Ended> {
-        Running::start(self.config.clone(), self.cache.clone(), restored, catalog, source)
+        Running::start(
+            self.config.clone(),
+            self.topology.clone(),
+            self.cache.clone(),
+            restored,
+            catalog,
+            source,
+        )
+    }
+
+    async fn start_standby(&self, start: ReaderStart<'_>) -> Result<HotStandby, Ended> {
+        // What earlier builds left in data directories is the writer's to take over.
+        let files = user_settings::read(&self.config.directory).map_err(|error| Ended::Refused(error.to_string()))?;
+        let settings = checked(&self.config, files, None)?;
+        HotStandby::start(self.config.clone(), self.topology.clone(), start, &settings.libraries).await
     }
 
     fn hint(&self) -> &'static str {
@@ -143,32 +156,20 @@ impl Database for PostgreSql {
     }
 }
 
-/// The skeleton's shutdown checkpoint goes to the volume like any log record. `marks` go on over it.
-fn checkpoint_flush(skeleton: &Skeleton, marks: &mut Marks) -> Result<FlushParts, Ended> {
-    let unreadable = |error: &dyn std::fmt::Display| broken("the shutdown checkpoint", error);
-    let record = &skeleton.checkpoint;
-    let decoded = DecodedRecord::decode(&record.bytes).map_err(|error| unreadable(&error))?;
-    let advanced = marks.advance(&decoded, record.start, record.end);
-    advanced.map_err(|error| unreadable(&error))?;
-    let mut encoded = Vec::new();
-    marks.encode(&mut encoded);
-    let (end, bytes) = (record.end, record.bytes.clone().into());
-    Ok(FlushParts {
-        end,
-        boundary: end,
-        lead: Share::of(vec![Item::Record { end, bytes }]),
-        marks: encoded.into(),
-        written_at_us: now_us().unsigned_abs(),
-        ..FlushParts::default()
-    })
+/// The settings that users made, once PostgreSQL takes them.
+fn user_settings(config: &InstanceConfig, known: Option<SettingsThatWorked>) -> Result<SettingsThatWorked, Ended> {
+    let files = user_settings::prepare(&config.directory).map_err(|error| Ended::Refused(error.to_string()))?;
+    checked(config, files, known)
 }
 
-/// The settings that users made, once PostgreSQL takes them. Those that it started with last are not asked about again, nor `known`
-/// ones.
-fn user_settings(config: &InstanceConfig, known: Option<SettingsThatWorked>) -> Result<SettingsThatWorked, Ended> {
+/// Asks PostgreSQL whether it takes these settings, unless it started with them last or they are `known`.
+fn checked(
+    config: &InstanceConfig,
+    files: SettingsFiles,
+    known: Option<SettingsThatWorked>,
+) -> Result<SettingsThatWorked, Ended> {
     let directory = &config.directory;
     let failed = |error: &dyn std::fmt::Display| broken("PostgreSQL's settings", error);
-    let files = user_settings::prepare(directory).map_err(|error| Ended::Refused(error.to_string()))?;
     let worked = SettingsThatWorked::read(directory).unwrap_or_else(|error| {
         tracing::warn!(%error, "settings.read: it is not known which ones worked");
         None

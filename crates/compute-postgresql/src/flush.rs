@@ -19,11 +19,11 @@ use compute::route::{Route, route};
 use engine::Touch;
 use units::{GroupId, Lsn};
 use volume::{FlushParts, Share};
-use wal::{DecodedRecord, Marks, Record, StateChange, StreamDecoder, StreamError};
+use wal::{DecodedRecord, Marks, Record, RunningTransactions, StateChange, StreamDecoder, StreamError};
 use wire_format::{CatalogEntry, Elsewhere, Item};
 
 use crate::cache::Cache;
-use crate::catalog::apply_all;
+use crate::catalog::{apply_all, prepared};
 
 /// WAL that is not what it should be: PostgreSQL and this build do not understand each other. Nothing of it is shipped, so no
 /// commit behind it is ever acknowledged.
@@ -39,6 +39,7 @@ pub(crate) enum FlushError {
 pub(crate) struct FlushBuilder {
     decoder: StreamDecoder,
     marks: Marks,
+    running: RunningTransactions,
     catalog: Rc<RefCell<Catalog>>,
     flush_bytes_max: usize,
     lead: Share,
@@ -70,7 +71,9 @@ impl FlushBuilder {
         wal_file_bytes: u64,
         flush_bytes_max: usize,
     ) -> FlushBuilder {
+        let running = RunningTransactions::new(marks.state.next_transaction, prepared(&catalog.borrow()));
         FlushBuilder {
+            running,
             decoder: StreamDecoder::new(marks.end, Some(marks.last_record), wal_file_bytes),
             marks,
             catalog,
@@ -148,6 +151,11 @@ impl FlushBuilder {
         &self.marks
     }
 
+    /// The transactions that run at [`FlushBuilder::end`].
+    pub(crate) fn running(&self) -> &RunningTransactions {
+        &self.running
+    }
+
     /// What the record does to the catalog, and which groups it goes to.
     fn look(&mut self, record: &Record, decoded: &DecodedRecord<'_>) -> Result<Route, FlushError> {
         let unreadable = |what| unreadable(record, what);
@@ -183,6 +191,7 @@ impl FlushBuilder {
     /// The marks go on over the record.
     fn pass(&mut self, record: &Record, decoded: &DecodedRecord<'_>) -> Result<(), FlushError> {
         let passed = self.marks.advance(decoded, record.start, record.end);
+        let passed = passed.and_then(|()| self.running.advance(decoded, self.marks.state.next_transaction));
         passed.map_err(|error| unreadable(record, error.to_string()))
     }
 

@@ -11,7 +11,10 @@ use crate::config::InstanceConfig;
 use crate::postgresql::{kill_until_gone, working_for};
 
 /// SQL functions of the library, made in every database of a new cluster.
-const LIBRARY_FUNCTIONS: &str = include_str!("../../pg-extension/src/functions.sql");
+const LIBRARY_FUNCTIONS: &str = concat!(
+    include_str!("../../pg-extension/src/functions.sql"),
+    include_str!("../../pg-extension/src/cluster_functions.sql")
+);
 /// Its view, for every database but the one that has nothing beside PostgreSQL's own.
 const LIBRARY_VIEW: &str = include_str!("../../pg-extension/src/cache_view.sql");
 /// What tells `pg_dump` to leave them out.

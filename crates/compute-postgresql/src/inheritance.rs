@@ -140,6 +140,25 @@ pub(crate) fn take(
     })
 }
 
+/// Makes room for a reader's skeleton. It gets copies of the files that people put into the writer's data directory, such as
+/// certificates.
+pub(crate) fn take_as_reader(config: &InstanceConfig) -> Result<(), DirectoryError> {
+    let (data, nothing) = (config.data_directory(), BTreeSet::new());
+    make(&data)?;
+    let mut discarded = Discarded::of(&data)?;
+    clear(
+        &data,
+        "",
+        &|path| fate::of(path, &nothing) == Fate::Stays,
+        &mut discarded,
+    )?;
+    discarded.remove()?;
+    let writers = others(config)?
+        .into_iter()
+        .max_by_key(|other| Note::read(other).map(|note| note.epoch));
+    writers.map_or(Ok(()), |writers| copy_strangers(&writers, &data, ""))
+}
+
 /// Notes that the volume, which ends at `last`, will soon end at `next`, though nobody works in the directory yet.
 pub(crate) fn expect(
     config: &InstanceConfig,
@@ -170,6 +189,11 @@ pub(crate) fn begin(config: &InstanceConfig, volume: VolumeId, epoch: Epoch) -> 
     if !others.is_empty() {
         std::thread::spawn(|| remove_when_left(others));
     }
+    note_reign(config, volume, epoch)
+}
+
+/// Notes whose the directory is from now on.
+pub(crate) fn note_reign(config: &InstanceConfig, volume: VolumeId, epoch: Epoch) -> Result<(), DirectoryError> {
     let note = Note {
         volume: volume.to_string(),
         epoch: epoch.raw(),
@@ -207,7 +231,7 @@ pub(crate) fn end(
     write(None)
 }
 
-/// The data directories of the other instances.
+/// The data directories of the other instances that are no readers.
 fn others(config: &InstanceConfig) -> Result<Vec<PathBuf>, DirectoryError> {
     let (instances, own) = (config.directory.join("instances"), config.data_directory());
     let mut found = Vec::new();
@@ -217,6 +241,9 @@ fn others(config: &InstanceConfig) -> Result<Vec<PathBuf>, DirectoryError> {
             found.push(data);
         }
     }
+    // Afterwards: a reader is named before it makes its directory.
+    let readers = config.readers.names().map_err(at(&config.directory))?;
+    found.retain(|data| !readers.iter().any(|reader| data.starts_with(instances.join(reader))));
     Ok(found)
 }
 
@@ -299,6 +326,10 @@ fn clear(
 fn copy_strangers(from: &Path, to: &Path, folder: &str) -> Result<(), DirectoryError> {
     let nothing = BTreeSet::new();
     for (path, is_folder) in list(from, folder)? {
+        // A running writer changes such folders at any moment.
+        if fate::is_disposable(&path) || is_discarded(&path) {
+            continue;
+        }
         if is_folder {
             copy_strangers(from, to, &path)?;
         } else if fate::of(&path, &nothing) == Fate::Stays {

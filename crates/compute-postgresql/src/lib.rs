@@ -2,33 +2,38 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `database`, `server` | PostgreSQL on this host, and one run of it |
+//! | `database`, `launched` | PostgreSQL on this host, and one run of it |
+//! | `server`, `standby` | a run as the writer, and as a reader |
+//! | `starting_point`, `standby_feed` | what a reader starts with, and the stream to its walreceiver |
 //! | [`config`], [`settings`] | the instance's configuration, and PostgreSQL's |
 //! | [`settings_files`], [`user_settings`] | what users tell PostgreSQL |
 //! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
 //! | [`import`], `first_contents` | what a new volume begins with |
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
-//! | [`log_export`] | the log as WAL files |
+//! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
 //! | `data_directory`, `inheritance` | the skeleton on disk, and what one data directory leaves to the next |
 //! | `discarded` | what is left of a data directory, removed behind the scenes |
 //! | `files` | steps on files, whose errors say what they were about |
 //! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
 //! | `postgresql`, `postgresql_log`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | `replication` | the connection to the walsender |
-//! | `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
+//! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
 
 mod cache;
 mod catalog;
+mod chain;
 pub mod config;
 mod data_directory;
 mod database;
 mod discarded;
 mod files;
 mod first_contents;
+mod first_flush;
 mod flush;
 pub mod import;
 mod inheritance;
 mod last_page;
+mod launched;
 mod log_end;
 pub mod log_export;
 mod memory;
@@ -42,6 +47,9 @@ pub mod settings_check;
 pub mod settings_files;
 pub mod settings_that_worked;
 mod shared_memory;
+mod standby;
+mod standby_feed;
+mod starting_point;
 pub mod state;
 pub mod user_settings;
 
@@ -66,5 +74,6 @@ pub async fn run(
         std::fs::create_dir_all(&folder).map_err(|error| fatal(&folder.display().to_string(), &error))?;
     }
     let instance = config.instance().map_err(InstanceError::Fatal)?;
-    compute::run(instance, PostgreSql::new(config), metrics_address, stop).await
+    let database = PostgreSql::new(config, instance.topology.clone());
+    compute::run(instance, database, metrics_address, stop).await
 }

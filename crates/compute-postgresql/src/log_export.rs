@@ -5,7 +5,6 @@
 //!
 //! Invariant: memory for a few megabytes of log, and the longest record.
 
-mod chain;
 mod files;
 
 use std::path::Path as FilePath;
@@ -22,11 +21,11 @@ use wal::Marks;
 use wire_format::message::Standing;
 use wire_format::{CatalogKey, Request, Response};
 
+use crate::chain::Chain;
+pub use crate::chain::ChainError;
 use crate::last_page::LogFacts;
 use crate::state::StateError;
-use chain::Chain;
-pub use chain::ChainError;
-use compute::log::{LogError, LogReader, ReadShare, Records, parts_of_others};
+use compute::log::{LogCursor, LogError, LogReader, Records};
 use compute::state::said;
 pub use files::FilesError;
 use files::WalFiles;
@@ -35,8 +34,6 @@ use files::WalFiles;
 const QUESTION_LIMIT: Duration = Duration::from_secs(20);
 /// How long is waited for copies to say how far the log goes, once one has.
 const STANDING_LIMIT: Duration = Duration::from_secs(1);
-/// Bytes of log asked for at once.
-const BYTES_AT_ONCE: u32 = 4 << 20;
 /// Catalog entries looked at for one that is known by name.
 const ENTRIES_AT_ONCE: u32 = 16;
 
@@ -87,9 +84,6 @@ pub enum ExportError {
         /// Why.
         why: String,
     },
-    /// Two groups gave different records for one place.
-    #[error("two groups have different records that end at {0}")]
-    Contradiction(Lsn),
     /// The records do not follow each other.
     #[error(transparent)]
     Chain(#[from] ChainError),
@@ -226,34 +220,13 @@ struct Export {
 
 impl Export {
     async fn run(&mut self, from: Lsn, to: Lsn, progress: &mut dyn FnMut(Lsn, Lsn, Lsn)) -> Result<(), ExportError> {
-        let mut first = ReadShare::new(GroupId::LEAD, from);
-        let mut done = from;
-        while done < to {
-            // The last flush that is here whole: of no group a batch goes on behind it.
-            let flush = first
-                .flushes
-                .iter()
-                .rposition(|flush| flush.boundary == flush.end && flush.end <= first.at);
-            let Some(last) = flush else {
-                if self.end <= first.at {
-                    break;
-                }
-                let part = self.log.part(GroupId::LEAD, first.next(), self.end, BYTES_AT_ONCE);
-                first.add(part.await?)?;
-                continue;
-            };
-            let flushes: Vec<_> = first.flushes.drain(..=last).collect();
-            let barrier = flushes[last].end;
-            let behind = first.records.split_off(&Lsn::from_raw(barrier.raw() + 1));
-            let mut records = std::mem::replace(&mut first.records, behind);
-            for (group, through) in parts_of_others(&flushes) {
-                let (more, _) = self.log.share(group, done, through).await?;
-                merge(&mut records, more)?;
-            }
-            records.retain(|end, _| from < *end && *end <= to);
-            let flags = flushes.iter().flat_map(|flush| flush.page_flags.iter().copied());
-            self.write(&records, flags.collect())?;
-            done = barrier;
+        let (mut cursor, mut done) = (LogCursor::new(from, self.end), from);
+        while done < to
+            && let Some(mut stretch) = cursor.next(&mut self.log).await?
+        {
+            stretch.records.retain(|end, _| from < *end && *end <= to);
+            self.write(&stretch.records, stretch.page_flags)?;
+            done = stretch.end;
             progress(from, done.min(to), to);
         }
         Ok(())
@@ -272,16 +245,4 @@ impl Export {
         self.exported.records += records.len() as u64;
         Ok(())
     }
-}
-
-/// Adds what another group has; a record of several groups is the same in each.
-fn merge(records: &mut Records, more: Records) -> Result<(), ExportError> {
-    for (end, bytes) in more {
-        match records.get(&end) {
-            Some(known) if *known != bytes => return Err(ExportError::Contradiction(end)),
-            Some(_) => {}
-            None => drop(records.insert(end, bytes)),
-        }
-    }
-    Ok(())
 }

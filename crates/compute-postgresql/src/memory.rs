@@ -39,6 +39,16 @@ impl MemorySettings {
         }
     }
 
+    /// For one of so many readers on the writer's host: together they have about the writer's buffers. The page cache
+    /// keeps its size for a promotion, and is used in part until then.
+    pub(crate) fn shared_by(self, readers_count: usize) -> MemorySettings {
+        let count = readers_count.max(1) as u64;
+        MemorySettings {
+            buffers_bytes: (self.buffers_bytes / count).max(BUFFERS_BYTES_MIN),
+            ..self
+        }
+    }
+
     /// As lines of a settings file.
     pub(crate) fn lines(self) -> String {
         let [buffers, cache] = [self.buffers_bytes, self.cache_bytes].map(|bytes| bytes / MIB);

@@ -54,8 +54,23 @@ impl Postmaster {
 
     /// Asks for a fast stop: no new connections, running transactions rolled back, the log shipped to its end.
     pub fn stop_fast(&self) -> io::Result<()> {
+        self.signal(Signal::INT)
+    }
+
+    /// Has it read its settings anew.
+    pub fn reload(&self) -> io::Result<()> {
+        self.signal(Signal::HUP)
+    }
+
+    /// Has the standby in `data` replay what it has and then take writes, as `pg_ctl promote` does.
+    pub fn promote(&self, data: &Path) -> io::Result<()> {
+        std::fs::write(data.join("promote"), "")?;
+        self.signal(Signal::USR1)
+    }
+
+    fn signal(&self, signal: Signal) -> io::Result<()> {
         match Process::of(self.pid()) {
-            Some(postmaster) => postmaster.signal(Signal::INT),
+            Some(postmaster) => postmaster.signal(signal),
             None => Ok(()),
         }
     }

@@ -8,12 +8,15 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::Duration;
 
+use compute::database::ReplayProgress;
 use compute::system::now_us;
 use replication_protocol::{Client, Event, ProtocolError, request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 use units::Lsn;
+use wire_format::broker::drain_login;
+use wire_format::feed::Drain;
 
 /// Bytes read at once; a walsender sends up to 128 KiB in one message.
 const READ_BYTES: usize = 256 << 10;
@@ -26,8 +29,7 @@ const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// still ending, is in the way for a moment only.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 /// As long as a role's name may be: PostgreSQL's library puts the bootstrap superuser's into its place.
-const USER: &str = "borealis_log_shipper___________________________________________";
-const _: () = assert!(USER.len() == 63);
+const USER_BYTES: usize = 63;
 /// Asks PostgreSQL's library to let the log shipper in. PostgreSQL itself does not know the option.
 const LET_IN: (&str, &str) = ("_pq_.borealis", "log_shipper");
 /// SQLSTATE `cannot_connect_now`: "the database system is starting up".
@@ -75,8 +77,8 @@ pub(crate) struct Replication {
     /// Up to where it was received.
     received: Lsn,
     link: Link,
-    /// What this stream was last told to be durable, and when.
-    reported: Option<(Lsn, Instant)>,
+    /// What this stream was last told of the volume and of the readers, and when.
+    reported: Option<(Lsn, ReplayProgress, Instant)>,
     /// PostgreSQL is being stopped: the end of the stream is the end.
     is_last: bool,
 }
@@ -90,11 +92,6 @@ enum Link {
 }
 
 impl Replication {
-    /// Where the log comes from.
-    pub(crate) fn walsender(&self) -> &Walsender {
-        &self.walsender
-    }
-
     /// Streams from `start` on, as soon as PostgreSQL listens.
     pub(crate) fn new(walsender: Walsender, start: Lsn) -> Replication {
         Replication {
@@ -130,18 +127,23 @@ impl Replication {
     }
 
     /// Reports how far everything is durable, if it is time to. If the stream has ended, its next event says so.
-    pub(crate) async fn report(&mut self, durable: Lsn) {
-        let is_known = self
-            .reported
-            .is_some_and(|(reported, at)| durable <= reported && at.elapsed() < REPORT_PAUSE_MAX);
+    pub(crate) async fn report(&mut self, durable: Lsn, mut readers: ReplayProgress) {
+        readers.replayed = readers.replayed.min(durable);
+        let is_known = self.reported.is_some_and(|(reported, told, at)| {
+            durable <= reported && told == readers && at.elapsed() < REPORT_PAUSE_MAX
+        });
         let Link::Connected(connection) = &mut self.link else {
             return;
         };
         if is_known {
             return;
         }
-        self.reported = Some((durable, Instant::now()));
-        if let Err(error) = connection.send(&request::status_update(durable, now_us())).await {
+        let mut messages = request::status_update(durable, readers.replayed, now_us());
+        let before = self.reported.replace((durable, readers, Instant::now()));
+        if before.is_none_or(|(_, told, _)| told.feedback != readers.feedback) {
+            messages.extend(request::feedback(readers.feedback, now_us()));
+        }
+        if let Err(error) = connection.send(&messages).await {
             tracing::debug!(%error, "replication.report");
         }
     }
@@ -222,9 +224,9 @@ async fn connect(walsender: Walsender, start: Lsn, attempt: Attempt) -> Result<C
     }
 }
 
-/// Has a new process of PostgreSQL look around, which makes its library give back memory that is short.
-pub(crate) async fn knock(walsender: Walsender) {
-    if let Err(error) = Connection::open(&walsender).await {
+/// Has a new process of PostgreSQL look around, which makes its library give back memory that is short, and take this step.
+pub(crate) async fn knock(walsender: Walsender, step: Option<Drain>) {
+    if let Err(error) = Connection::open(&walsender, step).await {
         tracing::debug!(%error, "replication.knock");
     }
 }
@@ -237,7 +239,7 @@ struct Connection {
 
 impl Connection {
     /// Connects, as a role that may stream.
-    async fn open(walsender: &Walsender) -> Result<Connection, ReplicationError> {
+    async fn open(walsender: &Walsender, step: Option<Drain>) -> Result<Connection, ReplicationError> {
         let Walsender { socket, name, .. } = walsender;
         let mut connection = Connection {
             stream: UnixStream::connect(socket).await?,
@@ -250,14 +252,15 @@ impl Connection {
             ("session_preload_libraries", ""),
             ("local_preload_libraries", ""),
         ];
-        connection.send(&request::startup(USER, &settings)).await?;
+        let user = format!("{:_<USER_BYTES$}", step.map_or("borealis_log_shipper", drain_login));
+        connection.send(&request::startup(&user, &settings)).await?;
         connection.until(&Event::Ready).await?;
         Ok(connection)
     }
 
     async fn start(walsender: &Walsender, start: Lsn, has_slot: bool) -> Result<Connection, ReplicationError> {
         let Walsender { name, timeline, .. } = walsender;
-        let mut connection = Connection::open(walsender).await?;
+        let mut connection = Connection::open(walsender, None).await?;
         if !has_slot {
             connection.send(&request::create_slot(name)).await?;
             connection.until(&Event::Ready).await?;

@@ -5,6 +5,8 @@
 
 use std::process::Command;
 
+use wal::Parameters;
+
 pub use owned_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
 use units::Lsn;
 
@@ -20,6 +22,33 @@ pub struct StartFacts<'a> {
     pub user_preload_libraries: &'a str,
     /// Where PostgreSQL finds the page cache's memory.
     pub cache_memory: String,
+    /// Of a standby: the parameters of the writer that it follows.
+    pub followed: Option<Parameters>,
+}
+
+/// Names the socket on which a standby finds its log. No server has this port.
+pub(crate) const FEED_PORT: u16 = 1;
+
+/// What a standby is told after all else, so that it wins.
+fn of_standby(followed: Parameters) -> Vec<(&'static str, String)> {
+    let fixed = [
+        ("primary_slot_name", ""),
+        ("wal_receiver_create_temp_slot", "off"),
+        ("wal_receiver_timeout", "0"),
+        ("wal_receiver_status_interval", "1s"),
+        ("wal_retrieve_retry_interval", "100ms"),
+        ("restore_command", ""),
+        ("recovery_target_timeline", "current"),
+        // It would fetch the pages of records that are skipped.
+        ("recovery_prefetch", "off"),
+        ("borealis.compare", "off"),
+    ];
+    // Seen from the data directory: libpq would take a comma in the cluster's path for a list of hosts.
+    let feed = format!("host=/proc/self/cwd/../sockets hostaddr='' port={FEED_PORT} user=borealis");
+    let mut settings = vec![("primary_conninfo", feed)];
+    settings.extend(fixed.map(|(name, value)| (name, value.to_owned())));
+    settings.extend(followed.required().map(|(name, value)| (name, value.to_string())));
+    settings
 }
 
 /// The list of libraries to load into every process.
@@ -112,7 +141,10 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
         ("borealis.synchronous_name", facts.synchronous_name.to_owned()),
         ("borealis.instance_pid", std::process::id().to_string()),
     ];
-    for (name, value) in settings {
+    for (name, value) in settings
+        .into_iter()
+        .chain(facts.followed.into_iter().flat_map(of_standby))
+    {
         command.arg("-c").arg(format!("{name}={value}"));
     }
     command
@@ -143,6 +175,7 @@ mod tests {
             synchronous_name: "quorum",
             user_preload_libraries: "",
             cache_memory: String::new(),
+            followed: None,
         };
         let command = command(&config, &facts);
         let arguments: Vec<&str> = command.get_args().filter_map(|argument| argument.to_str()).collect();

@@ -1,19 +1,17 @@
-//! PostgreSQL's state as of the volume's end: control file, transaction status, the end of the log.
+//! PostgreSQL's state as of one position of the volume: control file, databases, transaction status.
 
 use std::collections::BTreeMap;
 
 use compute::catalog::Catalog;
-use compute::log::LogReader;
 use compute::state::{StateReader, Unreachable};
 use skeleton::blob::Blob;
 use skeleton::status_files::{self, StatusRange};
 use skeleton::tablespaces::is_in_users_tablespace;
 use skeleton::{ControlFile, SkeletonInputs, blob};
 use units::{Page, PageKey, RelationKey, fork};
-use wal::{Marks, Prepare};
+use wal::Marks;
 
-use crate::catalog::{init_forks, tablespaces};
-use crate::log_end;
+use crate::catalog::{init_forks, prepared, tablespaces};
 
 /// Why the state could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -29,11 +27,10 @@ pub enum StateError {
     Control(#[from] skeleton::ControlFileError),
 }
 
-/// Everything that a skeleton is made from.
+/// Everything that a skeleton is made from, but for the log's last page.
 pub(crate) async fn skeleton_inputs(
     reader: &StateReader,
     catalog: &Catalog,
-    log: &mut LogReader,
     marks: Marks,
     time: i64,
 ) -> Result<SkeletonInputs, StateError> {
@@ -43,7 +40,7 @@ pub(crate) async fn skeleton_inputs(
         .ok_or(StateError::Missing("control file"))?;
     let control = ControlFile::parse(control)?;
     let mut inputs = SkeletonInputs {
-        last_page: log_end::last_page(log, &marks, &control, catalog.blobs().get(blob::IMPORTED_LOG_END)).await,
+        last_page: Vec::new(),
         control,
         databases: Vec::new(),
         relation_maps: Vec::new(),
@@ -61,6 +58,9 @@ pub(crate) async fn skeleton_inputs(
         time,
         marks,
     };
+    inputs
+        .with_files
+        .extend(prepared(catalog).flat_map(|prepare| prepare.relations()));
     for (name, value) in catalog.blobs() {
         match Blob::parse(name) {
             Some(Blob::Database { tablespace, database }) => inputs.databases.push((tablespace, database)),
@@ -68,10 +68,6 @@ pub(crate) async fn skeleton_inputs(
                 inputs.relation_maps.push((tablespace, database, value.to_vec()));
             }
             Some(Blob::TwoPhase { transaction }) => {
-                match Prepare::read(value) {
-                    Ok(prepared) => inputs.with_files.extend(prepared.relations()),
-                    Err(error) => tracing::warn!(transaction, %error, "skeleton.prepared_transaction"),
-                }
                 inputs.prepared.push((transaction, value.to_vec()));
             }
             Some(Blob::Origin { origin }) => {

@@ -10,12 +10,11 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use node_link::Outbox;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::Notify;
 use units::{ForkKey, Lsn, PageKey};
 use wire_format::SentPage;
@@ -28,6 +27,8 @@ use crate::catalog::Forks;
 use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
 use crate::pages::{PageSource, ReadPagesError};
 use crate::read_ahead::ReadAhead;
+use crate::socket::{accept, listen};
+use crate::topology::Topology;
 
 /// Room for what a backend sends before it waits: its question, and what it announces.
 const REQUESTS_BYTES: usize = 16 * REQUEST_BYTES;
@@ -35,13 +36,19 @@ const REQUESTS_BYTES: usize = 16 * REQUEST_BYTES;
 const DISTANCE: u16 = 4;
 /// Pages that one backend announced and has not got yet, at most: the oldest are forgotten.
 const ANNOUNCED_MAX: usize = 1024;
-/// Pause after a backend could not be let in, such as for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The broker's view of the volume.
-pub struct Broker {
+struct View {
     source: Rc<PageSource>,
     forks: Rc<RefCell<dyn Forks>>,
+}
+
+/// The page broker of one server.
+pub struct Broker {
+    view: RefCell<View>,
+    /// Of a reader that is being promoted: where its replay ends, and the view of its reign.
+    next_view: RefCell<Option<(Lsn, View)>>,
+    topology: Rc<Topology>,
     ahead: RefCell<ReadAhead>,
     arrived: Notify,
     backends: Cell<usize>,
@@ -56,13 +63,15 @@ impl Broker {
     pub fn new(
         source: Rc<PageSource>,
         forks: Rc<RefCell<dyn Forks>>,
+        topology: Rc<Topology>,
         readahead_pages_max: usize,
         backends_max: usize,
         record_end: impl Fn(Lsn) -> Lsn + 'static,
     ) -> Rc<Broker> {
         Rc::new(Broker {
-            source,
-            forks,
+            view: RefCell::new(View { source, forks }),
+            next_view: RefCell::default(),
+            topology,
             ahead: RefCell::new(ReadAhead::new(readahead_pages_max)),
             arrived: Notify::new(),
             backends: Cell::new(0),
@@ -72,22 +81,24 @@ impl Broker {
         })
     }
 
+    /// Answers from these once the server asks for a size as of `end`: it has replayed all log then, and written none.
+    pub fn change_over_at(&self, end: Lsn, source: Rc<PageSource>, forks: Rc<RefCell<dyn Forks>>) {
+        self.next_view.replace(Some((end, View { source, forks })));
+    }
+
+    fn source(&self) -> Rc<PageSource> {
+        self.view.borrow().source.clone()
+    }
+
+    fn forks(&self) -> Rc<RefCell<dyn Forks>> {
+        self.view.borrow().forks.clone()
+    }
+
     /// Listens on `socket` and serves backends until the task is dropped.
     pub async fn serve(self: Rc<Broker>, socket: &Path) -> io::Result<()> {
-        match std::fs::remove_file(socket) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let listener = UnixListener::bind(socket)?;
+        let listener = listen(socket)?;
         loop {
-            let stream = match listener.accept().await {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    tracing::warn!(%error, "broker.accept");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
+            let stream = accept(&listener).await;
             if self.backends_max <= self.backends.get() {
                 BACKENDS_REFUSED.increment();
                 tracing::warn!(
@@ -153,7 +164,10 @@ impl Broker {
                 database,
                 after,
             } => {
-                let forks = self.forks.borrow().list(tablespace, database, after, FORKS_LISTED_MAX);
+                let forks = self
+                    .forks()
+                    .borrow()
+                    .list(tablespace, database, after, FORKS_LISTED_MAX);
                 answer_forks(number, &forks, out);
             }
             BrokerQuestion::ReadPage {
@@ -177,17 +191,28 @@ impl Broker {
                 }
             }
             BrokerQuestion::ReadAhead { key, count } => self.read_announced(key, count, announced),
+            BrokerQuestion::Topology => answer(number, Status::Ok, 0, self.topology.to_json().into_bytes(), out),
+            BrokerQuestion::Direct(directive) => answer(
+                number,
+                Status::Ok,
+                self.topology.direct(directive) as u32,
+                Vec::new(),
+                out,
+            ),
         }
     }
 
     async fn answer_fork(&self, number: u32, fork: ForkKey, needed: Lsn, out: &mut Outbox) {
         let needed = (self.record_end)(needed);
+        if let Some((_, view)) = self.next_view.borrow_mut().take_if(|(end, _)| *end <= needed) {
+            self.view.replace(view);
+        }
         // What is durable was received before.
-        if let Err(durable) = self.source.reach(needed).await {
+        if let Err(durable) = self.source().reach(needed).await {
             let text = format!("the log of its change at {needed} is durable up to {durable} only");
             return answer_error(number, Status::ReadFailed, text, out);
         }
-        let info = self.forks.borrow().fork(fork);
+        let info = self.forks().borrow().fork(fork);
         let status = if info.blocks.is_some() {
             Status::Ok
         } else {
@@ -256,7 +281,7 @@ impl Broker {
         }
         self.ahead.borrow_mut().note_miss(key, count);
         self.read_ahead(key, count);
-        let mut pages = self.source.read(key, 1, needed).await?;
+        let mut pages = self.source().read(key, 1, needed).await?;
         pages.pop().ok_or_else(|| ReadPagesError::Wrong {
             key,
             what: "a storage node answered no page".into(),
@@ -268,7 +293,7 @@ impl Broker {
         if count < 2 {
             return;
         }
-        let fork_blocks = self.forks.borrow().fork(key.fork).blocks.unwrap_or(0);
+        let fork_blocks = self.forks().borrow().fork(key.fork).blocks.unwrap_or(0);
         let count = count.saturating_mul(DISTANCE);
         let runs = self.ahead.borrow_mut().begin(key, count, fork_blocks);
         runs.into_iter().for_each(|keys| self.fetch(keys));
@@ -276,7 +301,7 @@ impl Broker {
 
     /// Starts reading what a backend says that it will ask for.
     fn read_announced(self: &Rc<Broker>, key: PageKey, count: u16, announced: &mut VecDeque<PageKey>) {
-        let fork_blocks = self.forks.borrow().fork(key.fork).blocks.unwrap_or(0);
+        let fork_blocks = self.forks().borrow().fork(key.fork).blocks.unwrap_or(0);
         let runs = self.ahead.borrow_mut().begin_wanted(key, count, fork_blocks);
         runs.into_iter().for_each(|keys| self.fetch(keys));
         let end = fork_blocks.min(key.block.saturating_add(u32::from(count)));
@@ -290,8 +315,8 @@ impl Broker {
         let broker = self.clone();
         tokio::task::spawn_local(async move {
             // What the pages will be good for: a copy that has less log would answer with older ones.
-            let complete = broker.source.durable();
-            let read = broker.source.read(keys[0], keys.len() as u32, complete).await;
+            let complete = broker.source().durable();
+            let read = broker.source().read(keys[0], keys.len() as u32, complete).await;
             let pages = read.unwrap_or_else(|error| {
                 // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
                 tracing::debug!(%error, "page.read_ahead");
@@ -364,13 +389,15 @@ fn count_question(question: &BrokerQuestion) {
         BrokerQuestion::ForkBlocks { .. } => 0,
         BrokerQuestion::ListForks { .. } => 1,
         BrokerQuestion::ReadPage { .. } => 2,
-        BrokerQuestion::ReadAhead { .. } => return,
+        BrokerQuestion::ReadAhead { .. } | BrokerQuestion::Topology | BrokerQuestion::Direct(_) => return,
     };
     QUESTIONS.add(at, 1);
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use units::Epoch;
 
     use super::*;
@@ -415,7 +442,14 @@ mod tests {
                 limit,
                 limit,
             );
-            let broker = Broker::new(Rc::new(source), Rc::new(RefCell::new(Hundred)), 64, 1, |lsn| lsn);
+            let broker = Broker::new(
+                Rc::new(source),
+                Rc::new(RefCell::new(Hundred)),
+                Rc::new(Topology::new("instance-1")),
+                64,
+                1,
+                |lsn| lsn,
+            );
             broker
                 .page(fork.page(0), Lsn::from_raw(300), 8)
                 .await

@@ -78,6 +78,25 @@ impl Catalog {
         }
     }
 
+    /// Takes an entry that a reader has derived from the log. Stripes behind a fork's new end go with it.
+    pub(crate) fn replay(&mut self, entry: &CatalogEntry) {
+        self.take(&entry.key, entry.value.as_ref());
+        if let CatalogKey::ForkBlocks(fork) = entry.key {
+            for first in self.stripes.ended(fork, self.forks.get(&fork).copied().unwrap_or(0)) {
+                self.take(&CatalogKey::Stripes { fork, first }, None);
+            }
+        }
+    }
+
+    /// The sizes alone, as in a volume of one group: it assigns no stripes when forks grow.
+    pub(crate) fn sizes(&self) -> Catalog {
+        let mut sizes = Catalog::default();
+        for (fork, blocks) in &self.forks {
+            sizes.set_fork(*fork, Some(*blocks), Lsn::ZERO, &mut Vec::new());
+        }
+        sizes
+    }
+
     /// Blocks of all forks.
     pub fn blocks(&self) -> u64 {
         self.blocks

@@ -1,10 +1,40 @@
 //! The configuration of an instance process of any engine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::{fmt, io};
 
 use node_link::Caller;
 use serde::{Deserialize, Serialize};
 use volume::SegmentKinds;
+
+use crate::topology::Topology;
+
+/// Readers of one volume.
+pub const READERS_MAX: usize = 15;
+
+/// Which instances are readers, asked anew each time: they come and go while the writer runs.
+#[derive(Clone, Default)]
+pub struct Readers(Option<Arc<dyn Fn() -> io::Result<Vec<String>> + Send + Sync>>);
+
+impl Readers {
+    /// Those that `names` answers with.
+    pub fn known_to(names: impl Fn() -> io::Result<Vec<String>> + Send + Sync + 'static) -> Readers {
+        Readers(Some(Arc::new(names)))
+    }
+
+    /// Their names.
+    pub fn names(&self) -> io::Result<Vec<String>> {
+        self.0.as_ref().map_or(Ok(Vec::new()), |names| names())
+    }
+}
+
+impl fmt::Debug for Readers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Readers")
+    }
+}
 
 /// One instance.
 pub struct Instance {
@@ -28,6 +58,22 @@ pub struct Instance {
     pub stripe_bytes: Option<u64>,
     /// What bounds it.
     pub limits: Limits,
+    /// The cluster's readers; it may be one of them.
+    pub readers: Readers,
+    /// Those that take part just now.
+    pub topology: Rc<Topology>,
+}
+
+impl Instance {
+    /// Where the writer of this name feeds readers.
+    pub(crate) fn feed_socket(&self, writer: &str) -> PathBuf {
+        feed_socket(&self.status_socket, writer)
+    }
+}
+
+/// Where the writer of this name feeds readers: beside the status socket of any instance.
+pub fn feed_socket(status_socket: &Path, writer: &str) -> PathBuf {
+    status_socket.with_file_name(format!("{writer}.feed"))
 }
 
 /// A storage node, as placement sees it.
@@ -70,6 +116,12 @@ pub struct Limits {
     pub page_read_ms_max: u64,
     /// How long one copy may take for a page before a second copy is asked as well, in milliseconds.
     pub hedge_ms: u64,
+    /// How long the writer keeps old versions for a reader that is silent, in milliseconds.
+    pub hold_lease_ms: u64,
+    /// How far behind a reader may be for the writer to keep them, in bytes of log.
+    pub hold_bytes_max: u64,
+    /// How long a reader may take to replay the end of the log and take writes before it is started anew, in milliseconds.
+    pub promotion_ms_max: u64,
 }
 
 impl Default for Limits {
@@ -86,6 +138,9 @@ impl Default for Limits {
             opening_ms_max: 10_000,
             page_read_ms_max: 60_000,
             hedge_ms: 100,
+            hold_lease_ms: 30_000,
+            hold_bytes_max: 4 << 30,
+            promotion_ms_max: 5_000,
         }
     }
 }

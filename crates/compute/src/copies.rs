@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use node_link::{Caller, LinkEvent, NodeLink};
 use tokio::sync::mpsc;
-use units::{GroupId, Position, SegmentId, SegmentKind, Zone};
+use units::{GroupId, SegmentId, SegmentKind, Zone};
 use volume::VolumeDescriptor;
 use wire_format::frame::encode_request;
 use wire_format::{Member, Request};
@@ -70,14 +70,7 @@ impl Copies {
             let link = NodeLink::start(&self.caller, node, address, self.bytes_sent.clone(), heard);
             self.log.insert(segment, link);
             let read = NodeLink::start(&self.caller, node, address, Rc::default(), |_| ());
-            self.reads.push(Rc::new(ReadCopy {
-                group,
-                segment,
-                kind: member.kind,
-                node: member.node.clone(),
-                link: read,
-                complete: Cell::new(Position::ZERO),
-            }));
+            self.reads.push(ReadCopy::new(group, member, read));
         }
         connected
     }

@@ -1,20 +1,23 @@
 //! What the instance process asks of a database engine.
 //!
-//! A reign calls [`Database`] in the order of its functions, and then the [`Server`] that it got.
+//! A reign calls [`Database`] in the order of its functions, and then the [`Server`] that it got. A reader gets a [`Standby`].
 
 use std::cell::RefCell;
+use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use telemetry::metrics::Scrape;
-use units::{EngineId, Lsn, PageKey, Position};
+use units::{EngineId, Epoch, Lsn, PageKey, Position, VolumeId};
 use volume::{FlushParts, Opened};
+use wire_format::feed::{Drain, StartingPoint};
 use wire_format::{CatalogEntry, SentPage};
 
 use crate::catalog::Catalog;
 use crate::ended::Ended;
-use crate::log::LogReader;
+use crate::log::{LogReader, Records, Stretch};
 use crate::pages::PageSource;
+pub use crate::replay::ReplayProgress;
 use crate::state::StateReader;
 use crate::status::InstanceStatus;
 
@@ -42,6 +45,24 @@ pub struct VolumeEnd<'a> {
     pub log: LogReader,
 }
 
+/// What a reader's server starts with.
+pub struct ReaderStart<'a> {
+    /// Which volume it reads.
+    pub volume: VolumeId,
+    /// The writer's reign.
+    pub epoch: Epoch,
+    /// What [`Server::starting_point`] gave on the writer.
+    pub point: &'a StartingPoint,
+    /// The catalog as of there.
+    pub catalog: &'a Catalog,
+    /// Reads pages of group 0 as of there.
+    pub reader: &'a StateReader,
+    /// Reads pages as of what the server has replayed,
+    pub source: Rc<PageSource>,
+    /// and tells sizes as of there, once the server is started.
+    pub forks: Rc<RefCell<Catalog>>,
+}
+
 /// One engine on this host, from the first reign of the process to its last.
 pub trait Database {
     /// Whose log it writes. It opens no other volume.
@@ -52,6 +73,8 @@ pub trait Database {
     type Restored;
     /// One run of it.
     type Server: Server;
+    /// One run of it as a reader.
+    type Standby: Standby<Server = Self::Server>;
 
     /// Checks what the user has set. A refusal here costs neither an epoch nor a timeline.
     fn check_settings(&self) -> Result<(), Ended>;
@@ -70,6 +93,9 @@ pub trait Database {
         catalog: Rc<RefCell<Catalog>>,
         source: Rc<PageSource>,
     ) -> Result<Self::Server, Ended>;
+
+    /// Starts a server that replays log and takes no writes. The start itself is its last step: it awaits nothing after that.
+    fn start_standby(&self, start: ReaderStart<'_>) -> impl Future<Output = Result<Self::Standby, Ended>>;
 
     /// What an operator can do about [`Ended::Refused`].
     fn hint(&self) -> &'static str;
@@ -106,8 +132,14 @@ pub trait Server {
     /// The last record end of the flushes so far.
     fn log_end(&self) -> Lsn;
 
-    /// Releases the commits up to here.
-    fn report(&mut self, durable: Lsn) -> impl Future<Output = ()>;
+    /// What a reader needs to start at [`Server::log_end`]; `None` if none can start there.
+    fn starting_point(&self) -> Option<StartingPoint>;
+
+    /// Releases the commits up to `durable`; those that wait for the readers, too, as far as these have replayed.
+    fn report(&mut self, durable: Lsn, readers: ReplayProgress) -> impl Future<Output = ()>;
+
+    /// Makes way for the next writer. If none comes, it goes on by itself.
+    fn drain(&self, step: Drain) -> Pin<Box<dyn Future<Output = ()>>>;
 
     /// From where on [`Database::restore`] reads the log, should it end at `durable`. The floor stays below.
     fn log_needed_from(&self, durable: Lsn) -> Lsn;
@@ -132,4 +164,45 @@ pub trait Server {
 
     /// What it complained of, if it never came to start.
     fn complaints(&mut self) -> Option<String>;
+}
+
+/// The processes of a reader's database, from one opening to the next.
+pub trait Standby {
+    /// What it is as the writer.
+    type Server;
+    /// What it remembers from one step of its promotion to the next.
+    type Promotion;
+
+    /// Carries out what these records do to the catalog, and answers with the entries that say so. Fails if the server cannot go on
+    /// with them.
+    fn changes(&self, records: &Records, catalog: &mut Catalog) -> Result<Vec<CatalogEntry>, Ended>;
+
+    /// Gives it the next log, and waits until it has room for more.
+    fn replay(&self, stretch: Stretch) -> impl Future<Output = Result<(), Ended>>;
+
+    /// Time passes: the server tells its part of the status, and how far it has replayed. Fails once it has ended.
+    fn tick(&self, status: &mut InstanceStatus) -> Result<Lsn, Ended>;
+
+    /// Waits until it tells something that the writer may wait for. Cancel-safe.
+    fn progress(&self) -> impl Future<Output = ReplayProgress>;
+
+    /// Has it read its settings anew.
+    fn reload(&self) -> Result<(), Ended>;
+
+    /// This instance has opened the volume. The flush is the reign's first, and the last that the server replays.
+    fn first_flush(&self, opened: &Opened) -> Result<(Self::Promotion, FlushParts), Ended>;
+
+    /// Returns once it has replayed that flush and takes writes. From the flush on it reads `catalog` and `source`.
+    fn promote(
+        &self,
+        promotion: &Self::Promotion,
+        catalog: Rc<RefCell<Catalog>>,
+        source: Rc<PageSource>,
+    ) -> impl Future<Output = Result<(), Ended>>;
+
+    /// The promoted server, which keeps `catalog` in step with its log.
+    fn into_server(self, promotion: Self::Promotion, catalog: Rc<RefCell<Catalog>>) -> Self::Server;
+
+    /// Ends it, to the last process.
+    fn end(self) -> impl Future<Output = Result<(), Ended>>;
 }

@@ -1,7 +1,7 @@
 //! One reign's floor: what lies below it, nobody needs any more.
 //!
 //! Invariants:
-//! - The floor is at most what any read under way needs, what was durable a retention window ago, and the log that the engine
+//! - The floor is at most what any read under way and any reader's hold needs, what was durable a retention window ago, and the log that the engine
 //!   needs for its next start.
 //! - Another window is in the volume's descriptor before it counts, so that the next reign keeps no less.
 

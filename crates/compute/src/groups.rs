@@ -1,17 +1,20 @@
 //! What readers of pages know of the volume's groups, and what they want of them.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::sync::Notify;
 use units::{GroupId, Lsn};
 
-/// Shared by the shipper's shell, which tells, and the page source, which asks.
+/// Shared by the shipper's shell or a reader's subscription, which tells, and the page source, which asks.
 #[derive(Default, Debug)]
 pub(crate) struct Groups {
     /// The last durable batch of each group beside group 0 that is awake.
     durable: RefCell<BTreeMap<GroupId, Lsn>>,
     /// Groups that sleep, and are to be read.
     wanted: RefCell<BTreeSet<GroupId>>,
+    /// Tells that there are some.
+    pub(crate) wanting: Notify,
 }
 
 impl Groups {
@@ -29,9 +32,25 @@ impl Groups {
         }
         let durable = self.durable.borrow().get(&group).copied();
         if durable.is_none() {
-            self.wanted.borrow_mut().insert(group);
+            self.want(group);
         }
         durable.map(|durable| needed.min(durable))
+    }
+
+    /// Has a group woken.
+    pub(crate) fn want(&self, group: GroupId) {
+        self.wanted.borrow_mut().insert(group);
+        self.wanting.notify_one();
+    }
+
+    /// The groups beside group 0 that are awake, each with its last durable batch.
+    pub(crate) fn awake(&self) -> Ref<'_, BTreeMap<GroupId, Lsn>> {
+        self.durable.borrow()
+    }
+
+    /// A new reign has begun: it has to wake each group before that gives pages in its epoch.
+    pub(crate) fn fall_asleep(&self) {
+        self.durable.borrow_mut().clear();
     }
 
     /// The groups that are to be woken.

@@ -2,18 +2,22 @@
 //!
 //! It lives in reigns (`docs/protocol.md`): each takes an epoch, opens the volume, has the engine start a server at the end of the
 //! log, and ships that server's log until something breaks. Then it kills the server to the last process, and the next reign begins.
-//! A reign that finds a later one in its place ends the process.
+//! A reign that finds a later one in its place ends the process. A reader has no reigns: it follows those of the writer.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`database`] | all that it asks of an engine |
-//! | `reign`, `epoch`, `pauses` | one reign from its epoch to its end, and when the next one begins |
+//! | `process`, `reign`, `epoch`, `pauses` | one reign from its epoch to its end, and when the next one begins |
 //! | `creation` | a new volume |
 //! | `open`, `shipping`, `holding` | the state machines of `volume`, carried out |
 //! | `copies`, `fleet`, `metadata` | connections to the copies, to all storage nodes, to the metadata store |
 //! | [`catalog`], [`route`] | sizes of forks, and which groups get a log record |
 //! | [`state`], [`log`] | catalog, pages and log, read without a server |
 //! | [`broker`], `read_ahead`, [`pages`], `groups` | pages for backends |
+//! | `feed` | the writer's log for readers, and their holds |
+//! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
+//! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
+//! | [`topology`] | the cluster as statements see it |
 //! | `floor` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
 
@@ -23,12 +27,15 @@ pub mod config;
 mod copies;
 mod creation;
 pub mod database;
+pub mod drain;
 mod ended;
 mod epoch;
 #[cfg(test)]
 mod fake_node;
+mod feed;
 mod fleet;
 mod floor;
+mod following;
 mod groups;
 mod holding;
 pub mod log;
@@ -37,32 +44,39 @@ pub mod metrics;
 mod open;
 pub mod pages;
 mod pauses;
+mod process;
+mod promotion;
 mod read_ahead;
 mod reign;
+mod replay;
 pub mod route;
 mod sampling;
 mod shipping;
+pub mod socket;
 pub mod state;
 pub mod status;
+mod subscription;
 pub mod system;
+pub mod task;
+pub mod topology;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{LazyCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use control_plane::Client;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::following::Followed;
 use config::Instance;
 use database::Database;
-pub use ended::{Ended, broken};
-use fleet::FleetWatch;
 use metrics::{INSTANCE, REIGNS, REIGNS_BROKEN};
-pub use pauses::PAUSE_LONG_MAX;
 use pauses::{Pauses, Stage};
-use reign::Process;
+use process::{Held, Process};
 use status::{InstanceState, InstanceStatus};
+
+pub use ended::{Ended, broken};
+pub use pauses::PAUSE_LONG_MAX;
 
 /// Why an instance process ended by itself.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +84,9 @@ pub enum InstanceError {
     /// Another instance is the writer. Exit code 3: nobody shall start this one again.
     #[error("{0}: this instance is over, and what it had not committed is gone")]
     Replaced(String),
+    /// Its reign broke, and there are readers: the agent decides who takes the next epoch.
+    #[error("{0}: a reader may take over")]
+    SteppedDown(String),
     /// It cannot work at all.
     #[error("{0}")]
     Fatal(String),
@@ -96,33 +113,49 @@ pub async fn run(
             }
         }
     });
-    let control = Client::new(&instance.control_socket);
-    let process = Process {
-        watch: FleetWatch::start(&control, &instance.caller),
-        instance,
-        database,
-        control,
-        status,
-        stage: Cell::new(Stage::Opening),
-    };
     let measured = telemetry::metrics::serve(metrics_address, INSTANCE, |scrape| {
-        sampling::look_up(&process.instance.limits, &process.status, scrape);
-        process.database.measure(scrape);
+        sampling::look_up(&instance.limits, &status, scrape);
+        database.measure(scrape);
     });
+    let working = async {
+        // A reader does not watch the storage nodes.
+        let process = LazyCell::new(|| Process::new(&instance, &database, status.clone()));
+        let mut promoted = None;
+        if readers(&instance)?.contains(&instance.name) {
+            let followed = following::run(&instance, &database, &status, &process, stop.clone()).await;
+            match followed.map_err(InstanceError::Fatal)? {
+                Followed::Stopped => return Ok(()),
+                Followed::Promoted(reign) => promoted = Some(*reign),
+                Followed::Named => status.borrow_mut().role = None,
+            }
+        }
+        reigns(&process, promoted, stop).await
+    };
     let ended = tokio::select! {
-        ended = reigns(&process, stop) => ended,
+        ended = working => ended,
         never = measured => match never {},
     };
     serving.abort();
     ended
 }
 
-async fn reigns(process: &Process<impl Database>, mut stop: watch::Receiver<bool>) -> Result<(), InstanceError> {
+fn readers(instance: &Instance) -> Result<Vec<String>, InstanceError> {
+    instance
+        .readers
+        .names()
+        .map_err(|error| InstanceError::Fatal(error.to_string()))
+}
+
+async fn reigns<D: Database>(
+    process: &Process<'_, D>,
+    mut promoted: Option<(Held, D::Server)>,
+    mut stop: watch::Receiver<bool>,
+) -> Result<(), InstanceError> {
     let mut pauses = Pauses::default();
     loop {
         let began = Instant::now();
         REIGNS.increment();
-        let (why, is_refused) = match process.reign(stop.clone()).await {
+        let (why, is_refused) = match process.reign(promoted.take(), stop.clone()).await {
             Ended::Stopped => return Ok(()),
             Ended::Replaced(why) => {
                 tracing::error!(%why, "instance.replaced");
@@ -133,6 +166,9 @@ async fn reigns(process: &Process<impl Database>, mut stop: watch::Receiver<bool
             Ended::Refused(why) => (why, true),
         };
         REIGNS_BROKEN.increment();
+        if process.stage.get() == Stage::Available && !readers(process.instance)?.is_empty() {
+            return Err(InstanceError::SteppedDown(why));
+        }
         let pause = pauses.after(process.stage.get(), began.elapsed());
         tracing::error!(%why, again_in = ?pause, "reign.end");
         {

@@ -3,7 +3,6 @@
 //! Group 0 has the flush headers, which tell which other groups have a part in a flush. Of each group one copy is asked that has
 //! everything up to its last flush that matters.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use node_link::{Caller, NodeLink};
 use timeline::Path;
 use tokio::time::{Instant, timeout_at};
-use units::{GroupId, Lsn, Position, SegmentKind};
+use units::{GroupId, Lsn, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::descriptor::MemberDescriptor;
 use wire_format::log::{LogAsked, LogPart, LoggedFlush};
@@ -45,6 +44,9 @@ pub enum LogError {
         /// What is kept.
         oldest: Lsn,
     },
+    /// Two groups gave different records for one place.
+    #[error("two groups have different records that end at {0}")]
+    Contradiction(Lsn),
     /// A copy gave something else than what was asked for.
     #[error("{group} gave pieces of the record at {end} that do not follow each other")]
     Pieces {
@@ -112,14 +114,7 @@ impl LogReader {
 
     fn copy(&self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
         let link = NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ());
-        Rc::new(ReadCopy {
-            group,
-            segment: member.segment,
-            kind: member.kind,
-            node: member.node.clone(),
-            link,
-            complete: Cell::new(Position::ZERO),
-        })
+        ReadCopy::new(group, member, link)
     }
 
     /// How the copies of a group stand, as many as tell within `limit` after the first.
@@ -173,39 +168,110 @@ impl LogReader {
         }
     }
 
-    /// A group's whole records above `after` and up to `through`, the end of a flush that it has a part in; and the flushes, if
-    /// it is group 0.
-    pub async fn share(
-        &mut self,
-        group: GroupId,
-        after: Lsn,
-        through: Lsn,
-    ) -> Result<(Records, Vec<LoggedFlush>), LogError> {
+    /// A group's whole records above `after` and up to `through`, the end of a flush that it has a part in.
+    async fn share(&mut self, group: GroupId, after: Lsn, through: Lsn) -> Result<Records, LogError> {
         let mut share = ReadShare::new(group, after);
         while share.at < through {
             let part = self.part(group, share.next(), through, BYTES_AT_ONCE).await?;
             share.add(part)?;
         }
-        Ok((share.records, share.flushes))
+        Ok(share.records)
+    }
+}
+
+/// All records of some flushes in a row, of whichever group.
+#[derive(Default, Debug)]
+pub struct Stretch {
+    /// The end of the last flush, and of its last record.
+    pub end: Lsn,
+    /// The records.
+    pub records: Records,
+    /// Flags of the log's pages that the records do not tell.
+    pub page_flags: Vec<(Lsn, u16)>,
+    /// The writer's wall clock at the first flush.
+    pub written_at_us: u64,
+}
+
+/// Walks the whole log, a few megabytes of group 0 at a time.
+pub struct LogCursor {
+    lead: ReadShare,
+    done: Lsn,
+    through: Lsn,
+}
+
+impl LogCursor {
+    /// For what ends above `after`, up to `through`, which is durable.
+    pub fn new(after: Lsn, through: Lsn) -> LogCursor {
+        LogCursor {
+            lead: ReadShare::new(GroupId::LEAD, after),
+            done: after,
+            through,
+        }
+    }
+
+    /// The next stretch, or `None` at the end. After an error the cursor is of no use.
+    pub async fn next(&mut self, log: &mut LogReader) -> Result<Option<Stretch>, LogError> {
+        let lead = &mut self.lead;
+        let last = loop {
+            // Of no group a batch goes on behind such a flush.
+            let is_whole = |flush: &LoggedFlush| flush.boundary == flush.end && flush.end <= lead.at;
+            // Group 0 may have headers only, of far more log than fits into memory.
+            let is_enough =
+                |flush: &LoggedFlush| is_whole(flush) && self.done.advanced_by(BYTES_AT_ONCE.into()) <= flush.end;
+            if let Some(last) = lead
+                .flushes
+                .iter()
+                .position(is_enough)
+                .or_else(|| lead.flushes.iter().rposition(is_whole))
+            {
+                break last;
+            }
+            if self.through <= lead.at {
+                return Ok(None);
+            }
+            lead.add(
+                log.part(GroupId::LEAD, lead.next(), self.through, BYTES_AT_ONCE)
+                    .await?,
+            )?;
+        };
+        let flushes: Vec<_> = lead.flushes.drain(..=last).collect();
+        let end = flushes[last].end;
+        let behind = lead.records.split_off(&end.advanced_by(1));
+        let mut records = std::mem::replace(&mut lead.records, behind);
+        for (group, through) in parts_of_others(&flushes) {
+            for (end, bytes) in log.share(group, self.done, through).await? {
+                // A record of several groups is the same in each.
+                if *records.entry(end).or_insert_with(|| bytes.clone()) != bytes {
+                    return Err(LogError::Contradiction(end));
+                }
+            }
+        }
+        self.done = end;
+        Ok(Some(Stretch {
+            end,
+            records,
+            written_at_us: flushes[0].written_at_us,
+            page_flags: flushes.into_iter().flat_map(|flush| flush.page_flags).collect(),
+        }))
     }
 }
 
 /// What was given of a group's log so far.
-pub struct ReadShare {
+struct ReadShare {
     group: GroupId,
     /// Everything is here up to this position.
-    pub at: Lsn,
+    at: Lsn,
     /// Whole records.
-    pub records: Records,
+    records: Records,
     /// Flushes, in order.
-    pub flushes: Vec<LoggedFlush>,
+    flushes: Vec<LoggedFlush>,
     /// The beginning of a record of which more is to come.
     begun: BytesMut,
 }
 
 impl ReadShare {
     /// Nothing yet.
-    pub fn new(group: GroupId, after: Lsn) -> ReadShare {
+    fn new(group: GroupId, after: Lsn) -> ReadShare {
         ReadShare {
             group,
             at: after,
@@ -216,12 +282,12 @@ impl ReadShare {
     }
 
     /// What to ask for next: what is above this position, and how much of its first record is known.
-    pub fn next(&self) -> (Lsn, u32) {
+    fn next(&self) -> (Lsn, u32) {
         (self.at, self.begun.len() as u32)
     }
 
     /// Takes an answer.
-    pub fn add(&mut self, part: LogPart) -> Result<(), LogError> {
+    fn add(&mut self, part: LogPart) -> Result<(), LogError> {
         self.at = self.at.max(part.through);
         self.flushes.extend(part.flushes);
         for item in part.items {

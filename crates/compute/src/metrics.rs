@@ -9,6 +9,8 @@ telemetry::metrics! {
     pub INSTANCE;
     /// Whether PostgreSQL runs and its log is shipped (1).
     pub(crate) AVAILABLE: Sampled = Sampled::gauge("instance_available", &[]);
+    /// Of a reader that hears the writer: the age of the oldest durable log that it has not replayed.
+    pub(crate) LAG_SECONDS: Sampled = Sampled::seconds("instance_reader_lag_seconds", &[]);
     /// The epoch of the reign.
     pub(crate) EPOCH: Sampled = Sampled::gauge("instance_epoch", &[]);
     /// Reigns that began: each takes an epoch, opens the volume and starts a PostgreSQL.

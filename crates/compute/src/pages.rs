@@ -15,11 +15,13 @@ use node_link::NodeLink;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind};
-use wire_format::{Refusal, Request, Response, SentPage};
+use wire_format::{Member, Refusal, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
+use crate::config::Limits;
 use crate::groups::Groups;
 use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_HEDGED, READS_UNDER_WAY};
+use crate::replay::Replay;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
@@ -76,9 +78,25 @@ pub struct ReadCopy {
     pub complete: Cell<Position>,
 }
 
-/// Reads pages at the durable position.
+impl ReadCopy {
+    /// A member of a group, of which it is not known yet how complete it is.
+    pub(crate) fn new(group: GroupId, member: &Member, link: NodeLink) -> Rc<ReadCopy> {
+        Rc::new(ReadCopy {
+            group,
+            segment: member.segment,
+            kind: member.kind,
+            node: member.node.clone(),
+            link,
+            complete: Cell::new(Position::ZERO),
+        })
+    }
+}
+
+/// Reads pages at the durable position; for a reader, at the position that it has replayed.
 pub struct PageSource {
-    epoch: Epoch,
+    /// A reader's changes with each writer.
+    pub(crate) epoch: Cell<Epoch>,
+    replay: Option<Rc<Replay>>,
     copies: RefCell<BTreeMap<GroupId, Vec<Rc<ReadCopy>>>>,
     /// Which group has which page.
     catalog: Rc<RefCell<Catalog>>,
@@ -104,7 +122,8 @@ impl PageSource {
     ) -> PageSource {
         let (under_way, pages_read) = (RefCell::default(), Cell::new(0));
         let source = PageSource {
-            epoch,
+            epoch: Cell::new(epoch),
+            replay: None,
             copies: RefCell::default(),
             catalog,
             groups,
@@ -116,6 +135,17 @@ impl PageSource {
         };
         source.set_copies(copies);
         source
+    }
+
+    /// A reader's, which has no epoch and no copies yet.
+    pub(crate) fn of_reader(replay: Rc<Replay>, groups: Rc<Groups>, limits: &Limits) -> PageSource {
+        let [read_limit, hedge] = [limits.page_read_ms_max, limits.hedge_ms].map(Duration::from_millis);
+        let places = (replay.catalog.clone(), groups);
+        let source = PageSource::new(Epoch::ZERO, Vec::new(), places, replay.positions(), read_limit, hedge);
+        PageSource {
+            replay: Some(replay),
+            ..source
+        }
     }
 
     /// From now on these are asked, in the place of those before them. Reads under way go on with whom they have.
@@ -133,6 +163,11 @@ impl PageSource {
         lowest.unwrap_or_else(|| self.durable())
     }
 
+    /// Whether no read is under way.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.under_way.borrow().is_empty()
+    }
+
     /// Up to where the volume is durable.
     pub fn durable(&self) -> Lsn {
         *self.durable.borrow()
@@ -140,6 +175,10 @@ impl PageSource {
 
     /// Waits until the volume is durable up to `needed`; up to where it is, in the end. The error is how far it got in time.
     pub async fn reach(&self, needed: Lsn) -> Result<Lsn, Lsn> {
+        if let Some(replay) = &self.replay {
+            // A reader's server asks for nothing that it has not replayed.
+            replay.advance(needed);
+        }
         let durable = self.durable();
         if needed <= durable {
             return Ok(durable);
@@ -216,22 +255,20 @@ impl PageSource {
                 catalog.stripes.run(first, count).max(1),
             )
         };
-        let needed = loop {
-            if let Some(needed) = self.groups.needed(group, needed) {
-                break needed;
-            }
-            if deadline < Instant::now() + RETRY_PAUSE {
-                let what = format!("{group} does not tell where it ends; is a read quorum missing?");
-                return Err(ReadPagesError::Unreachable {
-                    key: first,
-                    needed,
-                    what,
-                });
-            }
-            tokio::time::sleep(WAKING_PAUSE).await;
-        };
         let mut patience = PATIENCE;
         loop {
+            let Some(needed) = self.groups.needed(group, needed) else {
+                if deadline < Instant::now() + RETRY_PAUSE {
+                    let what = format!("{group} does not tell where it ends; is a read quorum missing?");
+                    return Err(ReadPagesError::Unreachable {
+                        key: first,
+                        needed,
+                        what,
+                    });
+                }
+                tokio::time::sleep(WAKING_PAUSE).await;
+                continue;
+            };
             let round = Round {
                 group,
                 first,
@@ -245,6 +282,9 @@ impl PageSource {
                 Ok(pages) => {
                     self.pages_read.set(self.pages_read.get() + pages.len() as u64);
                     return Ok(pages);
+                }
+                Err(Failure::Fenced(epoch)) if self.replay.is_some() => {
+                    format!("the writer of epoch {epoch} is not heard yet")
                 }
                 Err(Failure::Fenced(promised)) => return Err(ReadPagesError::Fenced { promised }),
                 Err(Failure::Wrong(what)) => return Err(ReadPagesError::Wrong { key: first, what }),
@@ -317,9 +357,9 @@ impl PageSource {
         let count = round.count;
         let request = Request::ReadPages {
             segment: copy.segment,
-            epoch: self.epoch,
+            epoch: self.epoch.get(),
             read_point: round.read_point,
-            needed: Position::new(self.epoch, round.needed),
+            needed: Position::new(self.epoch.get(), round.needed),
             first: round.first,
             count,
         };
@@ -327,7 +367,12 @@ impl PageSource {
             Ok(Response::Pages(pages)) if pages.len() == count as usize => Ok(pages),
             Ok(Response::Refused(Refusal::StaleEpoch { promised, .. })) => Err(Failure::Fenced(promised)),
             Ok(Response::Refused(Refusal::Redo { what })) => Err(Failure::Wrong(what)),
-            Ok(Response::Refused(refusal)) => Err(Failure::Other(refusal.to_string())),
+            Ok(Response::Refused(refusal)) => {
+                if let (Refusal::BelowFloor { floor, .. }, Some(replay)) = (&refusal, &self.replay) {
+                    replay.hear_floor(floor.lsn);
+                }
+                Err(Failure::Other(refusal.to_string()))
+            }
             Ok(_) => Err(Failure::Other("an answer to another question".into())),
             Err(error) => Err(Failure::Other(error.to_string())),
         }

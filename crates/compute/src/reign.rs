@@ -1,76 +1,60 @@
 //! One reign: from its epoch to its end.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use control_plane::Client;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use units::{Epoch, GroupId, Position};
-use volume::fleet::{Identities, Pace};
-use volume::holder::Holder;
-use volume::{Opened, Shipper, ShipperLimits, VolumeDescriptor};
+use units::Position;
+use volume::Shipper;
+use wire_format::feed::InstanceStanding;
 
 use crate::catalog::Catalog;
-use crate::config::Instance;
-use crate::copies::Copies;
 use crate::database::{Database, Received, Server, VolumeEnd};
-use crate::ended::{Ended, broken};
-use crate::fleet::FleetWatch;
+use crate::ended::Ended;
+use crate::epoch;
+use crate::feed::Feed;
 use crate::floor::Floor;
 use crate::holding::Holding;
-use crate::log::LogReader;
-use crate::metadata::Metadata;
-use crate::metrics::OPEN_SECONDS;
 use crate::pages::PageSource;
 use crate::pauses::Stage;
+use crate::process::{Held, Process};
 use crate::shipping::{Shipping, TICK};
-use crate::state::StateReader;
-use crate::status::{InstanceState, Role, SharedStatus};
-use crate::system::{now_us, random_bytes};
-use crate::{creation, epoch, open};
+use crate::status::{InstanceState, Role};
+use crate::system::now_us;
 
-/// How long the end of the log may take to be read: another group's share of it is not worth more.
-const LOG_LIMIT: Duration = Duration::from_secs(2);
 /// How long the volume may take for what completes the log after an orderly end,
 const COMPLETION_LIMIT: Duration = Duration::from_secs(5);
 /// and the last copies after the quorum.
 const LAST_COPIES_LIMIT: Duration = Duration::from_millis(500);
 
-/// What goes on from reign to reign.
-pub(crate) struct Process<D> {
-    pub(crate) instance: Instance,
-    pub(crate) database: D,
-    pub(crate) control: Client,
-    pub(crate) watch: Rc<FleetWatch>,
-    pub(crate) status: SharedStatus,
-    /// How far the last reign came.
-    pub(crate) stage: Cell<Stage>,
-}
-
 struct Reign<'a, D: Database> {
-    process: &'a Process<D>,
+    process: &'a Process<'a, D>,
     server: D::Server,
     shipping: Shipping,
     holding: Holding,
     floor: Floor,
+    feed: Feed,
     catalog: Rc<RefCell<Catalog>>,
     source: Rc<PageSource>,
     /// The changes of the copies that the source knows of.
     copy_changes: u64,
 }
 
-impl<D: Database> Process<D> {
-    /// Runs one reign to its end. When it returns, every process of its server is gone.
-    pub(crate) async fn reign(&self, mut stop: watch::Receiver<bool>) -> Ended {
+impl<D: Database> Process<'_, D> {
+    /// Runs one reign to its end: a new one, or one that a promotion has begun. When it returns, every process of its server is gone.
+    pub(crate) async fn reign(&self, promoted: Option<(Held, D::Server)>, mut stop: watch::Receiver<bool>) -> Ended {
         self.stage.set(Stage::Opening);
-        let begun = tokio::select! {
-            begun = self.begin() => begun,
-            _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
+        let begun = match promoted {
+            Some(promoted) => Ok(promoted),
+            None => tokio::select! {
+                begun = self.begin() => begun,
+                _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
+            },
         };
         let mut reign = match begun {
-            Ok(reign) => reign,
+            Ok((held, server)) => self.reign_of(held, server),
             Err(ended) => return ended,
         };
         let ended = reign.ship(&mut stop).await.err().unwrap_or(Ended::Stopped);
@@ -89,114 +73,46 @@ impl<D: Database> Process<D> {
         }
     }
 
-    /// Takes an epoch and opens the volume, which it makes first if there is none.
-    async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
-        let Process {
-            instance,
-            control,
-            status,
-            watch,
-            ..
-        } = self;
-        let began = Instant::now();
-        epoch::claim(instance, control, status).await?;
+    /// Everything up to the moment at which the server is started.
+    async fn begin(&self) -> Result<(Held, D::Server), Ended> {
+        epoch::claim(self.instance, &self.control, &self.status).await?;
         self.database.check_settings()?;
-        let mut taken = epoch::take(instance, control, status).await?;
-        if taken.descriptor.is_none() {
-            creation::create(instance, &self.database, control, status, &taken).await?;
-            taken = epoch::take(instance, control, status).await?;
-        }
-        let epoch = Epoch::from_raw(taken.epoch);
-        let text = taken
-            .descriptor
-            .ok_or_else(|| Ended::Broken("the volume's descriptor is gone".to_owned()))?;
-        let descriptor = VolumeDescriptor::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
-        if descriptor.engine != D::ENGINE {
-            let why = format!(
-                "the volume has the log of {}, and this instance runs {}",
-                descriptor.engine,
-                D::ENGINE
-            );
-            return Err(Ended::Unusable(why));
-        }
-        tracing::info!(volume = %descriptor.volume, %epoch, "volume.open");
-        let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
-        let metadata = Metadata::new(control, epoch, taken.revision);
-        let limit = Duration::from_millis(instance.limits.opening_ms_max);
-        let opened = open::open(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
-        self.stage.set(Stage::Opened);
-        OPEN_SECONDS.observe_duration(began.elapsed());
-        tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
-        let identities = Identities::from_seed(random_bytes()?);
-        let holder = Holder::new(epoch, opened.descriptor.clone(), Pace::default(), identities);
-        Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
+        let restore = async |end: VolumeEnd<'_>| {
+            self.status.borrow_mut().activity = "making the data directory".to_owned();
+            self.database.restore(end).await
+        };
+        let (held, restored) = self.hold(restore).await?;
+        let server = self
+            .database
+            .start(restored, held.catalog.clone(), held.source.clone())?;
+        Ok((held, server))
     }
 
-    /// Everything up to the moment at which the server is started.
-    async fn begin(&self) -> Result<Reign<'_, D>, Ended> {
-        let (opened, copies, holding) = self.open().await?;
-        self.status.borrow_mut().activity = "making the data directory".to_owned();
-        let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
-        let limit = Duration::from_millis(limits.opening_ms_max);
-        let reader = StateReader {
-            copies: copies.of_lead_group(),
-            epoch,
-            at: opened.branch,
-            limit,
-        };
-        let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
-        let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
-        let mut log = LogReader::new(descriptor, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
-        log.know(GroupId::LEAD, copies.of_lead_group());
-        let end = VolumeEnd {
-            opened: &opened,
-            catalog: &catalog,
-            reader: &reader,
-            log,
-        };
-        let (restored, flush) = self.database.restore(end).await?;
-
-        let floor = Floor::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
-        let shipper_limits = ShipperLimits {
-            window_bytes_max: limits.window_bytes_max,
-            small_flushes_max: limits.small_flushes_max,
-            full_lag_max: Duration::from_millis(limits.full_lag_ms_max),
-            retained_bytes_max: limits.retained_bytes_max,
-        };
-        let mut shipping = Shipping::new(Shipper::of(opened, shipper_limits), copies)?;
-        let end = flush.end;
-        shipping.submit(flush)?;
-        if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {
-            return Err(Ended::Broken(
-                "no write quorum took the first record of the reign".to_owned(),
-            ));
-        }
-
-        let catalog = Rc::new(RefCell::new(catalog));
-        let source = Rc::new(PageSource::new(
-            epoch,
-            shipping.copies.reads.clone(),
-            (catalog.clone(), shipping.groups.clone()),
-            shipping.durable(),
-            Duration::from_millis(limits.page_read_ms_max),
-            Duration::from_millis(limits.hedge_ms),
-        ));
-        let server = self.database.start(restored, catalog.clone(), source.clone())?;
+    fn reign_of(&self, held: Held, server: D::Server) -> Reign<'_, D> {
+        let Held {
+            shipping,
+            holding,
+            floor,
+            feed,
+            catalog,
+            source,
+        } = held;
         let mut status = self.status.borrow_mut();
         status.role = Some(Role::Writer);
-        status.epoch = Some(epoch.raw());
+        status.epoch = Some(shipping.shipper.epoch().raw());
         status.postmaster_pid = Some(server.pid());
         status.activity = format!("starting {}", D::NAME);
-        Ok(Reign {
+        Reign {
             process: self,
             server,
             shipping,
             holding,
             floor,
+            feed,
             catalog,
             source,
             copy_changes: 0,
-        })
+        }
     }
 }
 
@@ -223,6 +139,13 @@ impl<D: Database> Reign<'_, D> {
                     }
                     self.submit_flushes()?;
                 }
+                steps = self.feed.heard() => for (step, done) in steps {
+                    let draining = self.server.drain(step);
+                    tokio::task::spawn_local(async move {
+                        draining.await;
+                        done.send_replace(());
+                    });
+                },
                 _ = ticks.tick() => {
                     self.tick()?;
                     if self.has_ended(deadline.is_some())? {
@@ -240,7 +163,7 @@ impl<D: Database> Reign<'_, D> {
                     deadline = Some(Instant::now() + Duration::from_millis(self.process.instance.limits.stop_ms_max));
                 }
             }
-            self.server.report(self.source.durable()).await;
+            self.server.report(self.source.durable(), self.feed.progress()).await;
         }
     }
 
@@ -249,6 +172,7 @@ impl<D: Database> Reign<'_, D> {
         let written_at_us = now_us().unsigned_abs();
         while let Some(mut flush) = self.server.next_flush(written_at_us)? {
             self.floor.ride_along(&mut flush);
+            self.feed.keep(self.shipping.shipper.sent_end(), &flush);
             self.shipping.submit(flush)?;
         }
         Ok(())
@@ -267,13 +191,20 @@ impl<D: Database> Reign<'_, D> {
         let needed = self
             .source
             .lowest_read_point()
-            .min(self.server.log_needed_from(durable));
+            .min(self.server.log_needed_from(durable))
+            .min(self.feed.held());
         let floor = self.floor.tick(self.holding.holder.descriptor(), durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
         self.holding
             .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping)?;
         self.shipping.wake_wanted()?;
+        let (descriptor, floor) = (self.holding.holder.descriptor(), self.shipping.shipper.floor());
+        // A server that starts may log settings that a reader has to start with.
+        let has_started = self.process.stage.get() == Stage::Available;
+        self.feed.tick(descriptor, floor, || {
+            has_started.then(|| self.server.starting_point())?
+        });
         if self.copy_changes != self.shipping.copies.changes {
             self.copy_changes = self.shipping.copies.changes;
             self.source.set_copies(self.shipping.copies.reads.clone());
@@ -299,6 +230,12 @@ impl<D: Database> Reign<'_, D> {
         status.retention_seconds = self.floor.window_seconds();
         status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
         status.pages_read = self.source.pages_read.get();
+        self.feed.note_own(InstanceStanding {
+            durable: status.durable,
+            pages_read: status.pages_read,
+            processor_permille: self.process.instance.topology.processor_permille(),
+            ..InstanceStanding::default()
+        });
         status.copies = shipper.standing();
         let silent = status.copies.iter().filter(|copy| !copy.live);
         status.quorum.missing = silent.map(|copy| copy.member.node.clone()).collect();

@@ -4,11 +4,12 @@ use telemetry::metrics::Scrape;
 
 use crate::config::Limits;
 use crate::metrics;
-use crate::status::{InstanceState, InstanceStatus, Quorum, SharedStatus};
+use crate::status::{InstanceState, InstanceStatus, Quorum, Role, SharedStatus};
 
 /// How the instance is just now.
 pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
     let InstanceStatus {
+        role,
         state,
         epoch,
         quorum,
@@ -20,12 +21,20 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         retention_seconds,
         floor,
         cache,
+        lag_ms,
         ..
     } = &*status.borrow();
     scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
     scrape.set_known(&metrics::EPOCH, &[], *epoch);
+    scrape.set_known(
+        &metrics::LAG_SECONDS,
+        &[],
+        lag_ms.map(|lag| lag.saturating_mul(1_000_000)),
+    );
     for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
-        scrape.set(&metrics::QUORUM, &[kind], u64::from(*quorum == Quorum::Ok));
+        // A reader does not know.
+        let holds = (*role != Some(Role::Reader)).then_some(u64::from(*quorum == Quorum::Ok));
+        scrape.set_known(&metrics::QUORUM, &[kind], holds);
     }
     for copy in copies {
         let segment = copy.member.segment.to_string();

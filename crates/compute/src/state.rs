@@ -1,12 +1,13 @@
 //! Reads catalog and pages as of one position, before a server runs or without one.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use units::{Epoch, Lsn, PageKey, Position};
+use units::{Epoch, ForkKey, Lsn, PageKey, Position, RelationKey};
 use volume::stripes::Geometry;
-use wire_format::{CatalogKey, Request, Response, SentPage};
+use wire_format::{CatalogEntry, CatalogKey, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
 use crate::pages::ReadCopy;
@@ -75,20 +76,7 @@ impl StateReader {
         let mut catalog = Catalog::new(geometry, groups_count);
         let mut after: Option<CatalogKey> = None;
         loop {
-            let request = |copy: &ReadCopy| Request::ScanCatalog {
-                segment: copy.segment,
-                epoch: self.epoch,
-                read_point: self.at,
-                needed: Position::new(self.epoch, self.at),
-                after: after.clone(),
-                entries_max: ENTRIES_AT_ONCE,
-            };
-            let entries = self
-                .ask("the catalog", request, |response| match response {
-                    Response::Catalog(entries) => Ok(entries),
-                    other => Err(said(other)),
-                })
-                .await?;
+            let entries = self.entries(after, ENTRIES_AT_ONCE).await?;
             // Answers are bounded in bytes, too: a short one is not the last one.
             let Some(last) = entries.last() else {
                 return Ok(catalog);
@@ -98,6 +86,45 @@ impl StateReader {
                 catalog.take(&entry.key, entry.value.as_ref());
             }
         }
+    }
+
+    /// The entries that give these stripes of a fork their groups.
+    pub(crate) async fn stripes(&self, fork: ForkKey, stripes: Range<u32>) -> Result<Vec<CatalogEntry>, Unreachable> {
+        let key = |fork, first| CatalogKey::Stripes { fork, first };
+        let relation_before = RelationKey {
+            relation: fork.relation.relation.saturating_sub(1),
+            ..fork.relation
+        };
+        let mut after = match (stripes.start.checked_sub(1), fork.fork.checked_sub(1)) {
+            (Some(stripe), _) => key(fork, stripe),
+            (None, Some(number)) => key(fork.relation.fork(number), u32::MAX),
+            (None, None) => key(relation_before.fork(u8::MAX), u32::MAX),
+        };
+        let (last, mut found) = (key(fork, stripes.end.saturating_sub(1)), Vec::new());
+        while after < last {
+            let entries = self
+                .entries(Some(after), ENTRIES_AT_ONCE.min(stripes.len() as u32))
+                .await?;
+            after = entries.last().map_or(&last, |entry| &entry.key).clone();
+            found.extend(entries.into_iter().filter(|entry| entry.key <= last));
+        }
+        Ok(found)
+    }
+
+    async fn entries(&self, after: Option<CatalogKey>, entries_max: u32) -> Result<Vec<CatalogEntry>, Unreachable> {
+        let request = |copy: &ReadCopy| Request::ScanCatalog {
+            segment: copy.segment,
+            epoch: self.epoch,
+            read_point: self.at,
+            needed: Position::new(self.epoch, self.at),
+            after: after.clone(),
+            entries_max,
+        };
+        let useful = |response| match response {
+            Response::Catalog(entries) => Ok(entries),
+            other => Err(said(other)),
+        };
+        self.ask("the catalog", request, useful).await
     }
 
     /// Pages of one fork.

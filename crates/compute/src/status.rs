@@ -4,18 +4,15 @@ use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
-use tokio::net::UnixListener;
 use units::{GroupId, Lsn};
 use volume::CopyStanding;
 use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
 
-/// Pause after nobody could be let in, such as for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+use crate::socket::{accept, listen};
 
 /// What an instance does for its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +20,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub enum Role {
     /// It holds the epoch.
     Writer,
+    /// It follows the writer's log, and answers queries that change nothing.
+    Reader,
 }
 
 /// How far an instance is.
@@ -61,7 +60,7 @@ impl From<bool> for Quorum {
 pub struct InstanceStatus {
     /// Name of the instance.
     pub name: String,
-    /// None while it has no reign.
+    /// None while a writer has no reign.
     pub role: Option<Role>,
     /// How far it is.
     pub state: InstanceState,
@@ -81,6 +80,12 @@ pub struct InstanceStatus {
     pub address: String,
     /// The volume's durable LSN.
     pub durable_lsn: Option<String>,
+    /// Of a reader: how far it has replayed the log.
+    #[serde(default)]
+    pub replay_lsn: Option<String>,
+    /// Of a reader that hears the writer: the age of the oldest durable log that it has not replayed.
+    #[serde(default)]
+    pub lag_ms: Option<u64>,
     /// Log received from the server and not durable yet, in bytes.
     pub in_flight_bytes: u64,
     /// Bytes of all relation forks in the volume.
@@ -201,20 +206,9 @@ pub type SharedStatus = Rc<RefCell<InstanceStatus>>;
 
 /// Answers on the status socket for ever.
 pub async fn serve(socket: &Path, status: SharedStatus) -> io::Result<()> {
-    match std::fs::remove_file(socket) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = UnixListener::bind(socket)?;
+    let listener = listen(socket)?;
     loop {
-        let mut stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "status.accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        let mut stream = accept(&listener).await;
         let mut line = serde_json::to_vec(&*status.borrow())?;
         line.push(b'\n');
         // The command may have gone; that is its own business.

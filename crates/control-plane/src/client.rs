@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::message::{ControlAnswer, ControlRequest, Heartbeat, Roster, StorageWish, StoredVolume, Writer};
+use crate::message::{ControlAnswer, ControlRequest, Heartbeat, Instance, Roster, StorageWish, StoredVolume};
 
 /// How long one answer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -119,7 +119,7 @@ impl Client {
     }
 
     /// The designated writer.
-    pub async fn writer(&self) -> Result<Option<Writer>, ControlError> {
+    pub async fn writer(&self) -> Result<Option<Instance>, ControlError> {
         match self.ask(&ControlRequest::Writer).await? {
             ControlAnswer::Writer(writer) => Ok(writer),
             other => Err(ControlError::Failed(format!(

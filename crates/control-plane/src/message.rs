@@ -185,9 +185,9 @@ pub struct StoredVolume {
     pub plan: Option<String>,
 }
 
-/// The designated writer.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Writer {
+/// An instance, and where its clients go.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Instance {
     /// Its name.
     pub name: String,
     /// Where its PostgreSQL listens.
@@ -203,7 +203,7 @@ pub enum ControlAnswer {
     /// The descriptor was changed meanwhile, or another epoch was taken: nothing was done.
     Refused(StoredVolume),
     /// The writer, if one was named.
-    Writer(Option<Writer>),
+    Writer(Option<Instance>),
     /// The storage nodes.
     Storage(Roster),
     /// Done.

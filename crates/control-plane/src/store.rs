@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 
-use crate::message::{StoredVolume, Writer};
+use crate::message::{Instance, StoredVolume};
 use crate::metrics::SYNC_SECONDS;
 
 /// Version of what is in the file.
@@ -218,9 +218,9 @@ impl Store {
         })
     }
 
-    pub(crate) fn writer(&self) -> Result<Option<Writer>, StoreError> {
+    pub(crate) fn writer(&self) -> Result<Option<Instance>, StoreError> {
         let (name, address) = (self.text(WRITER_NAME)?, self.text(WRITER_ADDRESS)?);
-        Ok(name.zip(address).map(|(name, address)| Writer { name, address }))
+        Ok(name.zip(address).map(|(name, address)| Instance { name, address }))
     }
 
     pub(crate) fn set_writer(&self, name: &str, address: &str) -> Result<(), StoreError> {

@@ -15,12 +15,13 @@ use wire_format::broker::{
     ANSWER_HEADER_BYTES, ANSWER_PAGES_MAX, ANSWER_PAYLOAD_BYTES_MAX, AnswerHeader, BROKER_VERSION, BrokerQuestion,
     BrokerRequest, FORK_SIZE_BYTES, FORKS_LISTED_MAX, ForkSize, PagesHead, Status,
 };
+use wire_format::feed::Directive;
 
 use crate::counters::count;
 use crate::page::PageBytes;
 use crate::readahead::Announced;
 use crate::size_entry::SizeEntry;
-use crate::{errors, settings, shared_memory};
+use crate::{errors, log_position, settings, shared_memory};
 
 /// A question is asked this often before its failure is reported.
 const ATTEMPTS_MAX: u32 = 3;
@@ -309,15 +310,25 @@ pub fn read_page(
     }
     let question = BrokerQuestion::ReadPage {
         key,
-        needed,
+        // What a record that is being redone has changed, the buffers or the overlay have.
+        needed: needed.min(log_position::replayed().unwrap_or(Lsn::MAX)),
         count: soon.wanted,
         together: if soon.has_room { ANSWER_PAGES_MAX as u16 } else { 1 },
     };
-    let received = ask_for(question, |connection, header| match header.status {
-        Status::Ok => connection.pages(key, header, page, &mut early).map(Ok),
-        _ => connection.payload(header).map(Err),
-    });
-    received.unwrap_or_else(|answer| refuse(&answer, key.to_string()))
+    loop {
+        let received = ask_for(question, |connection, header| match header.status {
+            Status::Ok => connection.pages(key, header, page, &mut early).map(Ok),
+            _ => connection.payload(header).map(Err),
+        });
+        // SAFETY: a plain variable of this process.
+        let is_replay = unsafe { pg_sys::MyBackendType == pg_sys::BackendType::B_STARTUP };
+        match received {
+            Ok(in_a_row) => return in_a_row,
+            // An error there would end the server. The instance process has waited, and has logged why.
+            Err(answer) if is_replay && answer.header.status == Status::ReadFailed => {}
+            Err(answer) => refuse(&answer, key.to_string()),
+        }
+    }
 }
 
 /// Runs `body`, in which a page that the volume would have to be asked for is an error.
@@ -349,9 +360,10 @@ pub fn read_ahead(key: PageKey) {
     });
 }
 
-/// What the volume knows about a fork, once it knows of the log up to `needed`.
+/// What the volume knows about a fork, once it knows of the log up to `needed`; on a reader, as of what that has replayed.
 pub fn fork_blocks(fork: ForkKey, needed: Lsn) -> SizeEntry {
     count(&shared_memory::counters().size_questions);
+    let needed = log_position::replayed().unwrap_or(needed);
     let answer = ask(BrokerQuestion::ForkBlocks { fork, needed });
     // The INIT fork itself is logged: it is what an unlogged relation begins with.
     let unlogged = fork.fork != fork::INIT && answer.payload.first() == Some(&1);
@@ -360,6 +372,16 @@ pub fn fork_blocks(fork: ForkKey, needed: Lsn) -> SizeEntry {
         Status::Absent => SizeEntry::from_volume(None, unlogged),
         _ => refuse(&answer, format!("the size of {fork}")),
     }
+}
+
+/// Who takes part in the cluster, as JSON.
+pub fn topology() -> String {
+    String::from_utf8_lossy(&ask(BrokerQuestion::Topology).payload).into_owned()
+}
+
+/// Has the instance process pass this on to the readers that it feeds.
+pub fn direct(directive: Directive) {
+    ask(BrokerQuestion::Direct(directive));
 }
 
 /// The forks that the volume knows of a tablespace and of a database, if one is given. Notices interrupts.

@@ -11,7 +11,7 @@ use std::ops::Range;
 use page_cache::{Facts, Usage};
 use units::{ForkKey, Lsn, PageKey};
 
-use crate::cache_memory::{cuts, for_all_partitions, is_short, with_partition};
+use crate::cache_memory::{adopted_at, cuts, for_all_partitions, is_short, with_partition};
 use crate::judge::is_map;
 use crate::page::{self, PageBytes};
 use crate::{last_written, log_position, overlay};
@@ -70,7 +70,7 @@ pub fn keep_ahead(key: PageKey, page: &PageBytes, needed: Lsn) {
     }
     let facts = made(page, needed);
     with_partition(&key, |tiers| {
-        if !tiers.has(&key) && last_written::needed(&key) <= needed {
+        if !tiers.has(&key) && last_written::needed(&key).max(adopted_at()) <= needed {
             tiers.store(key, page, facts);
         }
     });

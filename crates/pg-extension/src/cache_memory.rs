@@ -1,29 +1,40 @@
 //! The memory of the page cache, mapped into every process of the server.
 //!
 //! It is a file in memory that the instance process keeps, so it outlives PostgreSQL; the locks are PostgreSQL's own, and do not.
+//!
+//! A reader has memory of its own, and maps the writer's beside it. It leaves that alone until it is promoted.
 
 use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
 use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{io, ptr};
 
 use page_cache::{
     Cuts, DiskPages, Header, Layout, NEIGHBOURS_BYTES, Noted, Part, Partition, PartitionHeader, PartitionParts,
 };
-use units::PageKey;
+use units::{Lsn, PageKey};
 
 use crate::page::PageBytes;
 use crate::{errors, settings, shared_memory};
 
-static MAPPED: OnceLock<Mapped> = OnceLock::new();
+static OWN: OnceLock<Mapped> = OnceLock::new();
+/// Of a server that began as a reader. It has as many partitions as the other.
+static WRITERS: OnceLock<(Mapped, File)> = OnceLock::new();
+
+fn mapped() -> Option<&'static Mapped> {
+    match WRITERS.get() {
+        Some((writers, _)) if adopted_at() != Lsn::ZERO => Some(writers),
+        _ => OWN.get(),
+    }
+}
 
 /// The memory, laid out.
 struct Mapped {
     start: *mut u8,
     layout: Layout,
-    disk: Option<File>,
+    disk: Option<io::Result<File>>,
 }
 
 type Tiers<'a> = page_cache::Tiers<'a, DiskPages<'a>>;
@@ -33,22 +44,32 @@ unsafe impl Send for Mapped {}
 // SAFETY: as above.
 unsafe impl Sync for Mapped {}
 
-/// Maps the memory; called in the postmaster, before any child runs. Without it the server works as well, and slower.
-pub fn create() {
-    let layout = settings::cache_layout();
-    match map(layout.bytes()) {
-        Ok(start) => {
-            let disk = (layout.disk_pages() != 0).then(|| open(settings::cache_disk()));
-            let (disk, error) = match disk.transpose() {
-                Ok(disk) => (disk, None),
-                Err(error) => (None, Some(error)),
-            };
-            let mapped = MAPPED.get_or_init(|| Mapped { start, layout, disk });
-            mapped.header().start(&layout);
-            if let Some(error) = error {
-                mapped.header().fail_disk(&error);
-            }
+/// Maps the memory; called in the postmaster, before any child runs. Without it the server works as well, and slower. A reader is told
+/// where the `writers` is, or nothing by an empty text.
+pub fn create(writers: Option<&str>) {
+    let mut layout = settings::cache_layout();
+    if let Some(path) = writers {
+        match open(path).and_then(|file| Ok((Mapped::new(Some(&file), layout)?, file))) {
+            Ok(writers) => drop(WRITERS.set(writers)),
+            Err(_) if path.is_empty() => {}
+            Err(error) => errors::warn(format!(
+                "cannot map the writer's page cache, so a promotion will be a restart: {error}"
+            )),
         }
+        layout = Layout::new(settings::cache_pages(), 0);
+    }
+    let own = || -> io::Result<Mapped> {
+        let file = Some(settings::cache_memory())
+            .filter(|path| !path.is_empty())
+            .map(open)
+            .transpose()?;
+        let mapped = Mapped::new(file.as_ref(), layout)?;
+        mapped.begin(file.as_ref())?;
+        std::mem::forget(file);
+        Ok(mapped)
+    };
+    match own() {
+        Ok(mapped) => drop(OWN.set(mapped)),
         Err(error) => {
             errors::warn(format!(
                 "no page cache: cannot map {} MiB of memory for it: {error}",
@@ -60,6 +81,21 @@ pub fn create() {
             }
         }
     }
+}
+
+/// A reader goes on with what the last writer left, as a new server would. Its replay has ended at `end`, where that is right, too.
+pub fn adopt_writers(end: Lsn) -> io::Result<()> {
+    let (writers, file) = WRITERS.get().ok_or(io::ErrorKind::NotFound)?;
+    writers.begin(Some(file))?;
+    shared_memory::cache_adopted_at().store(end.raw(), Ordering::SeqCst);
+    // No process is in the reader's own memory after this, and the instance process gives that back.
+    (0..writers.layout.partitions()).for_each(|index| shared_memory::while_alone_in_cache(index, || ()));
+    Ok(())
+}
+
+/// Where that was; zero if it was not. The next life believes that the cache has no page as it was before.
+pub fn adopted_at() -> Lsn {
+    Lsn::from_raw(shared_memory::cache_adopted_at().load(Ordering::SeqCst))
 }
 
 fn open(path: &str) -> io::Result<File> {
@@ -77,20 +113,12 @@ fn reserve(bytes: usize) -> io::Result<*mut c_void> {
     Ok(start.map_addr(|address| address.next_multiple_of(NEIGHBOURS_BYTES)))
 }
 
-fn map(bytes: usize) -> io::Result<*mut u8> {
-    let file = match settings::cache_memory() {
-        "" => None,
-        path => Some(open(path)?),
-    };
-    if let Some(file) = &file {
-        file.set_len(bytes as u64)?;
-        file.try_lock_shared()?;
-    }
-    let flags = match &file {
+fn map(file: Option<&File>, bytes: usize) -> io::Result<*mut u8> {
+    let flags = match file {
         Some(_) => libc::MAP_SHARED | libc::MAP_NORESERVE,
         None => libc::MAP_SHARED | libc::MAP_NORESERVE | libc::MAP_ANONYMOUS,
     };
-    let descriptor = file.as_ref().map_or(-1, File::as_raw_fd);
+    let descriptor = file.map_or(-1, File::as_raw_fd);
     let place = reserve(bytes)?;
     // SAFETY: in place of addresses that are reserved for it; of which the descriptor stays open.
     let start = unsafe {
@@ -100,12 +128,33 @@ fn map(bytes: usize) -> io::Result<*mut u8> {
     if start == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
-    // Children inherit the lock: until the last of them is gone, no other instance takes the memory.
-    std::mem::forget(file);
     Ok(start.cast())
 }
 
 impl Mapped {
+    /// Touches nothing of it.
+    fn new(file: Option<&File>, layout: Layout) -> io::Result<Mapped> {
+        Ok(Mapped {
+            start: map(file, layout.bytes())?,
+            layout,
+            disk: (layout.disk_pages() != 0).then(|| open(settings::cache_disk())),
+        })
+    }
+
+    /// This server's life in it begins.
+    fn begin(&self, file: Option<&File>) -> io::Result<()> {
+        if let Some(file) = file {
+            file.set_len(self.layout.bytes() as u64)?;
+            // All processes share the open file, and so the lock: until the last is gone, no other instance takes the memory.
+            file.try_lock_shared()?;
+        }
+        self.header().start(&self.layout);
+        if let Some(Err(error)) = &self.disk {
+            self.header().fail_disk(error);
+        }
+        Ok(())
+    }
+
     fn words(&self, part: Part) -> &'static [AtomicU64] {
         // SAFETY: the layout says that there are as many aligned words, of which every access is atomic; never unmapped.
         unsafe { std::slice::from_raw_parts(self.start.add(part.offset).cast(), part.count) }
@@ -138,76 +187,74 @@ impl Mapped {
             }
         }
     }
+}
 
-    fn with<R>(&self, index: usize, body: impl FnOnce(&mut Tiers<'_>) -> R) -> R {
-        shared_memory::while_alone_in_cache(index, || {
-            let on_disk = self.layout.disk(index).zip(self.disk.as_ref());
-            let disk_offset = self.layout.disk_offset(index);
-            // SAFETY: the lock is held while `tiers` lives; pages are any bytes.
-            let mut tiers = unsafe {
-                Tiers {
-                    memory: self.partition(
-                        self.layout.memory(index),
-                        &mut *self.part::<PageBytes>(self.layout.pages_of(index)),
-                    ),
-                    disk: on_disk.map(|(parts, file)| {
-                        let offset = disk_offset;
-                        self.partition(parts, DiskPages { file, offset })
-                    }),
-                    header: self.header(),
-                    cuts: self.cuts(),
-                }
-            };
-            if let Some(unused) = tiers.enter(Noted::new(self.words(self.layout.changes()))) {
-                let bytes = self.layout.bytes_of(index, unused);
-                // SAFETY: whole pages of the mapping, of which no entry is left. A refusal costs memory only.
-                unsafe {
-                    libc::madvise(
-                        self.start.add(bytes.start).cast::<c_void>(),
-                        bytes.len(),
-                        libc::MADV_REMOVE,
-                    )
-                };
+fn with<R>(index: usize, body: impl FnOnce(&mut Tiers<'_>) -> R) -> R {
+    shared_memory::while_alone_in_cache(index, || {
+        // Chosen under the lock: see `adopt_writers`.
+        let mapped = mapped().expect("the caller has seen one");
+        let on_disk = mapped.layout.disk(index).zip(mapped.disk.iter().flatten().next());
+        let disk_offset = mapped.layout.disk_offset(index);
+        // SAFETY: the lock is held while `tiers` lives; pages are any bytes.
+        let mut tiers = unsafe {
+            Tiers {
+                memory: mapped.partition(
+                    mapped.layout.memory(index),
+                    &mut *mapped.part::<PageBytes>(mapped.layout.pages_of(index)),
+                ),
+                disk: on_disk.map(|(parts, file)| {
+                    let offset = disk_offset;
+                    mapped.partition(parts, DiskPages { file, offset })
+                }),
+                header: mapped.header(),
+                cuts: mapped.cuts(),
             }
-            body(&mut tiers)
-        })
-    }
+        };
+        if let Some(unused) = tiers.enter(Noted::new(mapped.words(mapped.layout.changes()))) {
+            let bytes = mapped.layout.bytes_of(index, unused);
+            // SAFETY: whole pages of the mapping, of which no entry is left. A refusal costs memory only.
+            unsafe {
+                libc::madvise(
+                    mapped.start.add(bytes.start).cast::<c_void>(),
+                    bytes.len(),
+                    libc::MADV_REMOVE,
+                )
+            };
+        }
+        body(&mut tiers)
+    })
 }
 
 /// Runs `body` on the partition that the page belongs to, if there is a cache. Nothing in it may raise an error.
 pub fn with_partition<R>(key: &PageKey, body: impl FnOnce(&mut Tiers<'_>) -> R) -> Option<R> {
-    let mapped = MAPPED.get()?;
-    Some(mapped.with(mapped.layout.partition_of(key), body))
+    let mapped = mapped()?;
+    Some(with(mapped.layout.partition_of(key), body))
 }
 
 /// Runs `body` on every partition, one after the other.
 pub fn for_all_partitions(mut body: impl FnMut(&mut Tiers<'_>)) {
-    if let Some(mapped) = MAPPED.get() {
-        (0..mapped.layout.partitions()).for_each(|index| mapped.with(index, &mut body));
+    if let Some(mapped) = mapped() {
+        (0..mapped.layout.partitions()).for_each(|index| with(index, &mut body));
     }
 }
 
 /// The cuts, if there is a cache.
 pub fn cuts() -> Option<Cuts<'static>> {
-    MAPPED.get().map(Mapped::cuts)
+    mapped().map(Mapped::cuts)
 }
 
 /// Whether what the last server had in the cache may still be here.
 pub fn takes_over() -> bool {
-    MAPPED
-        .get()
-        .is_some_and(|mapped| mapped.header().life().before.is_some())
+    mapped().is_some_and(|mapped| mapped.header().life().before.is_some())
 }
 
 /// Whether some of the memory is not to be used now.
 pub fn is_short() -> bool {
-    MAPPED
-        .get()
-        .is_some_and(|mapped| mapped.header().ways() < page_cache::WAYS)
+    mapped().is_some_and(|mapped| mapped.header().ways() < page_cache::WAYS)
 }
 
 /// How many pages there is room for: in memory, and on disk.
 pub fn pages_max() -> (usize, usize) {
-    let layout = MAPPED.get().map(|mapped| mapped.layout);
+    let layout = mapped().map(|mapped| mapped.layout);
     layout.map_or((0, 0), |layout| (layout.pages(), layout.disk_pages()))
 }

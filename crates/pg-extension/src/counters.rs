@@ -41,6 +41,10 @@ counters! {
     broker_connections,
     /// Pages compared with the cluster's files.
     pages_compared,
+    /// Log records that a reader has redone.
+    records_redone,
+    /// Log records that it has skipped, since it had none of their pages.
+    records_skipped,
 }
 
 /// Adds one.

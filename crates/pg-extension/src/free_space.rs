@@ -24,6 +24,7 @@ use pgrx::pg_guard;
 use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, PageKey, RelationKey, fork};
 
+use crate::judge::until;
 use crate::overlay_partition::Keep;
 use crate::page::PageBytes;
 use crate::{last_written, log_position, room};
@@ -49,18 +50,8 @@ pub fn blank(key: &PageKey, page: &PageBytes) -> Option<Keep> {
     is_blank.then(|| until(last_written::needed(key).raw()))
 }
 
-/// Keeps a page until the volume has this much log.
-fn until(lsn: u64) -> Keep {
-    Keep {
-        lsn,
-        xid: 0,
-        vacuum: false,
-        forever: false,
-        map: false,
-    }
-}
-
-fn node(relation: RelationKey) -> RelFileNode {
+/// PostgreSQL's name of the relation's files.
+pub fn node(relation: RelationKey) -> RelFileNode {
     RelFileNode {
         spcNode: Oid::from_u32(relation.tablespace),
         dbNode: Oid::from_u32(relation.database),

@@ -18,15 +18,17 @@ macro_rules! export {
     };
 }
 
+pub(crate) use export;
+
 export!(pg_finfo_borealis_version);
 export!(pg_finfo_borealis_counters);
 export!(pg_finfo_borealis_evict_all);
 
-fn datum(value: impl IntoDatum) -> Datum {
+pub(crate) fn datum(value: impl IntoDatum) -> Datum {
     value.into_datum().expect("neither texts nor numbers turn into null")
 }
 
-fn require_shared_memory() {
+pub(crate) fn require_shared_memory() {
     if !shared_memory::exists() {
         errors::raise(
             PgSqlErrorCode::ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE,

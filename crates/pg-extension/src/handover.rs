@@ -121,6 +121,7 @@ fn ask() -> io::Result<Option<(OwnedFd, UnixStream)>> {
     };
     let handover = Handover {
         endpoint,
+        server_port: client.local_addr()?.port(),
         sent,
         received,
     };

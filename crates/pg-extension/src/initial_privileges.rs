@@ -1,4 +1,4 @@
-//! Our view, and the initial privileges of what is ours, made and recorded in each database of a volume that an earlier build made.
+//! Our view, our later functions and their initial privileges, made and recorded in each database of a volume that an earlier build made.
 //!
 //! A background worker has one database for life, so each of them does its own and starts the one for the next, by object id. What
 //! they do is in `initial_privileges.sql`, which new volumes begin with. Databases that allow no connections have their turn, too:
@@ -17,12 +17,13 @@ use crate::shared_catalogs::{INVALID_DATABASE, databases, labels};
 use crate::{errors, settings, warm_start};
 
 const VIEW: &str = include_str!("cache_view.sql");
+const FUNCTIONS: &str = include_str!("cluster_functions.sql");
 const RECORD: &str = include_str!("initial_privileges.sql");
 /// `template0` has nothing beside PostgreSQL's own: what compares that with what it should be begins there.
 const IS_PRISTINE: &str = "SELECT pg_catalog.current_database() = 'template0'";
 const NOTE: &str = include_str!("initial_privileges_recorded.sql");
 /// The key of the note in `pg_shseclabel`: a number, which grows with what there is to record, and `pg_init_privs`.
-const NOTED: (u32, u32) = (2, 3394);
+const NOTED: (u32, u32) = (3, 3394);
 /// How often a place for the next worker is looked for, a second apart: parallel queries may have them all.
 const ATTEMPTS_MAX: u32 = 60;
 
@@ -128,6 +129,7 @@ fn record(database: u32) -> Option<u32> {
                 Spi::run(VIEW)
             }
         })
+        .and_then(|()| Spi::run(FUNCTIONS))
         .and_then(|()| Spi::run(RECORD))
         .and_then(|()| Spi::get_one::<Oid>(&next));
     let done = recorded.and_then(|next| {

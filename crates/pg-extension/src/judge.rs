@@ -47,6 +47,17 @@ pub fn keep_for(key: &PageKey, page: &PageBytes, written: Lsn) -> Keep {
     }
 }
 
+/// Keeps a page until the volume has this much log.
+pub fn until(lsn: u64) -> Keep {
+    Keep {
+        lsn,
+        xid: 0,
+        vacuum: false,
+        forever: false,
+        map: false,
+    }
+}
+
 /// Whether it is a free space map or a visibility map.
 pub fn is_map(fork: ForkKey) -> bool {
     matches!(fork.fork, fork::FREE_SPACE | fork::VISIBILITY)

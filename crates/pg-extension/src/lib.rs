@@ -24,6 +24,8 @@ mod last_written;
 mod logged_later;
 mod overlay;
 mod persistence;
+mod promotion;
+mod replay;
 mod room;
 mod sizes;
 
@@ -31,6 +33,7 @@ mod auto_settings;
 mod commit_guard;
 mod copies_of_files;
 mod databases;
+mod drain;
 mod file_numbers;
 mod handover;
 mod protected_settings;
@@ -41,6 +44,7 @@ mod shipper_login;
 mod statements;
 mod tablespaces;
 
+mod cluster_functions;
 mod functions;
 mod initial_privileges;
 mod relation_bytes;
@@ -64,6 +68,7 @@ mod shared_catalogs;
 mod shared_memory;
 
 use pgrx::pg_sys;
+use wire_format::broker::READER_FILE;
 
 pgrx::pg_module_magic!();
 
@@ -105,10 +110,21 @@ pub extern "C-unwind" fn _PG_init() {
     final_pages::install();
     logged_later::install();
     statements::install();
+    drain::install();
+    cluster_functions::install();
     handover::install();
     last_words::install();
     tablespaces::install();
     initial_privileges::install();
+    if starts_as_reader() {
+        replay::install();
+        promotion::install();
+    }
+}
+
+/// In the postmaster, which works in the data directory.
+fn starts_as_reader() -> bool {
+    std::path::Path::new(READER_FILE).exists()
 }
 
 static mut PREVIOUS_REQUEST: pg_sys::shmem_request_hook_type = None;
@@ -143,5 +159,8 @@ unsafe extern "C-unwind" fn create_shared_memory() {
         unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous()) };
     }
     shared_memory::create();
-    cache_memory::create();
+    cache_memory::create(std::fs::read_to_string(READER_FILE).ok().as_deref());
+    if starts_as_reader() {
+        log_position::note_replayed(settings::start_lsn());
+    }
 }

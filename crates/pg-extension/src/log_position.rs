@@ -1,20 +1,56 @@
 //! Where the log stands: inserted, flushed here, durable in the volume.
+//!
+//! A reader writes no log. What it is redoing counts as inserted and flushed, and what it has replayed as durable: it asks the volume for
+//! pages up to there.
+
+use std::sync::atomic::Ordering;
 
 use pgrx::pg_sys;
 use units::Lsn;
+
+use crate::shared_memory;
 
 const PAGE_BYTES: u64 = pg_sys::XLOG_BLCKSZ as u64;
 /// `SizeOfXLogShortPHD` and `SizeOfXLogLongPHD`: what stands on a log page before the first record.
 const SHORT_HEADER_BYTES: u64 = 24;
 const LONG_HEADER_BYTES: u64 = 40;
 
+/// On a reader: the end of the last record that it has redone or skipped.
+pub fn replayed() -> Option<Lsn> {
+    let replayed = shared_memory::replayed().load(Ordering::Acquire);
+    // SAFETY: needs shared memory only.
+    (replayed != 0 && unsafe { pg_sys::RecoveryInProgress() }).then_some(Lsn::from_raw(replayed))
+}
+
+/// A reader has all log up to here. The records of its skeleton, which end below its start, change nothing.
+pub fn note_replayed(end: Lsn) {
+    shared_memory::replayed().fetch_max(end.raw(), Ordering::AcqRel);
+}
+
+/// On a reader: the end of the record that it is redoing, or else of the last one.
+fn redoing() -> Option<Lsn> {
+    // SAFETY: needs shared memory only; null is accepted for the timeline.
+    Some(replayed()?.max(Lsn::from_raw(unsafe {
+        pg_sys::GetCurrentReplayRecPtr(std::ptr::null_mut())
+    })))
+}
+
 /// Where the next record will begin, or the end of the last one: the earlier of the two.
 ///
 /// PostgreSQL gives the beginning, which on a page boundary lies after a page header that nobody has written yet, and
 /// waiting for that would be an error.
 pub fn inserted() -> Lsn {
+    if let Some(end) = redoing() {
+        return end;
+    }
     // SAFETY: needs shared memory only; reads a counter under its spinlock.
-    let (next, file_bytes) = unsafe { (pg_sys::GetXLogInsertRecPtr(), pg_sys::wal_segment_size as u64) };
+    without_page_header(unsafe { pg_sys::GetXLogInsertRecPtr() })
+}
+
+/// Where the record before the one that begins at `next` ends.
+pub fn without_page_header(next: u64) -> Lsn {
+    // SAFETY: a plain variable, set before the first fork.
+    let file_bytes = unsafe { pg_sys::wal_segment_size } as u64;
     let header_bytes = match next {
         next if next % file_bytes == LONG_HEADER_BYTES => LONG_HEADER_BYTES,
         next if next % PAGE_BYTES == SHORT_HEADER_BYTES => SHORT_HEADER_BYTES,
@@ -25,6 +61,9 @@ pub fn inserted() -> Lsn {
 
 /// How far the log is flushed here, which is how far the instance process can have it.
 pub fn flushed() -> Lsn {
+    if let Some(end) = redoing() {
+        return end;
+    }
     // SAFETY: needs shared memory only; null is accepted for the timeline.
     Lsn::from_raw(unsafe { pg_sys::GetFlushRecPtr(std::ptr::null_mut()) })
 }
@@ -40,8 +79,11 @@ pub fn flush(lsn: Lsn) {
 }
 
 /// How much log the volume has: what its instance process, the synchronous standby, reported as flushed. Without a
-/// synchronous standby (tests, readers) what is flushed here counts.
+/// synchronous standby (tests) what is flushed here counts.
 pub fn durable() -> Lsn {
+    if let Some(end) = replayed() {
+        return end;
+    }
     // SAFETY: both are set before relations are used. The position is an aligned word that only grows, written under a
     // lock; reading it without that gives an older value at worst.
     unsafe {
@@ -50,6 +92,10 @@ pub fn durable() -> Lsn {
             return flushed();
         }
         let position = &raw const (*pg_sys::WalSndCtl).lsn[pg_sys::SYNC_REP_WAIT_FLUSH as usize];
-        Lsn::from_raw(position.read_volatile())
+        Lsn::from_raw(
+            position
+                .read_volatile()
+                .max(shared_memory::replayed().load(Ordering::Acquire)),
+        )
     }
 }

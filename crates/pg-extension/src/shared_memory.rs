@@ -7,7 +7,7 @@
 //! that ends the server.
 
 use std::sync::OnceLock;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
@@ -34,6 +34,9 @@ struct Shared {
     counters: *mut Counters,
     last_written: *mut [AtomicU64],
     unnoted_truncation: *mut AtomicU64,
+    replayed: *mut AtomicU64,
+    cache_adopted_at: *mut AtomicU64,
+    held_since: *mut AtomicI64,
     sizes: Vec<SizesMemory>,
     overlay: Vec<OverlayMemory>,
     locks: *mut pg_sys::LWLockPadded,
@@ -111,6 +114,9 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         counters: arena.take(1),
         last_written: std::ptr::slice_from_raw_parts_mut(arena.take(LAST_WRITTEN_SLOTS), LAST_WRITTEN_SLOTS),
         unnoted_truncation: arena.take(1),
+        replayed: arena.take(1),
+        cache_adopted_at: arena.take(1),
+        held_since: arena.take(1),
         sizes: (0..SIZES_PARTITIONS)
             .map(|_| SizesMemory {
                 header: arena.one(SizesTable::HEADER),
@@ -206,6 +212,24 @@ pub fn last_written() -> &'static [AtomicU64] {
 pub fn unnoted_truncation() -> &'static AtomicU64 {
     // SAFETY: as in `counters`.
     unsafe { &*shared().unnoted_truncation }
+}
+
+/// The end of the last record that was redone or skipped; zero in a server that never was a reader.
+pub fn replayed() -> &'static AtomicU64 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().replayed }
+}
+
+/// Where a promoted reader took the writer's page cache over; zero if it did not.
+pub fn cache_adopted_at() -> &'static AtomicU64 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().cache_adopted_at }
+}
+
+/// When new transactions last began to wait for a failover, by PostgreSQL's clock; zero if they never did.
+pub fn held_since() -> &'static AtomicI64 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().held_since }
 }
 
 /// The size table's partition that `hash` belongs to.

@@ -21,11 +21,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use rustix::fs::{MemfdFlags, memfd_create};
+use wire_format::broker::drain_login;
+use wire_format::feed::Drain;
 
 use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
 use crate::handover::PortBeginning;
 use crate::last_words::{METHODS, Methods};
-use crate::{cache, errors, reserved_name, settings};
+use crate::{cache, drain, errors, reserved_name, settings};
 
 /// The kind of the message that answers an unknown protocol option (`NegotiateProtocolVersion`).
 const UNKNOWN_OPTION: c_char = b'v' as c_char;
@@ -124,6 +126,13 @@ unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int
     if status == pg_sys::STATUS_OK as c_int && IS_SHIPPER.load(Ordering::Relaxed) {
         // It also comes when memory is short, and nobody else may look at the cache for long.
         cache::look();
+        // SAFETY: PostgreSQL's own `Port`, with the name that the client sent.
+        let user = unsafe { CStr::from_ptr((*port.cast::<Port>()).user_name) }.to_bytes();
+        let is_asked_for = |step: &Drain| user.starts_with(drain_login(*step).as_bytes());
+        [Drain::Finish, Drain::Hold]
+            .into_iter()
+            .filter(is_asked_for)
+            .for_each(drain::take);
         // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
         unsafe { become_bootstrap_superuser(port.cast()) };
     }

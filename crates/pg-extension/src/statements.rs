@@ -10,7 +10,7 @@ use pgrx::pg_sys::{self, NodeTag, ObjectAccessType, Oid, PlannedStmt, Transactio
 use pgrx::{PgSqlErrorCode, pg_guard};
 
 use crate::c_string::text;
-use crate::{auto_settings, commit_guard, databases, errors, protected_settings, range_maps, tablespaces};
+use crate::{auto_settings, commit_guard, databases, drain, errors, protected_settings, range_maps, tablespaces};
 
 static mut PREVIOUS_UTILITY: pg_sys::ProcessUtility_hook_type = None;
 static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
@@ -136,6 +136,7 @@ unsafe fn prepare(
     read_only: bool,
     context: pg_sys::ProcessUtilityContext::Type,
 ) -> Prepared {
+    drain::hold_if_late();
     let (mut planned, mut read_only) = (planned, read_only);
     let (mut afterwards, mut needs_quorum) = (Afterwards::Nothing, false);
     // SAFETY: see above; each cast below follows the node's tag.
@@ -190,6 +191,11 @@ unsafe fn prepare(
                 needs_quorum = at_top && kinds.contains(&(*statement).kind);
             }
             NodeTag::T_VariableSetStmt => protected_settings::check((*planned).utilityStmt.cast()),
+            NodeTag::T_AlterSystemStmt if pg_sys::RecoveryInProgress() => errors::raise(
+                PgSqlErrorCode::ERRCODE_READ_ONLY_SQL_TRANSACTION,
+                "cannot execute ALTER SYSTEM on a reader".to_owned(),
+                "All instances share their settings: change them on the writer.",
+            ),
             NodeTag::T_AlterSystemStmt => {
                 let statement = (*planned).utilityStmt.cast::<pg_sys::AlterSystemStmt>();
                 protected_settings::check((*statement).setstmt);

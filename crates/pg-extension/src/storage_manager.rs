@@ -13,9 +13,10 @@
 
 mod volume_pages;
 
+pub use volume_pages::grow_to;
+
 use std::ffi::c_char;
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering;
 
 use pgrx::pg_sys::{self, BlockNumber, ForkNumber, RelFileNode, RelFileNodeBackend, SMgrRelation};
 use pgrx::{PgSqlErrorCode, pg_guard};
@@ -26,7 +27,7 @@ use crate::function_table::{self, Table};
 use crate::page::{self, PageBytes};
 use crate::persistence::{self, Persistence};
 use crate::size_entry::SizeEntry;
-use crate::storage_manager::volume_pages::{keep, read_from_volume, skip_to};
+use crate::storage_manager::volume_pages::{keep, read_from_volume, remove_unknown, skip_to};
 use crate::{
     broker_client, cache, compare, databases, errors, free_space, judge, last_written, log_position, overlay, settings,
     shared_memory, sizes,
@@ -84,7 +85,8 @@ pub unsafe fn open(relation: pg_sys::Relation) -> SMgrRelation {
     }
 }
 
-fn relation_key(node: RelFileNode) -> RelationKey {
+/// The relation of PostgreSQL's file.
+pub fn relation_key(node: RelFileNode) -> RelationKey {
     RelationKey {
         tablespace: node.spcNode.to_u32(),
         database: node.dbNode.to_u32(),
@@ -223,6 +225,10 @@ unsafe extern "C-unwind" fn create(relation: SMgrRelation, number: ForkNumber::T
     let Some(fork) = fork_of(relation, number) else {
         return md!(create(relation, number, is_redo));
     };
+    // Redo comes here before every block that it touches.
+    if is_redo && known(relation, fork).blocks.is_some() {
+        return;
+    }
     if fork.fork == fork::MAIN {
         persistence::forget_copy();
     }
@@ -304,20 +310,6 @@ unsafe extern "C-unwind" fn unlink(node: RelFileNodeBackend, number: ForkNumber:
         sizes::forget(fork);
     }
     md!(unlink(node, number, is_redo));
-}
-
-/// Removes the pages of forks of which not even the size is known. That takes a look at everything in the overlay, so it is
-/// done once for all forks of a relation, and only if the size of any fork was ever left out. An INIT fork alone is no
-/// reason: its few pages are logged, so they go when there is no room, and the backend that makes a new fork of that name writes it
-/// before it is read.
-fn remove_unknown(relation: RelationKey) {
-    let is_unknown = |number: u8| sizes::get(relation.fork(number)).is_none();
-    let any_unknown = [fork::MAIN, fork::FREE_SPACE, fork::VISIBILITY]
-        .into_iter()
-        .any(is_unknown);
-    if any_unknown && shared_memory::counters().sizes_left_out.load(Ordering::Acquire) != 0 {
-        overlay::remove_relation(relation);
-    }
 }
 
 #[pg_guard]
@@ -474,6 +466,8 @@ unsafe extern "C-unwind" fn truncate(
     let Some(fork) = fork_of(relation, number).filter(|fork| !is_file(relation, *fork)) else {
         return md!(truncate(relation, number, old_blocks, new_blocks));
     };
+    // A reader's fork lacks the blocks that the writer added and never logged.
+    let new_blocks = new_blocks.min(old_blocks);
     last_written::note_fork(fork, log_position::inserted());
     let in_files = sizes::get(fork).map_or_else(settings::compare, |entry| entry.in_files);
     sizes::truncate(fork, new_blocks, in_files);

@@ -63,6 +63,18 @@ fn move_in_place(tablespace: u32) -> io::Result<()> {
         .create(directory.join(version_directory()))
 }
 
+/// Notes the location in the record that creates a tablespace, and empties it there: redo then makes a directory in place.
+pub fn replay_in_place(tablespace: u32, location: &mut [u8]) {
+    let named = location.split(|byte| *byte == 0).next().unwrap_or_default();
+    if let Err(error) = fs::write(note(tablespace), named) {
+        errors::die(
+            format!("cannot note the location of tablespace {tablespace}: {error}"),
+            "",
+        );
+    }
+    location.fill(0);
+}
+
 /// The tablespace of this name, which is about to be dropped, if there is one.
 pub fn named(name: *const c_char) -> Option<u32> {
     // SAFETY: a name of a parse tree; called in a transaction, and an unknown name gives zero.

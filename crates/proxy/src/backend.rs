@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use control_plane::message::Writer;
+use control_plane::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -38,11 +38,11 @@ impl Backend {
     /// Connects to the writer, and to nobody else.
     pub(crate) async fn connect(
         postmasters: &Postmasters,
-        writer: &Writer,
+        instance: &Instance,
         handovers: &Arc<Handovers>,
     ) -> io::Result<Backend> {
-        let stream = postmasters.connect(writer).await?;
-        let session = handovers.register(stream.local_addr()?);
+        let stream = postmasters.connect(instance).await?;
+        let session = handovers.register((stream.local_addr()?, stream.peer_addr()?.port()));
         Ok(Backend {
             stream,
             session,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use control_plane::message::Writer;
+use control_plane::message::Instance;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use crate::backend::{Backend, First};
@@ -16,30 +16,38 @@ use crate::handover::{Handovers, Wanted};
 use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
 use crate::passage::OneWay;
 use crate::postmaster::Postmasters;
+use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
 
-/// The first pause before a held client's connection is tried again; doubles up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
 const STARTUP_LIMIT: Duration = Duration::from_secs(60);
 /// How long what a backend has sent may take to reach a client before its handover is given up.
 const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
+/// How long one instance may take for a request to cancel a query.
+const CANCEL_LIMIT: Duration = Duration::from_secs(1);
+
 /// What the endpoint's clients share.
 pub(crate) struct Endpoint {
-    pub(crate) writer: watch::Receiver<Option<Writer>>,
+    pub(crate) writer: watch::Receiver<Option<Instance>>,
+    /// `None`: it is the cluster endpoint, whose clients go to the writer.
+    pub(crate) spread: Option<Spread>,
     pub(crate) postmasters: Postmasters,
     pub(crate) handovers: Arc<Handovers>,
     /// How long a client is held while there is no writer.
     pub(crate) hold: Duration,
     /// Whether PostgreSQL began to encrypt when a client last asked for it.
     pub(crate) encrypts: AtomicBool,
+    /// Clients that were held stand in line here: the first one tries again for all.
+    pub(crate) line: Mutex<()>,
 }
 
 /// A client whose message a writer has taken.
 struct Routed {
-    writer: Writer,
+    instance: Instance,
     backend: Backend,
     /// What the backend did with the message.
     first: First,
@@ -75,6 +83,18 @@ impl Endpoint {
         if !has_place && !startup.is_cancel() {
             return self.refuse(client, &startup, Reason::NoPlace).await;
         }
+        if self.spread.is_some() && startup.is_cancel() {
+            // The request does not tell whose session it is. All others ignore it.
+            for instance in self.postmasters.known() {
+                if !matches!(
+                    tokio::time::timeout(CANCEL_LIMIT, self.ask(&startup, &instance, None)).await,
+                    Ok(Ok(_))
+                ) {
+                    tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
+                }
+            }
+            return Ok(());
+        }
         match self.hold(&client, &startup, declined).await? {
             Some(routed) => self.connect(routed, client).await,
             None => self.refuse(client, &startup, Reason::NoWriter).await,
@@ -106,21 +126,38 @@ impl Endpoint {
     /// left as soon as another one is named.
     async fn route(&self, startup: &Startup, mut declined: Option<Routed>) -> Routed {
         let mut writer = self.writer.clone();
-        let mut pause = RETRY_PAUSE_MIN;
+        let (mut pause, mut first_in_line) = (RETRY_PAUSE_MIN, None);
         loop {
-            let known = writer.borrow_and_update().clone();
+            let named = writer.borrow_and_update().clone();
+            let known = match &self.spread {
+                Some(spread) => declined
+                    .as_ref()
+                    .map(|routed| routed.instance.clone())
+                    .or_else(|| spread.next()),
+                None => named.filter(|named| !self.postmasters.is_reader(named)),
+            };
             if let Some(known) = known {
-                let kept = declined.take().filter(|routed| routed.writer == known);
+                let kept = declined.take().filter(|routed| routed.instance == known);
+                let left = async {
+                    self.spread.as_ref()?.left(&known).await;
+                    Some(())
+                };
                 tokio::select! {
                     asked = self.ask(startup, &known, kept.map(|routed| routed.backend)) => match asked {
-                        Ok((backend, first)) => return Routed { writer: known, backend, first, held: Duration::ZERO },
+                        Ok((backend, first)) => return Routed { instance: known.clone(), backend, first, held: Duration::ZERO },
                         Err(error) => tracing::debug!(%error, writer = %known.name, "proxy.hold"),
                     },
                     Ok(()) = writer.changed() => continue,
+                    Some(()) = left => continue,
                 }
             }
+            // A new writer that got them all at once would let none in before it is done with all.
+            if first_in_line.is_none() {
+                first_in_line = Some(self.line.lock().await);
+                continue;
+            }
             tokio::select! {
-                () = tokio::time::sleep(pause) => pause = (2 * pause).min(RETRY_PAUSE_MAX),
+                () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
                 Ok(()) = writer.changed() => pause = RETRY_PAUSE_MIN,
             }
         }
@@ -129,12 +166,12 @@ impl Endpoint {
     async fn ask(
         &self,
         startup: &Startup,
-        writer: &Writer,
+        instance: &Instance,
         kept: Option<Backend>,
     ) -> Result<(Backend, First), StartupError> {
         let mut backend = match kept {
             Some(backend) => backend,
-            None => Backend::connect(&self.postmasters, writer, &self.handovers).await?,
+            None => Backend::connect(&self.postmasters, instance, &self.handovers).await?,
         };
         let first = backend.ask(startup).await?;
         Ok((backend, first))
@@ -144,7 +181,12 @@ impl Endpoint {
     async fn connect(&self, routed: Routed, client: TcpStream) -> Result<(), StartupError> {
         HOLD_SECONDS.observe_duration(routed.held);
         let mut writer = self.writer.clone();
-        let is_replaced = writer.wait_for(|now| now.as_ref() != Some(&routed.writer));
+        // A reader's clients stay, also when it becomes the writer; then they go with its reign.
+        let mut was_writer = self.spread.is_none();
+        let is_replaced = writer.wait_for(|now| {
+            let is_writer = now.as_ref() == Some(&routed.instance);
+            std::mem::replace(&mut was_writer, is_writer) && !is_writer
+        });
         tokio::pin!(is_replaced);
         let (client, wanted) = tokio::select! {
             passed = pass(client, routed.backend, routed.first) => match passed? {
@@ -181,6 +223,7 @@ impl Endpoint {
             decline(&mut client).await?;
         }
         let (code, text) = match reason {
+            Reason::NoWriter if self.spread.is_some() => ("57P03", "no instance of this endpoint is available"),
             Reason::NoWriter => (
                 "57P03",
                 "there is no writer: a failover takes longer than the endpoint holds connections",

@@ -25,6 +25,9 @@ const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// The pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Names a connection: the endpoint's address of it, and the server's port.
+type Ends = (SocketAddr, u16);
+
 /// A backend that wants its client's socket.
 pub(crate) struct Wanted {
     pub(crate) handover: Handover,
@@ -76,12 +79,12 @@ impl Given {
 /// Connections to backends, by the endpoint's own address.
 #[derive(Default)]
 pub(crate) struct Handovers {
-    sessions: Mutex<HashMap<SocketAddr, mpsc::Sender<Wanted>>>,
+    sessions: Mutex<HashMap<Ends, mpsc::Sender<Wanted>>>,
 }
 
 /// A connection whose backend may ask for the client, until this is dropped.
 pub(crate) struct Session {
-    endpoint: SocketAddr,
+    ends: Ends,
     handovers: Arc<Handovers>,
     wanted: mpsc::Receiver<Wanted>,
 }
@@ -99,21 +102,21 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.handovers.sessions().remove(&self.endpoint);
+        self.handovers.sessions().remove(&self.ends);
     }
 }
 
 impl Handovers {
-    fn sessions(&self) -> std::sync::MutexGuard<'_, HashMap<SocketAddr, mpsc::Sender<Wanted>>> {
+    fn sessions(&self) -> std::sync::MutexGuard<'_, HashMap<Ends, mpsc::Sender<Wanted>>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// From now on a backend may ask for the client of the connection that begins at `endpoint`.
-    pub(crate) fn register(self: &Arc<Handovers>, endpoint: SocketAddr) -> Session {
+    pub(crate) fn register(self: &Arc<Handovers>, ends: Ends) -> Session {
         let (ask, wanted) = mpsc::channel(1);
-        self.sessions().insert(endpoint, ask);
+        self.sessions().insert(ends, ask);
         Session {
-            endpoint,
+            ends,
             handovers: self.clone(),
             wanted,
         }
@@ -154,7 +157,7 @@ impl Handovers {
         let handover: Handover = line.parse().map_err(io::Error::other)?;
         let stream = reader.into_inner().into_inner();
         let wanted = Wanted { handover, stream };
-        let session = self.sessions().get(&handover.endpoint).cloned();
+        let session = self.sessions().get(&(handover.endpoint, handover.server_port)).cloned();
         let refused = match session {
             Some(session) => session
                 .try_send(wanted)

@@ -12,8 +12,13 @@ mod handover;
 pub mod metrics;
 mod passage;
 mod postmaster;
+mod spread;
 mod startup;
 
+pub use spread::Members;
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,11 +26,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use control_plane::Client;
-use control_plane::message::Writer;
+use control_plane::message::Instance;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
+use tokio::task::{AbortHandle, JoinSet};
 
+use crate::spread::Spread;
 use client::Endpoint;
 use handover::Handovers;
 use metrics::{ACCEPTED, OPEN, PROXY, Reason, WRITER_CHANGES, WRITER_UNKNOWN, refused};
@@ -35,6 +42,8 @@ use postmaster::Postmasters;
 const WRITER_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after another program had the port of a further endpoint.
+const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 /// Connections beyond `connections_max` that wait to be told so; any more are closed without a word.
 const REFUSALS_MAX: usize = 100;
 
@@ -58,6 +67,9 @@ pub struct ProxyConfig {
     /// How long a client is held while there is no writer, in milliseconds.
     #[serde(default = "default_hold")]
     pub hold_ms_max: u64,
+    /// Whether the reader endpoint leads to the writer while no reader is available; otherwise it holds its clients.
+    #[serde(default = "default_falls_back")]
+    pub readers_fall_back: bool,
     /// Where the proxy writes down who the writer is, for a start without the control process.
     #[serde(default)]
     pub writer_file: Option<PathBuf>,
@@ -68,6 +80,10 @@ pub struct ProxyConfig {
 
 fn default_connections() -> usize {
     1000
+}
+
+fn default_falls_back() -> bool {
+    true
 }
 
 fn default_hold() -> u64 {
@@ -82,9 +98,10 @@ pub struct ListenError {
     error: std::io::Error,
 }
 
-/// Serves, and its metrics on their address, until `stop` says so.
+/// Serves the cluster endpoint and the `further` ones, and its metrics on their address, until `stop` says so.
 pub async fn run(
     config: ProxyConfig,
+    further: watch::Receiver<Vec<Members>>,
     metrics: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), ListenError> {
@@ -96,50 +113,92 @@ pub async fn run(
     let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
     let control = Client::new(&config.control_socket);
     let asking = tokio::spawn(follow_writer(control, told, config.writer_file));
-    let places = Arc::new(Semaphore::new(config.connections_max));
-    let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-    let endpoint = Arc::new(Endpoint {
-        writer,
-        postmasters: Postmasters::new(config.instances),
-        handovers: Arc::default(),
-        hold: Duration::from_millis(config.hold_ms_max),
-        encrypts: AtomicBool::new(false),
-    });
-    let handing = tokio::spawn(hand_over(endpoint.handovers.clone(), config.handover_socket));
-    let serving = async {
-        loop {
-            let stream = match listener.accept().await {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    tracing::warn!(%error, "proxy.accept");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            ACCEPTED.increment();
-            let (place, refusal) = (places.clone().try_acquire_owned().ok(), refusals.clone());
-            let endpoint = endpoint.clone();
-            tokio::spawn(async move {
-                let has_place = place.is_some();
-                let Some(place) = place.or_else(|| refusal.try_acquire_owned().ok()) else {
-                    return refused(Reason::Overrun);
-                };
-                let _counted = OPEN.hold();
-                if let Err(error) = endpoint.serve(stream, has_place).await {
-                    tracing::debug!(%error, "proxy.disconnect");
-                }
-                drop(place);
-            });
-        }
+    let handovers = Arc::<Handovers>::default();
+    let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
+    let serve = |listener, spread| {
+        let endpoint = Endpoint {
+            writer: writer.clone(),
+            spread,
+            postmasters: Postmasters::new(config.instances.clone()),
+            handovers: handovers.clone(),
+            hold: Duration::from_millis(config.hold_ms_max),
+            encrypts: AtomicBool::new(false),
+            line: Default::default(),
+        };
+        accept_clients(listener, Arc::new(endpoint), config.connections_max)
     };
     tokio::select! {
-        () = serving => {}
+        () = serve(listener, None) => {}
+        () = serve_further(further, &serve) => {}
         never = telemetry::metrics::serve(metrics, PROXY, |_| ()) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
     asking.abort();
     handing.abort();
     Ok(())
+}
+
+/// Listens for each further endpoint as long as there is one. Clients that it has let in stay when it goes.
+async fn serve_further<F: Future<Output = ()> + Send + 'static>(
+    mut further: watch::Receiver<Vec<Members>>,
+    serve: impl Fn(TcpListener, Option<Spread>) -> F,
+) {
+    let (mut tasks, mut listening) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
+    loop {
+        let wanted: Vec<String> = further
+            .borrow_and_update()
+            .iter()
+            .map(|members| members.listen.clone())
+            .collect();
+        listening
+            .extract_if(|address, _| !wanted.contains(address))
+            .for_each(|(_, task)| task.abort());
+        for address in wanted {
+            let Entry::Vacant(entry) = listening.entry(address.clone()) else {
+                continue;
+            };
+            match TcpListener::bind(&address).await {
+                Ok(listener) => {
+                    entry.insert(tasks.spawn(serve(listener, Some(Spread::new(address, further.clone())))));
+                }
+                Err(error) => tracing::error!(address, %error, "proxy.listen"),
+            }
+        }
+        tokio::select! {
+            Ok(()) = further.changed() => {}
+            Some(_) = tasks.join_next() => {}
+            () = tokio::time::sleep(LISTEN_PAUSE) => {}
+        }
+    }
+}
+
+async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connections_max: usize) {
+    let places = Arc::new(Semaphore::new(connections_max));
+    let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
+    loop {
+        let stream = match listener.accept().await {
+            Ok((stream, _)) => stream,
+            Err(error) => {
+                tracing::warn!(%error, "proxy.accept");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        ACCEPTED.increment();
+        let (place, refusal) = (places.clone().try_acquire_owned().ok(), refusals.clone());
+        let endpoint = endpoint.clone();
+        tokio::spawn(async move {
+            let has_place = place.is_some();
+            let Some(place) = place.or_else(|| refusal.try_acquire_owned().ok()) else {
+                return refused(Reason::Overrun);
+            };
+            let _counted = OPEN.hold();
+            if let Err(error) = endpoint.serve(stream, has_place).await {
+                tracing::debug!(%error, "proxy.disconnect");
+            }
+            drop(place);
+        });
+    }
 }
 
 async fn hand_over(handovers: Arc<Handovers>, socket: Option<PathBuf>) {
@@ -150,24 +209,24 @@ async fn hand_over(handovers: Arc<Handovers>, socket: Option<PathBuf>) {
 }
 
 /// The writer that an earlier proxy wrote down.
-fn remembered(file: &Path) -> Option<Writer> {
+fn remembered(file: &Path) -> Option<Instance> {
     let text = std::fs::read_to_string(file).ok()?;
     let (name, address) = text.trim().split_once(' ')?;
-    Some(Writer {
+    Some(Instance {
         name: name.to_owned(),
         address: address.to_owned(),
     })
 }
 
 /// Writes the writer down for a proxy that starts without the control process.
-fn remember(file: &Path, writer: &Writer) -> std::io::Result<()> {
+fn remember(file: &Path, writer: &Instance) -> std::io::Result<()> {
     let next = file.with_extension("next");
     std::fs::write(&next, format!("{} {}\n", writer.name, writer.address))?;
     std::fs::rename(&next, file)
 }
 
 /// Keeps asking who the writer is. While the control process is away, the last answer stands.
-async fn follow_writer(control: Client, told: watch::Sender<Option<Writer>>, file: Option<PathBuf>) {
+async fn follow_writer(control: Client, told: watch::Sender<Option<Instance>>, file: Option<PathBuf>) {
     loop {
         match control.writer().await {
             Ok(writer) if *told.borrow() != writer => {

@@ -7,13 +7,15 @@
 //! Invariant: nothing of a client is sent on a connection before the same socket, held by the writer's own postmaster, was seen
 //! listening before the connection was made and after it.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use control_plane::message::Writer;
+use control_plane::message::Instance;
 use supervision::Listener;
 use tokio::net::TcpStream;
+use wire_format::broker::READER_FILE;
 
 /// Whose sockets were seen where writers listen.
 pub(crate) struct Postmasters {
@@ -24,8 +26,8 @@ pub(crate) struct Postmasters {
 
 #[derive(Default)]
 struct Seen {
-    /// The postmaster of the writer that was last connected to.
-    writer: Option<(Writer, Listener)>,
+    /// The postmaster of each instance that was last connected to.
+    postmasters: HashMap<Instance, Listener>,
     /// Another program, which the log names.
     stranger: Option<Listener>,
 }
@@ -39,33 +41,47 @@ impl Postmasters {
     }
 
     /// Connects to a writer that takes clients. An error if it is not there or not ready, or if another program is in its place.
-    pub(crate) async fn connect(&self, writer: &Writer) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(&self, instance: &Instance) -> io::Result<TcpStream> {
         // A second time if the postmaster is a new one: by then it is known.
         for _ in 0..2 {
-            let stream = TcpStream::connect(&writer.address).await?;
+            let stream = TcpStream::connect(&instance.address).await?;
             let listener = Listener::at(stream.peer_addr()?)?.ok_or(io::ErrorKind::ConnectionReset)?;
-            if self.is_known(writer, listener) {
+            if self.is_known(instance, listener) {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
-            self.get_to_know(writer, listener)?;
+            self.get_to_know(instance, listener)?;
         }
         Err(io::Error::other("its postmasters come and go"))
     }
 
-    fn is_known(&self, writer: &Writer, listener: Listener) -> bool {
-        matches!(&self.seen().writer, Some((known, its)) if known == writer && *its == listener)
+    /// Whether an instance takes no writes. One that was named the writer is a reader until it is promoted.
+    pub(crate) fn is_reader(&self, instance: &Instance) -> bool {
+        self.instances
+            .join(&instance.name)
+            .join("data")
+            .join(READER_FILE)
+            .exists()
     }
 
-    fn get_to_know(&self, writer: &Writer, listener: Listener) -> io::Result<()> {
-        let data = self.instances.join(&writer.name).join("data");
+    /// The instances that have got clients.
+    pub(crate) fn known(&self) -> Vec<Instance> {
+        self.seen().postmasters.keys().cloned().collect()
+    }
+
+    fn is_known(&self, instance: &Instance, listener: Listener) -> bool {
+        self.seen().postmasters.get(instance) == Some(&listener)
+    }
+
+    fn get_to_know(&self, instance: &Instance, listener: Listener) -> io::Result<()> {
+        let data = self.instances.join(&instance.name).join("data");
         let checked = check(&data, listener);
         let mut seen = self.seen();
         match &checked {
-            Ok(()) => seen.writer = Some((writer.clone(), listener)),
+            Ok(()) => drop(seen.postmasters.insert(instance.clone(), listener)),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied && seen.stranger != Some(listener) => {
                 seen.stranger = Some(listener);
-                tracing::warn!(writer = %writer.name, address = %writer.address, %error, "proxy.stranger: no client goes there");
+                tracing::warn!(instance = %instance.name, address = %instance.address, %error, "proxy.stranger: no client goes there");
             }
             Err(_) => {}
         }
@@ -92,11 +108,11 @@ fn check(data: &Path, listener: Listener) -> io::Result<()> {
     let lines: Vec<&str> = text.lines().collect();
     let pid = lines.first().and_then(|pid| pid.trim().parse().ok());
     if !pid.is_some_and(|pid| listener.is_held_by(pid)) {
-        let text = "another process than the writer's PostgreSQL has its port";
+        let text = "another process than the instance's PostgreSQL has its port";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     match lines.get(STATUS_LINE - 1) {
         Some(status) if status.trim_end() == READY => Ok(()),
-        _ => Err(io::Error::new(io::ErrorKind::WouldBlock, "the writer is starting")),
+        _ => Err(io::Error::new(io::ErrorKind::WouldBlock, "the instance is starting")),
     }
 }

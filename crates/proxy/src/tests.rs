@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use control_plane::message::Writer;
+use control_plane::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -24,8 +24,8 @@ fn startup() -> Vec<u8> {
     message
 }
 
-fn writer(name: &str, listener: &TcpListener) -> Option<Writer> {
-    Some(Writer {
+fn writer(name: &str, listener: &TcpListener) -> Option<Instance> {
+    Some(Instance {
         name: name.to_owned(),
         address: listener.local_addr().expect("it listens").to_string(),
     })
@@ -68,13 +68,15 @@ impl Drop for Instances {
 
 impl Instances {
     /// An endpoint that holds clients for so many milliseconds while there is no writer.
-    fn endpoint(&self, writer: watch::Receiver<Option<Writer>>, hold_ms: u64) -> Arc<Endpoint> {
+    fn endpoint(&self, writer: watch::Receiver<Option<Instance>>, hold_ms: u64) -> Arc<Endpoint> {
         Arc::new(Endpoint {
             writer,
+            spread: None,
             postmasters: Postmasters::new(self.0.clone()),
             handovers: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
+            line: Default::default(),
         })
     }
 }
@@ -239,10 +241,11 @@ async fn the_last_known_writer_stands_without_the_control_process() {
         instances: instances.0.clone(),
         connections_max: 1,
         hold_ms_max: 10_000,
+        readers_fall_back: true,
         writer_file: Some(file),
         handover_socket: None,
     };
-    let running = tokio::spawn(super::run(config, None, stopping));
+    let running = tokio::spawn(super::run(config, watch::channel(Vec::new()).1, None, stopping));
     let connect = async || loop {
         if let Ok(client) = TcpStream::connect(&address).await {
             return client;

@@ -1,4 +1,4 @@
-//! The client's side of PostgreSQL's physical replication protocol, without I/O.
+//! PostgreSQL's physical replication protocol, without I/O: the client's side towards a writer, the [`sender`]'s towards a reader.
 //!
 //! [`Client`] takes the bytes that a walsender sends and yields [`Event`]s; the functions of [`request`] are what is sent
 //! back. Only what a synchronous receiver needs: log in without a password over a unix socket, make a slot,
@@ -10,6 +10,7 @@
 
 mod client;
 pub mod request;
+pub mod sender;
 
 pub use client::{Client, Event, MESSAGE_BYTES_MAX, ProtocolError};
 

@@ -3,10 +3,10 @@
 use units::Lsn;
 
 /// Microseconds from 1970 to 2000, where PostgreSQL's clock begins.
-const EPOCH_DIFFERENCE_US: i64 = 946_684_800_000_000;
+pub(crate) const EPOCH_DIFFERENCE_US: i64 = 946_684_800_000_000;
 const PROTOCOL_VERSION: u32 = 3 << 16;
 
-fn message(kind: u8, body: &[u8]) -> Vec<u8> {
+pub(crate) fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut message = vec![kind];
     message.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
     message.extend_from_slice(body);
@@ -47,13 +47,20 @@ pub fn start_replication(slot: &str, start: Lsn, timeline: u32) -> Vec<u8> {
     ))
 }
 
-/// Reports that everything up to `durable` is. `now_us`: microseconds since 1970.
-pub fn status_update(durable: Lsn, now_us: i64) -> Vec<u8> {
+/// Reports that everything up to `durable` is, and that readers show it up to `applied`. `now_us`: microseconds since 1970.
+pub fn status_update(durable: Lsn, applied: Lsn, now_us: i64) -> Vec<u8> {
     let mut body = vec![b'r'];
-    for lsn in [durable; 3] {
+    for lsn in [durable, durable, applied] {
         body.extend_from_slice(&lsn.raw().to_be_bytes());
     }
     body.extend_from_slice(&(now_us - EPOCH_DIFFERENCE_US).to_be_bytes());
     body.push(0);
     message(b'd', &body)
+}
+
+/// Hot-standby feedback: the server keeps the rows that this transaction (its epoch in the upper half) may see, or none any more.
+pub fn feedback(oldest: Option<u64>, now_us: i64) -> Vec<u8> {
+    let transaction_and_epoch = oldest.unwrap_or(0).rotate_left(32).to_be_bytes();
+    let time = (now_us - EPOCH_DIFFERENCE_US).to_be_bytes();
+    message(b'd', &[&b"h"[..], &time, &transaction_and_epoch, &[0; 8]].concat())
 }

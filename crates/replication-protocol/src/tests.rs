@@ -76,7 +76,7 @@ fn a_servers_error_is_told_with_its_code() {
 #[test]
 fn requests_are_what_the_manual_says() {
     assert_eq!(request::query("X"), b"Q\0\0\0\x06X\0");
-    let update = request::status_update(Lsn::from_raw(0x0102), 946_684_800_000_007);
+    let update = request::status_update(Lsn::from_raw(0x0102), Lsn::from_raw(0x0102), 946_684_800_000_007);
     assert_eq!(update[..6], *b"d\0\0\0\x26r");
     assert_eq!(update[6..14], [0, 0, 0, 0, 0, 0, 1, 2]);
     assert_eq!(update[30..], [0, 0, 0, 0, 0, 0, 0, 7, 0]);

@@ -63,7 +63,7 @@ impl Connection {
 
     fn report(&mut self, durable: Lsn) {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is past 1970");
-        self.send(&request::status_update(durable, since.as_micros() as i64));
+        self.send(&request::status_update(durable, durable, since.as_micros() as i64));
     }
 
     /// Streams until the log reaches `end`. The WAL must be contiguous from `at` on.

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use units::{Lsn, Page, PageKey, RelationKey};
 use wal::{LONG_HEADER_BYTES, Marks, PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_end, record_start};
 
-use crate::ControlFile;
 use crate::control_file::CONTROL_FILE;
 use crate::tablespaces::{self, folder};
-use crate::{origins, status_files};
+use crate::{ControlFile, origins, status_files};
 
 /// What `PG_VERSION` says.
 const VERSION: &[u8] = b"15\n";
@@ -67,9 +66,9 @@ pub struct SkeletonInputs {
     pub time: i64,
 }
 
-/// The record that the skeleton's log ends with. It has to be shipped before PostgreSQL starts.
+/// The record that the skeleton's log ends with. A writer's is its checkpoint, and is shipped before PostgreSQL starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CheckpointRecord {
+pub struct LastRecord {
     /// Where it begins.
     pub start: Lsn,
     /// Its LSN.
@@ -103,7 +102,7 @@ pub struct Skeleton {
     /// The log.
     pub wal: Vec<WalPiece>,
     /// Its last record.
-    pub checkpoint: CheckpointRecord,
+    pub last: LastRecord,
 }
 
 /// Why no skeleton can be made.
@@ -117,6 +116,9 @@ pub enum BuildError {
         /// How many bytes there are.
         found: usize,
     },
+    /// What a standby is to replay first is no log, or does not fit below its starting point.
+    #[error("the records before the starting point at {0} cannot be laid out")]
+    Preamble(Lsn),
 }
 
 /// Path of the WAL file that holds `start`: `XLogFileName` in `access/xlog_internal.h`.
@@ -131,8 +133,17 @@ impl Skeleton {
     pub fn build(inputs: SkeletonInputs) -> Result<Skeleton, BuildError> {
         let marks = &inputs.marks;
         let file_bytes = inputs.control.wal_file_bytes();
-        let checkpoint = checkpoint(marks, file_bytes, inputs.time);
+        let checkpoint = shutdown_checkpoint(marks, file_bytes, inputs.time);
         let state = marks.shutdown_checkpoint(checkpoint.start, inputs.time);
+        let control = inputs
+            .control
+            .shut_down_at(checkpoint.start, &state, &marks.parameters, inputs.time);
+        let wal = wal_pieces(&inputs, &checkpoint)?;
+        Ok(Skeleton::around(&inputs, control, wal, checkpoint))
+    }
+
+    /// The files that are the same for a writer and a standby, around its control file and log.
+    pub(crate) fn around(inputs: &SkeletonInputs, control: Vec<u8>, wal: Vec<WalPiece>, last: LastRecord) -> Skeleton {
         let mut directories: Vec<String> = DIRECTORIES.iter().map(|name| (*name).to_owned()).collect();
         let mut files = vec![("PG_VERSION".to_owned(), VERSION.to_vec())];
         directories.extend(
@@ -175,38 +186,33 @@ impl Skeleton {
             files.push((tablespaces::file(*relation), content));
         }
         files.extend(status_files::files(&inputs.status_pages));
-        let control = inputs
-            .control
-            .shut_down_at(checkpoint.start, &state, &marks.parameters, inputs.time);
         // Last: a directory without it is no data directory yet.
         files.push((CONTROL_FILE.to_owned(), control));
-        let wal = wal_pieces(&inputs, &checkpoint)?;
-        Ok(Skeleton {
+        Skeleton {
             directories,
             files,
             unlogged: unlogged.into_iter().map(tablespaces::file).collect(),
             wal,
-            checkpoint,
-        })
+            last,
+        }
     }
 }
 
 /// The shutdown-checkpoint record right behind the end of the log.
-fn checkpoint(marks: &Marks, file_bytes: u64, time: i64) -> CheckpointRecord {
+pub fn shutdown_checkpoint(marks: &Marks, file_bytes: u64, time: i64) -> LastRecord {
     let start = record_start(marks.end, file_bytes);
     let bytes = marks
         .shutdown_checkpoint(start, time)
         .shutdown_record(marks.last_record);
-    CheckpointRecord {
+    LastRecord {
         start,
         end: record_end(start, bytes.len() as u64, file_bytes),
         bytes,
     }
 }
 
-/// The last page as it was, the checkpoint behind it, and the header of each file's first page, without which no reader of
-/// WAL takes a file for one.
-fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &CheckpointRecord) -> Result<Vec<WalPiece>, BuildError> {
+/// The last page as it was, and the checkpoint behind it.
+fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &LastRecord) -> Result<Vec<WalPiece>, BuildError> {
     let marks = &inputs.marks;
     let end = marks.end;
     if inputs.last_page.len() as u64 != end.raw() % WAL_PAGE_BYTES {
@@ -223,29 +229,44 @@ fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &CheckpointRecord) -> Result<
     appended.expect("the checkpoint begins where the log ends");
     let page_start = end.raw() - inputs.last_page.len() as u64;
     let bytes = [&inputs.last_page[..], &writer.into_bytes()].concat();
-    let mut pieces = Vec::new();
-    let first_file = page_start - page_start % file_bytes;
-    if first_file != page_start {
-        let header = PageHeader {
-            flags: page_flag::LONG_HEADER | page_flag::IMAGES_REMOVABLE,
-            timeline,
-            address: Lsn::from_raw(first_file),
-            remaining_bytes: 0,
-        };
-        let mut header = header.encode().to_vec();
-        header.extend_from_slice(&system.to_le_bytes());
+    Ok(cut_into_files(inputs, page_start, &bytes))
+}
+
+/// The header of a page on which no earlier record goes on.
+pub(crate) fn page_header(inputs: &SkeletonInputs, page_start: u64) -> Vec<u8> {
+    let file_bytes = inputs.control.wal_file_bytes();
+    let is_long = page_start.is_multiple_of(file_bytes);
+    let header = PageHeader {
+        flags: page_flag::IMAGES_REMOVABLE | if is_long { page_flag::LONG_HEADER } else { 0 },
+        timeline: inputs.marks.state.timeline,
+        address: Lsn::from_raw(page_start),
+        remaining_bytes: 0,
+    };
+    let mut header = header.encode().to_vec();
+    if is_long {
+        header.extend_from_slice(&inputs.control.system_identifier().to_le_bytes());
         header.extend_from_slice(&(file_bytes as u32).to_le_bytes());
         header.extend_from_slice(&(WAL_PAGE_BYTES as u32).to_le_bytes());
         assert_eq!(header.len() as u64, LONG_HEADER_BYTES);
+    }
+    header
+}
+
+/// Log that begins with a page, and the header of its file's first page, without which PostgreSQL takes no file for WAL.
+pub(crate) fn cut_into_files(inputs: &SkeletonInputs, page_start: u64, bytes: &[u8]) -> Vec<WalPiece> {
+    let (timeline, file_bytes) = (inputs.marks.state.timeline, inputs.control.wal_file_bytes());
+    let mut pieces = Vec::new();
+    let first_file = page_start - page_start % file_bytes;
+    if first_file != page_start {
         pieces.push(WalPiece {
             path: wal_file(timeline, Lsn::from_raw(first_file), file_bytes),
             file_bytes,
             offset: 0,
-            bytes: header,
+            bytes: page_header(inputs, first_file),
         });
     }
     let mut at = page_start;
-    let mut rest = &bytes[..];
+    let mut rest = bytes;
     while !rest.is_empty() {
         let room = file_bytes - at % file_bytes;
         let (here, later) = rest.split_at(rest.len().min(room as usize));
@@ -258,7 +279,7 @@ fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &CheckpointRecord) -> Result<
         at += here.len() as u64;
         rest = later;
     }
-    Ok(pieces)
+    pieces
 }
 
 #[cfg(test)]
@@ -384,8 +405,8 @@ mod tests {
             let mut decoder = StreamDecoder::new(end, Some(previous), WAL_FILE_BYTES);
             decoder.push(end, &bytes[last_page.len()..]).expect("it begins here");
             let record = decoder.next_record().expect("sound log").expect("a whole record");
-            prop_assert_eq!(&record.bytes[..], &skeleton.checkpoint.bytes[..]);
-            prop_assert_eq!((record.start, record.end), (skeleton.checkpoint.start, skeleton.checkpoint.end));
+            prop_assert_eq!(&record.bytes[..], &skeleton.last.bytes[..]);
+            prop_assert_eq!((record.start, record.end), (skeleton.last.start, skeleton.last.end));
             let (_, control) = skeleton.files.last().expect("files");
             let control = ControlFile::parse(control).expect("a control file");
             prop_assert_eq!((control.checkpoint_start(), control.checkpoint().redo), (record.start, record.start));

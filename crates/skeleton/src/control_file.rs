@@ -13,6 +13,10 @@ pub const FILE_BYTES: usize = 8192;
 const VERSION: u32 = 1300;
 /// `DB_SHUTDOWNED`.
 const SHUT_DOWN: u32 = 1;
+/// `DB_SHUTDOWNED_IN_RECOVERY`.
+const SHUT_DOWN_IN_RECOVERY: u32 = 2;
+/// `DB_IN_PRODUCTION`.
+const IN_PRODUCTION: u32 = 6;
 
 const SYSTEM_IDENTIFIER_AT: usize = 0;
 const VERSION_AT: usize = 8;
@@ -127,6 +131,11 @@ impl ControlFile {
         self.u32(STATE_AT) == SHUT_DOWN
     }
 
+    /// Whether its server takes writes.
+    pub fn is_in_production(&self) -> bool {
+        self.u32(STATE_AT) == IN_PRODUCTION
+    }
+
     /// Where the last checkpoint record begins.
     pub fn checkpoint_start(&self) -> Lsn {
         Lsn::from_raw(self.u64(CHECKPOINT_AT))
@@ -146,9 +155,17 @@ impl ControlFile {
     pub fn with_unlogged_lsn(&self, lsn: Lsn) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         bytes[UNLOGGED_LSN_AT..UNLOGGED_LSN_AT + 8].copy_from_slice(&lsn.raw().to_le_bytes());
-        let checksum = crc32c::crc32c(&bytes[..CRC_AT]);
-        bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&checksum.to_le_bytes());
-        bytes
+        sealed(bytes)
+    }
+
+    /// The file of a standby that begins at this checkpoint, and takes clients once it has replayed the log up to `consistent`.
+    pub fn standby_at(&self, checkpoint: &Checkpoint, parameters: &Parameters, consistent: Lsn) -> Vec<u8> {
+        let mut bytes = self.shut_down_at(checkpoint.redo, checkpoint, parameters, checkpoint.time);
+        let mut put = |at: usize, value: &[u8]| bytes[at..at + value.len()].copy_from_slice(value);
+        put(STATE_AT, &SHUT_DOWN_IN_RECOVERY.to_le_bytes());
+        put(RECOVERY_AT.start, &consistent.raw().to_le_bytes());
+        put(RECOVERY_AT.start + 8, &checkpoint.timeline.to_le_bytes());
+        sealed(bytes)
     }
 
     /// Bytes of a WAL file.
@@ -194,10 +211,15 @@ impl ControlFile {
         for (index, number) in numbers.iter().enumerate() {
             put(PARAMETERS_AT + 4 * index, &number.to_le_bytes());
         }
-        let checksum = crc32c::crc32c(&bytes[..CRC_AT]);
-        bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&checksum.to_le_bytes());
-        bytes
+        sealed(bytes)
     }
+}
+
+/// With the checksum of what it says now.
+fn sealed(mut bytes: Vec<u8>) -> Vec<u8> {
+    let checksum = crc32c::crc32c(&bytes[..CRC_AT]);
+    bytes[CRC_AT..CRC_AT + 4].copy_from_slice(&checksum.to_le_bytes());
+    bytes
 }
 
 #[cfg(test)]

@@ -45,6 +45,7 @@ const OWN_FILES: &[&str] = &[
     "postgresql.auto.conf.tmp",
     "postmaster.pid",
     "recovery.signal",
+    "promote",
     "standby.signal",
     "tablespace_map",
     "tablespace_map.old",

@@ -13,8 +13,9 @@ pub mod control_file;
 pub mod fate;
 pub mod import;
 mod origins;
+mod standby;
 pub mod status_files;
 pub mod tablespaces;
 
-pub use build::{CheckpointRecord, Skeleton, SkeletonInputs, WalPiece, wal_file};
+pub use build::{LastRecord, Skeleton, SkeletonInputs, WalPiece, shutdown_checkpoint, wal_file};
 pub use control_file::{ControlFile, ControlFileError};

@@ -183,7 +183,7 @@ fn check(case: &Case) {
     let (inputs, relation_files) = inputs(end, recovered.data(), time as i64);
     assert!(!inputs.init_forks.is_empty(), "there are unlogged relations");
     let skeleton = Skeleton::build(inputs).expect("a skeleton");
-    assert_eq!(skeleton.checkpoint.bytes.len() as u64, CHECKPOINT_RECORD_BYTES);
+    assert_eq!(skeleton.last.bytes.len() as u64, CHECKPOINT_RECORD_BYTES);
     let data = scratch.path("skeleton");
     let server = write(&skeleton, &relation_files, recovered.data(), data, case.settings);
     let log = server.start();
@@ -223,7 +223,7 @@ fn check_log(server: &Server, skeleton: &Skeleton, log_ends: Lsn) {
     let wal = server.data().join("pg_wal");
     let wal = wal.to_str().expect("ASCII");
     let page = Lsn::from_raw(log_ends.raw() - log_ends.raw() % WAL_PAGE_BYTES);
-    for from in [page, skeleton.checkpoint.start] {
+    for from in [page, skeleton.last.start] {
         let list = run(command("pg_waldump").args(["-p", wal, "-n", "400", "-s", &from.to_string()]));
         let after = list.split_once("CHECKPOINT_SHUTDOWN").map(|(_, after)| after);
         let after = after.unwrap_or_else(|| panic!("no checkpoint in the log from {from} on:\n{list}"));
@@ -232,7 +232,7 @@ fn check_log(server: &Server, skeleton: &Skeleton, log_ends: Lsn) {
             "nothing was written behind the checkpoint:\n{list}"
         );
         assert!(
-            after.contains(&format!("prev {}", printed(skeleton.checkpoint.start))),
+            after.contains(&format!("prev {}", printed(skeleton.last.start))),
             "{after}"
         );
     }

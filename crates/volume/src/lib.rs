@@ -16,6 +16,7 @@ mod flush;
 pub mod growth;
 pub mod heat;
 pub mod holder;
+pub mod holds;
 pub mod membership;
 mod opened;
 mod opening;

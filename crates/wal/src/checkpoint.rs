@@ -9,6 +9,7 @@ use crate::{Kind, RecordError, resource_manager};
 /// Bytes of a checkpoint record's main data: `sizeof(CheckPoint)`.
 pub const CHECKPOINT_BYTES: usize = 88;
 const CHECKPOINT_SHUTDOWN: u8 = 0x00;
+const CHECKPOINT_ONLINE: u8 = 0x10;
 
 /// `CheckPoint` in `catalog/pg_control.h`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -100,6 +101,11 @@ impl Checkpoint {
         encode_record(resource_manager::XLOG, CHECKPOINT_SHUTDOWN, 0, previous, &self.encode())
     }
 
+    /// The record of a running server with this checkpoint, as the first of a log.
+    pub fn online_record(&self) -> Vec<u8> {
+        encode_record(resource_manager::XLOG, CHECKPOINT_ONLINE, 0, Lsn::ZERO, &self.encode())
+    }
+
     pub(crate) fn of(kind: Kind, data: &[u8]) -> Result<Checkpoint, RecordError> {
         let short = RecordError::Short {
             kind,
@@ -131,6 +137,17 @@ pub struct Parameters {
 }
 
 impl Parameters {
+    /// The settings that a standby needs at least as high, by their names (`CheckRequiredParameterValues`).
+    pub fn required(&self) -> [(&'static str, u32); 5] {
+        [
+            ("max_connections", self.connections_max),
+            ("max_worker_processes", self.worker_processes_max),
+            ("max_wal_senders", self.wal_senders_max),
+            ("max_prepared_transactions", self.prepared_transactions_max),
+            ("max_locks_per_transaction", self.locks_per_transaction_max),
+        ]
+    }
+
     pub(crate) fn of(kind: Kind, data: &[u8]) -> Result<Parameters, RecordError> {
         let mut fields = Fields::new(kind, data);
         let mut next = || fields.u32("parameters");

@@ -144,16 +144,21 @@ pub fn encode_record(resource_manager: u8, info: u8, transaction: u32, previous:
     record
 }
 
+/// Makes a record follow the one that begins at `previous`. Panics if it is shorter than a record's header.
+pub fn link_record(record: &mut [u8], previous: Lsn) {
+    record[8..16].copy_from_slice(&previous.raw().to_le_bytes());
+    let checksum = record_checksum(record);
+    record[20..24].copy_from_slice(&checksum.to_le_bytes());
+}
+
 /// Fills in the header in front of a record's parts.
 pub(crate) fn write_header(record: &mut [u8], resource_manager: u8, info: u8, transaction: u32, previous: Lsn) {
     let total_bytes = u32::try_from(record.len()).expect("a record is shorter than a gigabyte");
     record[0..4].copy_from_slice(&total_bytes.to_le_bytes());
     record[4..8].copy_from_slice(&transaction.to_le_bytes());
-    record[8..16].copy_from_slice(&previous.raw().to_le_bytes());
     record[16] = info;
     record[17] = resource_manager;
-    let checksum = record_checksum(record);
-    record[20..24].copy_from_slice(&checksum.to_le_bytes());
+    link_record(record, previous);
 }
 
 #[cfg(test)]

@@ -20,6 +20,8 @@ mod page_image;
 mod position;
 mod record;
 pub mod resource_manager;
+mod running;
+mod side_effect;
 mod state_change;
 mod status_page;
 mod stream;
@@ -30,18 +32,20 @@ mod transaction;
 
 pub use checkpoint::{CHECKPOINT_BYTES, Checkpoint, Parameters};
 pub use kind::{Kind, RecordError, kinds};
-pub use layout::{LayoutError, PageWriter, encode_record};
+pub use layout::{LayoutError, PageWriter, encode_record, link_record};
 pub use marks::{DecodeMarksError, Marks};
 pub use multixact::{MultixactCreation, MultixactMember};
 pub use page_image::encode_page_image;
 pub use position::{
     LONG_HEADER_BYTES, PageHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, WAL_PAGE_MAGIC, is_wal_file_size, page_flag,
-    record_end, record_start,
+    record_end, record_start, start_before,
 };
 pub use record::{
     BlockImage, BlockReference, Blocks, Compression, DecodeError, DecodedRecord, RECORD_HEADER_BYTES, RecordHeader,
     record_checksum,
 };
+pub use running::RunningTransactions;
+pub use side_effect::SideEffect;
 pub use state_change::{StateChange, state_changes};
 pub use status_page::{
     COMMIT_TIMESTAMPS_PER_PAGE, FIRST_MULTIXACT, MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE,

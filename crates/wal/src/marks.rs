@@ -16,8 +16,8 @@ use crate::transaction::assigned;
 use crate::{DecodedRecord, MultixactCreation, Prepare, RecordError, TransactionEnd, resource_manager};
 
 /// `FirstNormalTransactionId`; those below have no status of their own.
-const FIRST_TRANSACTION: u32 = 3;
-const RUNNING_TRANSACTIONS: u8 = 0x10;
+pub(crate) const FIRST_TRANSACTION: u32 = 3;
+pub(crate) const RUNNING_TRANSACTIONS: u8 = 0x10;
 /// The first byte of encoded marks.
 const VERSION: u8 = 1;
 

@@ -106,6 +106,19 @@ impl PageHeader {
     }
 }
 
+/// Where a record of so many bytes has to begin to end at `end`; `None` if the log before that has no room for it.
+pub fn start_before(end: Lsn, record_bytes: u64, wal_file_bytes: u64) -> Option<Lsn> {
+    let (mut end, mut left) = (end.raw(), record_bytes.next_multiple_of(8));
+    loop {
+        let page = end.checked_sub(1)? / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
+        let room = (end - page).saturating_sub(header_bytes(Lsn::from_raw(page), wal_file_bytes));
+        if left <= room {
+            return Some(Lsn::from_raw(end - left));
+        }
+        (end, left) = (page, left - room);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -126,6 +139,23 @@ mod tests {
         check(FILE + 8192 - 24, 25, FILE + 8192 + 24 + 8);
         check(2 * FILE - 8, 9, 2 * FILE + 40 + 8);
         check(FILE + 40, 8192 - 40 + 8192 - 24 + 1, FILE + 2 * 8192 + 24 + 8);
+    }
+
+    #[test]
+    fn the_start_of_a_record_is_found_from_its_end() {
+        const FILE_BYTES: u64 = 1 << 20;
+        for start in (FILE_BYTES - WAL_PAGE_BYTES + SHORT_HEADER_BYTES..FILE_BYTES)
+            .step_by(8)
+            .map(Lsn::from_raw)
+        {
+            for bytes in [24, 114, 8168, 20_001] {
+                assert_eq!(
+                    start_before(record_end(start, bytes, FILE_BYTES), bytes, FILE_BYTES),
+                    Some(start)
+                );
+            }
+        }
+        assert_eq!(start_before(Lsn::from_raw(64), 32, FILE_BYTES), None);
     }
 
     #[test]

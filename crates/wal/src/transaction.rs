@@ -10,7 +10,7 @@ const PREPARE: u8 = 0x10;
 const ABORT: u8 = 0x20;
 const COMMIT_PREPARED: u8 = 0x30;
 const ABORT_PREPARED: u8 = 0x40;
-const ASSIGNMENT: u8 = 0x50;
+pub(crate) const ASSIGNMENT: u8 = 0x50;
 const OPERATION_MASK: u8 = 0x70;
 /// `XLOG_XACT_HAS_INFO`.
 const HAS_INFO: u8 = 0x80;
@@ -176,7 +176,7 @@ impl<'a> Prepare<'a> {
     }
 
     /// The relations whose files are dropped at its end: on commit those it dropped, on abort those it made.
-    pub fn relations(&self) -> impl Iterator<Item = RelationKey> + 'a {
+    pub fn relations(&self) -> impl Iterator<Item = RelationKey> + use<'a> {
         relations(self.dropped).chain(relations(self.made))
     }
 

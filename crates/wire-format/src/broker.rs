@@ -18,13 +18,15 @@
 //!
 //! The payload that answers [`BrokerQuestion::ListForks`] is an array of [`ForkSize`]: tablespace, database, relation and
 //! fork, each 4 bytes, then the 4 bytes of its blocks. The one that answers [`BrokerQuestion::ReadPage`] is a [`PagesHead`] and
-//! that many pages.
+//! that many pages. [`Directive::Stall`] has its three numbers at 8..20.
 
 use units::{ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey};
 
+use crate::feed::{Directive, Drain};
+
 /// Version of these messages, sent as the first four bytes by both sides, followed by the backend's pid as `u32` (the
 /// instance process answers with its own). The library and the instance process come from one build.
-pub const BROKER_VERSION: u32 = 3;
+pub const BROKER_VERSION: u32 = 4;
 /// Bytes of an encoded [`BrokerRequest`].
 pub const REQUEST_BYTES: usize = 48;
 /// Bytes of an encoded [`AnswerHeader`].
@@ -44,6 +46,20 @@ pub const FORKS_LISTED_MAX: usize = PAGE_BYTES / FORK_SIZE_BYTES;
 /// The folder in the data directory where the instance process and the library note the locations that users named for
 /// tablespaces: a file for each, named by its OID.
 pub const TABLESPACE_LOCATIONS: &str = "borealis_tablespaces";
+
+/// A file that is in a data directory for as long as its server takes no writes. It names the memory of the writer's page cache
+/// until the instance process promotes the server, and then the LSN at which the server's own log is to begin.
+pub const READER_FILE: &str = "borealis_reader";
+/// Follows that LSN if the server is to go on with that memory.
+pub const WITH_CACHE: &str = " with cache";
+
+/// How the user's name begins when the instance process logs in to have the library take this step.
+pub const fn drain_login(step: Drain) -> &'static str {
+    match step {
+        Drain::Finish => "borealis_drain_finish",
+        Drain::Hold => "borealis_drain_hold",
+    }
+}
 
 /// What a backend asks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,6 +103,10 @@ pub enum BrokerQuestion {
         /// Those that come after this one. No fork has nothing but zeros in its key.
         after: ForkKey,
     },
+    /// Who takes part in the cluster. Answer: JSON.
+    Topology,
+    /// The writer's instance is to pass this on to the readers.
+    Direct(Directive),
 }
 
 /// A fork and how many blocks it has.
@@ -224,6 +244,9 @@ const READ_PAGE: u8 = 1;
 const FORK_BLOCKS: u8 = 2;
 const LIST_FORKS: u8 = 3;
 const READ_AHEAD: u8 = 4;
+const TOPOLOGY: u8 = 5;
+const RELOAD: u8 = 6;
+const STALL: u8 = 7;
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
@@ -233,7 +256,28 @@ impl BrokerRequest {
     /// Its bytes.
     pub fn encode(&self) -> [u8; REQUEST_BYTES] {
         let mut bytes = [0; REQUEST_BYTES];
+        let numbers = |kind, [tablespace, database, relation]: [u32; 3]| {
+            (
+                kind,
+                RelationKey {
+                    tablespace,
+                    database,
+                    relation,
+                }
+                .fork(0),
+                0,
+                0,
+                Lsn::ZERO,
+            )
+        };
         let (kind, fork, count, block, needed) = match self.question {
+            BrokerQuestion::Topology => numbers(TOPOLOGY, [0; 3]),
+            BrokerQuestion::Direct(Directive::Reload) => numbers(RELOAD, [0; 3]),
+            BrokerQuestion::Direct(Directive::Stall {
+                session,
+                percent,
+                seconds,
+            }) => numbers(STALL, [session, percent, seconds]),
             BrokerQuestion::ReadPage {
                 key,
                 needed,
@@ -299,6 +343,13 @@ impl BrokerRequest {
                     after: fork,
                 }
             }
+            TOPOLOGY => BrokerQuestion::Topology,
+            RELOAD => BrokerQuestion::Direct(Directive::Reload),
+            STALL => BrokerQuestion::Direct(Directive::Stall {
+                session: u32_at(bytes, 8),
+                percent: u32_at(bytes, 12),
+                seconds: u32_at(bytes, 16),
+            }),
             kind => return Err(BrokerError::UnknownKind(kind)),
         };
         Ok(BrokerRequest {

@@ -128,6 +128,17 @@ impl<T: Element> Element for Vec<T> {
     }
 }
 
+impl<A: Element, B: Element> Element for (A, B) {
+    fn write(&self, out: &mut Writer) {
+        self.0.write(out);
+        self.1.write(out);
+    }
+
+    fn read(input: &mut Reader, of: &'static str) -> Result<Self, CodecError> {
+        Ok((A::read(input, of)?, B::read(input, of)?))
+    }
+}
+
 impl<T: Element> Element for Option<T> {
     fn write(&self, out: &mut Writer) {
         out.bool(self.is_some());

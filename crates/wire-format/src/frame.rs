@@ -141,3 +141,14 @@ pub fn decode_hello_answer(frame: Frame) -> Result<HelloAnswer, CodecError> {
 pub fn decode_hello_proof(frame: Frame) -> Result<HelloProof, CodecError> {
     decode(frame, |input| HelloProof::read(input, "proof"))
 }
+
+/// A message of the [feed](crate::feed). None has an attachment.
+pub fn encode_fed(message: &impl Element) -> Bytes {
+    let [head, _] = encode(None, message);
+    head
+}
+
+/// The inverse of [`encode_fed`].
+pub fn decode_fed<T: Element>(frame: Frame) -> Result<T, CodecError> {
+    decode(frame, |input| T::read(input, "message of the feed"))
+}

@@ -16,7 +16,7 @@ pub const TAKEN: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it.
 pub const REFUSED: u8 = b'n';
 
-const GREETING: &str = "borealis-handover-1";
+const GREETING: &str = "borealis-handover-2";
 
 /// What a backend asks. The two counts tell the endpoint whether anything is still on its way: then the client stays where it
 /// is.
@@ -24,6 +24,8 @@ const GREETING: &str = "borealis-handover-1";
 pub struct Handover {
     /// The endpoint's own end of its connection to the backend.
     pub endpoint: SocketAddr,
+    /// The port of the backend's server. Connections to different servers may come from the same address.
+    pub server_port: u16,
     /// Bytes that the backend has sent on it.
     pub sent: u64,
     /// Bytes that the backend has received on it, and read.
@@ -39,10 +41,11 @@ impl fmt::Display for Handover {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Handover {
             endpoint,
+            server_port,
             sent,
             received,
         } = self;
-        writeln!(out, "{GREETING} {endpoint} {sent} {received}")
+        writeln!(out, "{GREETING} {endpoint} {server_port} {sent} {received}")
     }
 }
 
@@ -57,6 +60,7 @@ impl FromStr for Handover {
         let mut word = || words.next().ok_or(NotAHandover);
         let handover = Handover {
             endpoint: word()?.parse().map_err(|_| NotAHandover)?,
+            server_port: word()?.parse().map_err(|_| NotAHandover)?,
             sent: word()?.parse().map_err(|_| NotAHandover)?,
             received: word()?.parse().map_err(|_| NotAHandover)?,
         };
@@ -79,6 +83,7 @@ mod tests {
         ] {
             let handover = Handover {
                 endpoint: endpoint.parse().expect("an address"),
+                server_port: u16::MAX,
                 sent: u64::MAX,
                 received: u64::MAX,
             };

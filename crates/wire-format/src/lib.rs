@@ -12,6 +12,7 @@ pub mod broker;
 pub mod catalog;
 pub mod codec;
 mod element;
+pub mod feed;
 pub mod final_pages;
 pub mod frame;
 pub mod handover;

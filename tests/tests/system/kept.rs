@@ -76,7 +76,8 @@ fn unlogged_tables_and_sequences_outlive_every_orderly_stop_and_no_crash() -> Re
     check_unlogged(&cluster, 20_000, 2)?;
     ensure!(next_values(&cluster)? == [3, 3, 11, 3], "sequences skip values");
 
-    // Another instance takes over from one that was stopped.
+    // Another instance takes over from one that was stopped, also beside a reader.
+    cluster.borealis(&["reader", "add"])?;
     let epoch = cluster.epoch()?;
     cluster.borealis(&["stop", "writer"])?;
     cluster.borealis(&["failover"])?;
@@ -89,6 +90,7 @@ fn unlogged_tables_and_sequences_outlive_every_orderly_stop_and_no_crash() -> Re
     );
     check_unlogged(&cluster, 20_000, 3)?;
     ensure!(next_values(&cluster)? == [4, 4, 16, 4], "sequences skip values");
+    cluster.borealis(&["reader", "remove", "reader-1"])?;
 
     cluster.kill_writer()?;
     check_unlogged(&cluster, 0, 1)?;

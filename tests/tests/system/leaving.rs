@@ -123,7 +123,7 @@ fn clusters_of_earlier_builds_are_dumped_without_our_functions() -> Result<()> {
     let cluster = Cluster::up("dumped-later", &[])?;
     let named = |database: &str| -> Result<bool> {
         let dump = cluster.client("pg_dump", &["--schema-only", "-d", database])?;
-        Ok(dump.contains("borealis"))
+        Ok(dump.contains("borealis") || dump.contains("aurora"))
     };
     // As it was then, in templates, in a database that nobody may connect to, and where settings stand in the way.
     cluster.script(
@@ -131,7 +131,8 @@ fn clusters_of_earlier_builds_are_dumped_without_our_functions() -> Result<()> {
          UPDATE pg_database SET datallowconn = true WHERE datname = 'template0';",
     )?;
     for database in ["template0", "template1", "postgres", "strict", "closed"] {
-        let forget = "DELETE FROM pg_init_privs WHERE objoid = 'pg_catalog.borealis_evict_all()'::regprocedure";
+        let forget = "DELETE FROM pg_init_privs WHERE objoid = 'pg_catalog.borealis_evict_all()'::regprocedure;
+            DROP FUNCTION aurora_replica_status; ALTER DEFAULT PRIVILEGES GRANT EXECUTE ON FUNCTIONS TO pg_monitor";
         cluster.client("psql", &["-X", "-d", database, "-c", forget])?;
         ensure!(named(database)?, "this is what is to be mended");
     }
@@ -153,6 +154,7 @@ fn clusters_of_earlier_builds_are_dumped_without_our_functions() -> Result<()> {
     )?;
     for database in ["template0", "template1", "postgres", "strict", "closed", "later"] {
         ensure!(!named(database)?, "the dump of {database} names our functions");
+        cluster.client("psql", &["-X", "-d", database, "-c", "SELECT aurora_replica_status()"])?;
     }
     Ok(())
 }

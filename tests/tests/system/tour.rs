@@ -44,7 +44,7 @@ fn fits(shown: &str, said: &str) -> bool {
         let is_name = at
             .checked_sub(1)
             .is_some_and(|before| BEFORE_NAMES.contains(&shown[before]));
-        is_name || shown.get(at + 1) == Some(&"MiB")
+        is_name || matches!(shown.get(at + 1), Some(&"MiB" | &"ms,"))
     };
     shown.len() == said.len() && (0..shown.len()).all(|at| shown[at] == said[at] || is_free(at))
 }

@@ -25,6 +25,10 @@ const FAILING_AFTER: u32 = 3;
 /// A program that has a daemon's port for so long keeps it. The daemon itself gives it back when it dies.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
+/// So many times in a row a writer may lose its role young, as if an operator tried failovers. Beyond it, its pauses grow: each reign
+/// stays in the volume's descriptor.
+const DEMOTIONS_MAX: u32 = 20;
+
 /// What daemons are started with.
 pub(crate) struct Launcher {
     program: PathBuf,
@@ -84,6 +88,9 @@ pub(crate) struct Component {
     /// When this agent started or adopted it last, since the agent's own start.
     started: Duration,
     deaths_in_a_row: u32,
+    demotions_in_a_row: u32,
+    /// It is not started earlier, whatever the rule says.
+    rests_until: Duration,
     /// It could not be started because of that.
     port_taken_since: Option<Duration>,
     /// By this agent.
@@ -107,6 +114,8 @@ impl Component {
             rule: RestartRule::default(),
             started: Duration::ZERO,
             deaths_in_a_row: 0,
+            demotions_in_a_row: 0,
+            rests_until: Duration::ZERO,
             port_taken_since: None,
             starts: 0,
         }
@@ -150,7 +159,7 @@ impl Component {
     /// while another program listens on its port. An instance finds out by itself: its port is PostgreSQL's, and one that was killed
     /// keeps it for a moment.
     pub(crate) fn start_if_due(&mut self, layout: &Layout, cluster: &Cluster, launcher: &Launcher, now: Duration) {
-        if self.process.is_some() || self.stopped || !self.rule.may_start(now) {
+        if self.process.is_some() || self.stopped || now < self.rests_until || !self.rule.may_start(now) {
             return;
         }
         let adopted = Process::from_file(&layout.pid_file(&self.name), layout.directory());
@@ -196,6 +205,16 @@ impl Component {
     pub(crate) fn allow_start(&mut self) {
         self.rule = RestartRule::default();
         self.deaths_in_a_row = 0;
+    }
+
+    /// It was the writer, and returns as a reader after this rest.
+    pub(crate) fn demote(&mut self, now: Duration, rest: Duration) {
+        let is_young = now.saturating_sub(self.started) < SOUND_AFTER;
+        self.demotions_in_a_row = if is_young { self.demotions_in_a_row + 1 } else { 1 };
+        if self.demotions_in_a_row <= DEMOTIONS_MAX {
+            self.allow_start();
+        }
+        self.rests_until = now + rest;
     }
 
     fn start(&mut self, layout: &Layout, launcher: &Launcher) -> Result<()> {

@@ -1,8 +1,10 @@
 //! The agent: keeps every daemon of a host running. Its children outlive it; the agent that follows adopts them.
 
 mod component;
+pub mod failover;
 pub mod metrics;
 mod orders;
+mod readers;
 mod storage;
 
 use std::cell::RefCell;
@@ -33,6 +35,8 @@ use component::{Component, End, Launcher};
 /// How often the daemons are looked at. The death of its own children the agent hears at once.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
+/// How often the roles are compared with the name in the metadata store.
+const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
 pub const ORDERS_MAX: usize = 16;
 /// The longest order that is read.
@@ -104,8 +108,9 @@ impl Agent {
         }
     }
 
-    /// Starts what is dead and shall live.
-    fn look(&mut self) {
+    /// Starts what is dead and shall live. `true`: the writer has died, and a failover to a reader has begun.
+    fn look(&mut self) -> bool {
+        let (has_readers, mut begins_failover) = (self.cluster.readers().next().is_some(), false);
         let now = self.began.elapsed();
         let (mut retired, mut without_port) = (Vec::new(), false);
         for component in &mut self.components {
@@ -123,9 +128,14 @@ impl Agent {
                 .iter()
                 .find(|instance| instance.name == component.name);
             let is_retired = entry.is_some_and(|instance| instance.retired);
-            if ended == Some(End::Replaced) || (is_retired && !component.is_alive()) {
+            let is_writer = entry.is_some_and(|instance| !instance.retired && !instance.reader);
+            if is_writer && has_readers && ended == Some(End::Died) && !component.stopped && !self.going_down {
+                begins_failover = !std::mem::replace(&mut self.failing_over, true);
+            }
+            // Among readers a writer that was replaced returns as one of them.
+            if (ended == Some(End::Replaced) && !has_readers) || (is_retired && !component.is_alive()) {
                 retired.push(component.name.clone());
-            } else if !self.going_down {
+            } else if !(self.going_down || is_writer && self.failing_over) {
                 component.start_if_due(&self.layout, &self.cluster, &self.launcher, now);
                 without_port |= component.has_lost_its_port(now);
             }
@@ -142,6 +152,7 @@ impl Agent {
             }
             self.store();
         }
+        begins_failover
     }
 
     /// Gives other ports to daemons that cannot listen because another program does. They are started at the next look.
@@ -211,11 +222,12 @@ async fn serve(layout: &Layout) -> Result<()> {
         look_up(&agent.borrow(), scrape);
     });
     tokio::pin!(measured);
+    tokio::task::spawn_local(finish_failovers(agent.clone()));
     loop {
         tokio::select! {
             never = &mut measured => match never {},
-            _ = looks.tick() => agent.borrow_mut().look(),
-            _ = child.recv() => agent.borrow_mut().look(),
+            _ = looks.tick() => look(&agent),
+            _ = child.recv() => look(&agent),
             _ = hangup.recv() => {}
             // The daemons go on without their agent.
             _ = terminate.recv() => return Ok(()),
@@ -242,6 +254,22 @@ async fn serve(layout: &Layout) -> Result<()> {
             std::fs::remove_file(layout.pid_file("agent"))?;
             return Ok(());
         }
+    }
+}
+
+fn look(agent: &Rc<RefCell<Agent>>) {
+    if agent.borrow_mut().look() {
+        let agent = agent.clone();
+        tokio::task::spawn_local(async move { failover::after_death(&agent).await });
+    }
+}
+
+async fn finish_failovers(agent: Rc<RefCell<Agent>>) {
+    loop {
+        if agent.borrow().cluster.readers().next().is_some() {
+            failover::finish(&agent).await;
+        }
+        tokio::time::sleep(ROLES_PAUSE).await;
     }
 }
 

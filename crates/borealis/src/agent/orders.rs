@@ -5,15 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use control_plane::Client;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;
 
-use super::{Agent, storage};
+use super::{Agent, failover, readers, storage};
 use crate::asking::instance_status;
-use crate::layout::InstanceEntry;
-use crate::setup;
 use crate::surface::daemon::{Kind, Listed};
 use crate::surface::order::{Answer, Order, Verb};
 
@@ -22,8 +19,6 @@ const STOP_LIMIT: Duration = Duration::from_secs(5);
 const INSTANCE_STOP_LIMIT: Duration = Duration::from_secs(30);
 /// How long a killed process may take to be gone: one in the middle of a disk operation finishes it first.
 const KILL_LIMIT: Duration = Duration::from_secs(5);
-/// How long the control process may be away during a failover.
-const CONTROL_LIMIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 /// How long a daemon may take to stand still: one in the middle of a disk operation finishes it first.
 const PAUSE_LIMIT: Duration = Duration::from_secs(30);
@@ -42,7 +37,19 @@ pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
         Verb::Pause => pause(agent, name).await,
         Verb::AzFail => zone(agent, name, true),
         Verb::AzRestore => zone(agent, name, false),
-        Verb::Failover => failover(agent).await,
+        Verb::Failover => failover::by_order(agent, name).await,
+        Verb::ReaderAdd => readers::add(&mut agent.borrow_mut(), order.tier),
+        Verb::ReaderRemove => {
+            readers::require_removable(&agent.borrow(), name)?;
+            stop(agent, name).await?;
+            readers::remove(&mut agent.borrow_mut(), name)
+        }
+        Verb::EndpointAdd => readers::add_endpoint(
+            &mut agent.borrow_mut(),
+            name,
+            order.members.clone().context("it names no members")?,
+        ),
+        Verb::EndpointRemove => readers::remove_endpoint(&mut agent.borrow_mut(), name),
         Verb::StorageAdd => storage::add(agent, name),
         Verb::StorageRemove => storage::remove(agent, name).await,
         Verb::Down => down(agent).await,
@@ -230,58 +237,6 @@ fn zone(agent: &Shared, zone: &str, fail: bool) -> Result<Answer> {
     }
     let (names, what) = (names.join(" and "), if fail { "failed" } else { "restored" });
     Ok(Answer::Done(format!("zone {zone} is {what}: {names}")))
-}
-
-/// Names a new writer, which fences the old one when it opens the volume; the old one is killed, or, if it is paused, ends
-/// itself when it wakes.
-async fn failover(agent: &Shared) -> Result<Answer> {
-    if std::mem::replace(&mut agent.borrow_mut().failing_over, true) {
-        bail!("a failover is under way already\nhint:  `borealis status` shows it");
-    }
-    let outcome = fail_over(agent).await;
-    agent.borrow_mut().failing_over = false;
-    outcome
-}
-
-async fn fail_over(agent: &Shared) -> Result<Answer> {
-    let layout = agent.borrow().layout.clone();
-    let cluster = agent.borrow().cluster.clone();
-    let old = cluster.writer().or(cluster.instances.last());
-    let old = old.context("there is no instance")?.name.clone();
-    let entry = setup::configure_successor(&layout, &cluster, &old)?;
-    // Control first: an instance that finds another one named retires.
-    name_writer(&Client::new(&layout.control_socket()), &entry).await?;
-    let mut agent = agent.borrow_mut();
-    for instance in agent.cluster.instances.iter_mut() {
-        instance.retired |= instance.name == old;
-    }
-    agent.cluster.stopped.retain(|name| *name != old);
-    agent.cluster.instances.push(entry.clone());
-    agent.cluster.store(&layout)?;
-    let replaced = agent.components.iter().find(|component| component.name == old);
-    // One that is paused is left to end itself when it wakes: it is fenced.
-    if let Some(running) = replaced.and_then(|component| component.process().filter(|_| !component.paused)) {
-        running.signal_tree(Signal::KILL)?;
-    }
-    agent.add(Kind::Instance, &entry.name);
-    Ok(Answer::Done(format!("{} takes over from {old}", entry.name)))
-}
-
-/// Names the writer in the metadata store. Tries again while that restarts: what was asked for may have been done.
-async fn name_writer(control: &Client, entry: &InstanceEntry) -> Result<()> {
-    let address = format!("127.0.0.1:{}", entry.port);
-    let deadline = Instant::now() + CONTROL_LIMIT;
-    loop {
-        match control.set_writer(entry.name.clone(), address.clone()).await {
-            Ok(()) => return Ok(()),
-            Err(error) if deadline < Instant::now() => {
-                let hint = "hint:  `borealis start control` starts it, `borealis logs control` shows what is wrong";
-                bail!("without the control process no writer can be named: {error}\n{hint}");
-            }
-            Err(error) => tracing::warn!(%error, "writer.set"),
-        }
-        tokio::time::sleep(POLL).await;
-    }
 }
 
 async fn down(agent: &Shared) -> Result<Answer> {

@@ -59,7 +59,7 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
         agent.cluster.stopped.retain(|stopped| stopped != name);
         agent.cluster.store(&layout)?;
     }
-    setup::remove_storage(&layout, name)?;
+    setup::remove_daemon(&layout, "storage", name)?;
     control.forget_storage(name.to_owned()).await.context("forget it")?;
     Ok(Answer::Done(format!("{name} is no more")))
 }

@@ -34,7 +34,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
             println!("{text}");
         }
         Answer::Failed(what) => bail!("{what}"),
-        Answer::List(_) => bail!("an answer to another order"),
+        _ => bail!("an answer to another order"),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -57,7 +57,10 @@ fn without_agent(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
     }
     for kind in Kind::IN_ORDER_OF_STOPPING {
         let limit = if kind == Kind::Instance { INSTANCE_LIMIT } else { LIMIT };
-        let of_kind = left.iter().filter(|(name, _)| name.starts_with(&word(&kind)));
+        let is_reader = |name: &str| kind == Kind::Instance && name.starts_with("reader");
+        let of_kind = left
+            .iter()
+            .filter(|(name, _)| name.starts_with(&word(&kind)) || is_reader(name));
         end(&of_kind.map(|(_, process)| *process).collect::<Vec<_>>(), limit)?;
     }
     if super::up::living(layout)?.is_empty() {

@@ -1,9 +1,11 @@
 //! What a person asks for.
 
 pub mod down;
+pub mod endpoint;
 pub mod environment;
 pub mod log;
 pub mod psql;
+pub mod reader;
 pub mod retention;
 pub mod scrub;
 pub mod settings;
@@ -29,6 +31,11 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(90);
 
 /// Gives the agent an order.
 pub fn ask_agent(layout: &Layout, verb: Verb, name: &str) -> Result<Answer> {
+    give(layout, &Order::new(verb, name))
+}
+
+/// The same, with all that an order can have.
+fn give(layout: &Layout, order: &Order) -> Result<Answer> {
     let socket = layout.agent_socket();
     let mut stream = match UnixStream::connect(&socket) {
         Ok(stream) => stream,
@@ -40,11 +47,7 @@ pub fn ask_agent(layout: &Layout, verb: Verb, name: &str) -> Result<Answer> {
         Err(error) => return Err(error).with_context(|| format!("ask the agent on {}", socket.display())),
     };
     stream.set_read_timeout(Some(ANSWER_LIMIT))?;
-    let order = Order {
-        verb,
-        name: name.to_owned(),
-    };
-    let mut line = serde_json::to_vec(&order)?;
+    let mut line = serde_json::to_vec(order)?;
     line.push(b'\n');
     stream.write_all(&line)?;
     let mut answer = String::new();
@@ -63,20 +66,8 @@ pub fn order(layout: &Layout, verb: Verb, name: &str) -> Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         Answer::Failed(what) => bail!("{what}"),
-        Answer::List(_) => bail!("an answer to another order"),
+        _ => bail!("an answer to another order"),
     }
-}
-
-/// Fences the writer and starts a new one.
-pub fn failover(layout: &Layout, to: Option<&str>) -> Result<ExitCode> {
-    if let Some(name) = to {
-        let cluster = Cluster::load(layout)?;
-        let writer = cluster.writer().map_or("none", |writer| &writer.name);
-        bail!(
-            "{name} is no reader: the cluster has none, its writer is {writer}\nhint:  leave --to away, and a new writer is started"
-        );
-    }
-    order(layout, Verb::Failover, "")
 }
 
 /// Versions of this build and of what it reads.

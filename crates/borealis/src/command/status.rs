@@ -15,7 +15,7 @@ use wire_format::message::NodeStatus;
 
 use crate::asking::{ask_node, credentials, descriptor, instance_status};
 use crate::command::ask_agent;
-use crate::layout::{Cluster, Layout};
+use crate::layout::{Cluster, Layout, USUAL_TIER};
 use crate::surface::daemon::{Listed, State};
 use crate::surface::order::{Answer, Verb};
 use crate::surface::status::{Agent, Control, Endpoints, Instance, Proxy, Quorums, Scrub, Status, Storage, Volume};
@@ -81,6 +81,11 @@ impl Known<'_> {
         }
         let serving = self.cluster.instances.iter().filter(|instance| !instance.retired);
         let urls = serving.map(|instance| Ok((instance.name.clone(), self.layout.url(instance.port)?)));
+        let custom = self
+            .cluster
+            .endpoints
+            .iter()
+            .map(|endpoint| Ok((endpoint.name.clone(), self.layout.url(endpoint.port)?)));
         Ok(Status {
             volume: Volume {
                 id: descriptor.as_ref().map(|descriptor| descriptor.volume.to_string()),
@@ -93,7 +98,8 @@ impl Known<'_> {
             instances,
             endpoints: Endpoints {
                 cluster: self.layout.url(self.cluster.port)?,
-                reader: (),
+                reader: self.cluster.reader_port.map(|port| self.layout.url(port)).transpose()?,
+                custom: custom.collect::<Result<_>>()?,
                 instances: urls.collect::<Result<_>>()?,
             },
             control: Control {
@@ -125,10 +131,17 @@ impl Known<'_> {
             if is_writer {
                 of_writer.clone_from(&told);
             }
-            let own = told.map(instance_of);
+            let role = is_writer
+                .then_some(Role::Writer)
+                .or(entry.reader.then_some(Role::Reader));
+            // One that has not heard of its new role yet is starting.
+            let own = told
+                .filter(|told| told.role.zip(role).is_none_or(|(told, role)| told == role))
+                .map(instance_of);
             instances.push(Instance {
                 name: entry.name.clone(),
-                role: is_writer.then_some(Role::Writer),
+                role,
+                promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
                 process_pid: self.pid(&entry.name),
                 state: State::of(listed, own.as_ref().map(|own| own.state)),
                 address: format!("127.0.0.1:{}", entry.port),
@@ -167,6 +180,8 @@ fn instance_of(told: InstanceStatus) -> Instance {
             // That it is being stopped is the agent's to say.
             InstanceState::Available | InstanceState::Stopped => State::Available,
         },
+        replay_lsn: told.replay_lsn,
+        lag_ms: told.lag_ms,
         pages_read: Some(told.pages_read),
         cache: told.cache,
         activity: Some(told.activity),

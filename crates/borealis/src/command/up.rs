@@ -3,6 +3,7 @@
 mod installation;
 mod owner;
 mod postgresql;
+mod signals;
 mod systemd;
 
 use std::io::ErrorKind;
@@ -10,17 +11,18 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use compute::config::READERS_MAX;
 use compute::status::InstanceState;
 use rustix::process::Signal;
 use supervision::Process;
 use volume::SegmentKinds;
 
+use super::reader;
 use crate::asking::instance_status_blocking;
 use crate::command::psql::answers;
 use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
@@ -53,9 +55,9 @@ pub struct UpArguments {
     /// Where the daemons' own ports are chosen, such as 20000-20099 [default: from 15000 on]
     #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
     ports: Option<Ports>,
-    /// Readers beside the writer. None are supported yet.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    readers: u32,
+    /// Add readers until the cluster has so many, 15 at most [default: as before, or 1]
+    #[arg(long, value_name = "N")]
+    readers: Option<usize>,
     /// Silence after which a storage node's copies are made anew: 90s, 10m, 2h, never [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = replace_after)]
     replace_after: Option<ReplaceAfter>,
@@ -119,8 +121,8 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     if arguments.cache_disk.is_some_and(|bytes| CACHE_DISK_BYTES_MAX < bytes) {
         bail!("--cache-disk: at most 64TiB");
     }
-    if arguments.readers != 0 {
-        bail!("readers are not supported yet\nhint:  leave --readers away");
+    if Some(READERS_MAX) < arguments.readers {
+        bail!("--readers: at most {READERS_MAX}");
     }
     postgresql::check(&Layout::postgresql_bin())?;
     layout.check_name()?;
@@ -149,7 +151,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         return postgresql::as_postgres(layout);
     }
     let is_new = !layout.cluster_file().exists();
-    let cluster = if is_new {
+    let mut cluster = if is_new {
         let port = arguments.port.unwrap_or(5433);
         check_port(port)?;
         println!("making a cluster in {}", layout.directory().display());
@@ -189,6 +191,10 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     if let Some(bytes) = arguments.cache_disk {
         setup::configure_instances(layout, &cluster, |config| config.cache_disk_bytes = bytes)?;
     }
+    while cluster.readers().count() < arguments.readers.unwrap_or(usize::from(is_new)) {
+        setup::add_reader(layout, &mut cluster, None)?;
+        cluster.store(layout)?;
+    }
     installation::install(layout)?;
     if arguments.foreground {
         return in_foreground(layout, cluster.port, arguments.retention);
@@ -199,6 +205,12 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         super::retention::set(layout, seconds)?;
     }
     println!("cluster endpoint: {}", layout.url(cluster.port)?);
+    let cluster = Cluster::load(layout)?;
+    let started = cluster
+        .readers()
+        .filter(|reader| !cluster.stopped.contains(&reader.name));
+    reader::wait_for_readers(layout, started.map(|reader| reader.name.as_str()))?;
+    reader::print_endpoint(layout)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -254,6 +266,15 @@ fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
         }
         _ if proxy.is_none() => check_port(cluster.port)?,
         _ => {}
+    }
+    if arrival == Arrival::Copied {
+        ports::replace_taken_endpoints(&mut cluster)?;
+    }
+    if let Some(port) = ports::of_further_endpoints(&cluster)
+        .find(|port| *port == cluster.port || ports::is_taken(*port))
+        .filter(|_| proxy.is_none())
+    {
+        println!("port {port} is in use: its endpoint takes no clients until it is free (`borealis endpoint list`)");
     }
     let runs = |name: &str| living.iter().any(|(living, _)| living == name);
     let replaced = ports::replace_taken(&mut cluster, runs)?;
@@ -420,7 +441,7 @@ fn end_of_log(layout: &Layout, name: &str) -> String {
 /// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
 /// else's `down` did. An agent that dies is started again.
 fn in_foreground(layout: &Layout, port: u16, retention: Option<u64>) -> Result<ExitCode> {
-    let interrupted = signals()?;
+    let interrupted = signals::interrupted()?;
     let interrupted = || interrupted.load(Ordering::Relaxed);
     let mut agent = start_agent(layout)?;
     match wait_until_ready(layout, interrupted) {
@@ -458,26 +479,4 @@ fn in_foreground(layout: &Layout, port: u16, retention: Option<u64>) -> Result<E
     let done = super::down::run(layout);
     agent.wait()?;
     done
-}
-
-/// Becomes true with the first SIGTERM or SIGINT. When this returns they end the process no more.
-fn signals() -> Result<Arc<AtomicBool>> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let heard = Arc::new(AtomicBool::new(false));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut terminate, mut interrupt) = {
-        let _inside = runtime.enter();
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
-    };
-    let tell = heard.clone();
-    std::thread::spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        });
-        tell.store(true, Ordering::Relaxed);
-    });
-    Ok(heard)
 }

@@ -86,6 +86,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
         storage: first_nodes(&cluster.storage),
         addresses: layout.addresses(),
+        readers: layout.readers(),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),
         ..settings

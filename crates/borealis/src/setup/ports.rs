@@ -46,6 +46,39 @@ pub fn next(cluster: &Cluster) -> Result<u16> {
         })
 }
 
+/// The port behind the cluster endpoint's if that is free, or else any.
+pub fn beside_endpoint(cluster: &Cluster) -> Result<u16> {
+    let beside = cluster
+        .port
+        .checked_add(1)
+        .filter(|port| !of(cluster).contains(port) && !is_taken(*port));
+    beside.map_or_else(|| next(cluster), Ok)
+}
+
+/// Gives other ports to the further endpoints of a copy, where its original or another program has theirs.
+pub fn replace_taken_endpoints(cluster: &mut Cluster) -> Result<()> {
+    let own = cluster.port;
+    let is_lost = |port| port == own || is_taken(port);
+    if cluster.reader_port.is_some_and(is_lost) {
+        cluster.reader_port = Some(beside_endpoint(cluster)?);
+    }
+    for at in 0..cluster.endpoints.len() {
+        if is_lost(cluster.endpoints[at].port) {
+            cluster.endpoints[at].port = next(cluster)?;
+        }
+    }
+    Ok(())
+}
+
+/// The ports of the reader endpoint and the custom ones.
+pub fn of_further_endpoints(cluster: &Cluster) -> impl Iterator<Item = u16> {
+    cluster
+        .endpoints
+        .iter()
+        .map(|endpoint| endpoint.port)
+        .chain(cluster.reader_port)
+}
+
 /// Whether another program has a port.
 pub fn is_taken(port: u16) -> bool {
     let bound = TcpListener::bind(("127.0.0.1", port));
@@ -90,7 +123,12 @@ pub(super) fn of(cluster: &Cluster) -> Vec<u16> {
         let address: SocketAddr = address.parse().ok()?;
         Some(address.port())
     });
-    storage.chain(instances).chain([cluster.port]).chain(metrics).collect()
+    storage
+        .chain(instances)
+        .chain([cluster.port])
+        .chain(of_further_endpoints(cluster))
+        .chain(metrics)
+        .collect()
 }
 
 #[cfg(test)]

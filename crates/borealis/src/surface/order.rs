@@ -1,8 +1,11 @@
 //! What the agent is asked, and what it answers: one line of JSON each.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Listed;
+use crate::layout::Selection;
 
 /// An order. Agents of earlier builds read the same two fields, so that a new `borealis down` stops an old cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -12,6 +15,24 @@ pub struct Order {
     pub verb: Verb,
     /// The daemon or the zone that it is done to; empty for the whole cluster.
     pub name: String,
+    /// Of a reader that is added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier: Option<u8>,
+    /// Of an endpoint that is added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub members: Option<Selection>,
+}
+
+impl Order {
+    /// One that needs nothing else.
+    pub fn new(verb: Verb, name: &str) -> Order {
+        Order {
+            verb,
+            name: name.to_owned(),
+            tier: None,
+            members: None,
+        }
+    }
 }
 
 /// What the agent can do. Each is the command of that name.
@@ -29,6 +50,10 @@ pub enum Verb {
     Failover,
     StorageAdd,
     StorageRemove,
+    ReaderAdd,
+    ReaderRemove,
+    EndpointAdd,
+    EndpointRemove,
     Down,
 }
 
@@ -38,6 +63,15 @@ pub enum Verb {
 pub enum Answer {
     /// Done; something to tell the person.
     Done(String),
+    /// This instance is being started.
+    Coming(String),
+    /// A reader was named the writer.
+    Promoted {
+        /// Which.
+        name: String,
+        /// For how long writes have stood still so far.
+        held: Duration,
+    },
     /// The daemons.
     List(Vec<Listed>),
     /// Not done.
@@ -51,7 +85,7 @@ mod tests {
     #[test]
     fn an_order_is_the_line_that_every_agent_reads() {
         let (verb, name) = (Verb::AzFail, "b".to_owned());
-        let line = serde_json::to_string(&Order { verb, name }).unwrap();
+        let line = serde_json::to_string(&Order::new(verb, &name)).unwrap();
         assert_eq!(line, r#"{"order":"az-fail","name":"b"}"#);
     }
 }

@@ -101,8 +101,9 @@ pub struct Instance {
     pub state: State,
     pub address: String,
     pub metrics: Option<String>,
-    pub lag_ms: (),
-    pub promotion_tier: (),
+    pub replay_lsn: Option<String>,
+    pub lag_ms: Option<u64>,
+    pub promotion_tier: u8,
     pub pages_read: Option<u64>,
     pub cache: Option<CacheStatus>,
     pub activity: Option<String>,
@@ -113,7 +114,8 @@ pub struct Instance {
 #[derive(Default, Debug, Serialize)]
 pub struct Endpoints {
     pub cluster: String,
-    pub reader: (),
+    pub reader: Option<String>,
+    pub custom: BTreeMap<String, String>,
     pub instances: BTreeMap<String, String>,
 }
 

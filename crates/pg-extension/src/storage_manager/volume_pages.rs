@@ -6,18 +6,18 @@ use std::sync::atomic::Ordering;
 
 use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, SMgrRelation};
-use units::{ForkKey, Lsn, PageKey, fork};
+use units::{ForkKey, Lsn, PageKey, RelationKey, fork};
 
+use super::relation_key;
 use crate::broker_client::Soon;
 use crate::counters::count;
 use crate::overlay_partition::Keep;
 use crate::page::{self, PageBytes};
-use crate::persistence;
 use crate::readahead::Readahead;
 use crate::storage_manager::known;
 use crate::{
     broker_client, cache, errors, final_pages, free_space, judge, last_written, log_position, logged_later, overlay,
-    settings, shared_memory, sizes,
+    persistence, settings, shared_memory, sizes,
 };
 
 thread_local! {
@@ -29,6 +29,24 @@ pub(crate) fn skip_to(fork: ForkKey, block: u32) {
     let blocks = sizes::get(fork).and_then(|entry| entry.blocks).unwrap_or(0);
     if blocks < block {
         cache::remove_blocks(fork, blocks..block);
+    }
+}
+
+/// Makes the fork exist and have this block, as redo of a record that refers to it would.
+pub fn grow_to(tag: pg_sys::BufferTag) {
+    let fork = relation_key(tag.rnode).fork(tag.forkNum as u8);
+    if Some(tag.blockNum) < sizes::get(fork).and_then(|entry| entry.blocks) {
+        return;
+    }
+    // SAFETY: in the startup process, as `XLogReadBufferExtended` does it. The handle stays open; redo trusts the size that it has.
+    unsafe {
+        let relation = pg_sys::smgropen(tag.rnode, pg_sys::InvalidBackendId);
+        pg_sys::smgrcreate(relation, tag.forkNum, true);
+        if known(relation, fork).blocks <= Some(tag.blockNum) {
+            skip_to(fork, tag.blockNum + 1);
+            sizes::grow(fork, tag.blockNum + 1, false);
+            (*relation).smgr_cached_nblocks[usize::from(fork.fork)] = pg_sys::InvalidBlockNumber;
+        }
     }
 }
 
@@ -54,6 +72,10 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
     };
     last_written::note_page(key, written);
     cache::keep_written(*key, &page, inserted, written);
+    if log_position::replayed().is_some() {
+        // Redo has made the page, and the volume makes the same once the record is over.
+        return overlay::store(*key, &page, judge::until(written.raw()));
+    }
     // A backend that extends a map with more than a blank page copies it, and has logged the copy.
     let logged = match extends {
         true => free_space::blank(key, &page),
@@ -119,4 +141,18 @@ pub(crate) fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut
     READAHEAD.with_borrow_mut(|readahead| readahead.given(*key, given));
     cache::keep_read(*key, page, needed);
     count(&shared_memory::counters().pages_read_from_volume);
+}
+
+/// Removes the pages of forks of which not even the size is known. That takes a look at everything in the overlay, so it is
+/// done once for all forks of a relation, and only if the size of any fork was ever left out. An INIT fork alone is no
+/// reason: its few pages are logged, so they go when there is no room, and the backend that makes a new fork of that name writes it
+/// before it is read.
+pub(crate) fn remove_unknown(relation: RelationKey) {
+    let is_unknown = |number: u8| sizes::get(relation.fork(number)).is_none();
+    let any_unknown = [fork::MAIN, fork::FREE_SPACE, fork::VISIBILITY]
+        .into_iter()
+        .any(is_unknown);
+    if any_unknown && shared_memory::counters().sizes_left_out.load(Ordering::Acquire) != 0 {
+        overlay::remove_relation(relation);
+    }
 }

@@ -34,13 +34,15 @@ impl Handing {
     }
 
     /// What serves its clients, one writer after the other.
-    fn endpoint(&self, writer: watch::Receiver<Option<Writer>>) -> Arc<Endpoint> {
+    fn endpoint(&self, writer: watch::Receiver<Option<Instance>>) -> Arc<Endpoint> {
         Arc::new(Endpoint {
             writer,
+            spread: None,
             postmasters: Postmasters::new(self.instances.0.clone()),
             handovers: self.handovers.clone(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
+            line: Default::default(),
         })
     }
 
@@ -78,7 +80,7 @@ struct Connected {
     client: TcpStream,
     server: TcpStream,
     asking: Handover,
-    told: watch::Sender<Option<Writer>>,
+    told: watch::Sender<Option<Instance>>,
     serving: JoinHandle<Result<(), StartupError>>,
 }
 
@@ -89,6 +91,7 @@ async fn connected(endpoint: &Handing) -> Connected {
     let server = accept(&listener, &startup()).await;
     let asking = Handover {
         endpoint: server.peer_addr().expect("the proxy's end"),
+        server_port: server.local_addr().expect("its own").port(),
         sent: 0,
         received: startup().len() as u64,
     };
@@ -176,6 +179,7 @@ async fn who_did_not_come_through_the_endpoint_is_not_given() {
     let endpoint = Handing::open("direct").await;
     let nobody = Handover {
         endpoint: "127.0.0.1:1".parse().expect("an address"),
+        server_port: 2,
         sent: 0,
         received: 16,
     };

@@ -152,6 +152,10 @@ pub(super) fn of(status: &Status) -> String {
         "instance", "role", "state", "pid", "address", "activity"
     );
     for instance in &status.instances {
+        let activity = instance.activity.clone().filter(|activity| !activity.is_empty());
+        let lag = instance
+            .lag_ms
+            .map(|lag| format!("{lag} ms behind, tier {}", instance.promotion_tier));
         out += &format!(
             "{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
             instance.name,
@@ -159,7 +163,7 @@ pub(super) fn of(status: &Status) -> String {
             word(&instance.state),
             word(&instance.process_pid),
             instance.address,
-            instance.activity.as_deref().unwrap_or_default(),
+            activity.or(lag).unwrap_or_default(),
         );
         if let Some(failure) = instance.failure.as_deref() {
             out += &format!("error: {failure}\n");
@@ -171,7 +175,22 @@ pub(super) fn of(status: &Status) -> String {
             .iter()
             .filter_map(|one| Some(cache(&one.name, one.cache.as_ref()?))),
     );
-    out + &format!("\ncluster endpoint: {}\n", status.endpoints.cluster)
+    out += &format!("\ncluster endpoint: {}\n", status.endpoints.cluster);
+    out.extend(
+        status
+            .endpoints
+            .reader
+            .iter()
+            .map(|url| format!("reader endpoint:  {url}\n")),
+    );
+    out.extend(
+        status
+            .endpoints
+            .custom
+            .iter()
+            .map(|(name, url)| format!("endpoint {name}: {url}\n")),
+    );
+    out
 }
 
 #[cfg(test)]

@@ -38,18 +38,26 @@ struct Last {
 }
 
 /// Lays one run of records after the other onto WAL pages.
-pub(super) struct Chain {
+pub(crate) struct Chain {
     facts: LogFacts,
     last: Option<Last>,
 }
 
 impl Chain {
-    pub(super) fn new(facts: LogFacts) -> Chain {
+    pub(crate) fn new(facts: LogFacts) -> Chain {
         Chain { facts, last: None }
     }
 
+    /// Goes on behind the record that stands from `start` to `end`.
+    pub(crate) fn behind(facts: LogFacts, start: Lsn, end: Lsn) -> Chain {
+        Chain {
+            facts,
+            last: Some(Last { start, end }),
+        }
+    }
+
     /// The bytes that these records make, and where they begin. `None`: there is no record whose beginning is known.
-    pub(super) fn lay(
+    pub(crate) fn lay(
         &mut self,
         records: &Records,
         page_flags: &[(Lsn, u16)],

@@ -1,0 +1,209 @@
+//! What a writer's PostgreSQL and a reader's have in common: processes, their log, the page broker, the page cache.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use compute::broker::Broker;
+use compute::catalog::Catalog;
+use compute::metrics::POSTGRESQL_STARTS;
+use compute::pages::PageSource;
+use compute::status::InstanceStatus;
+use compute::system::random_bytes;
+use compute::task::Task;
+use compute::topology::Topology;
+use compute::{Ended, broken};
+use units::Lsn;
+use wal::{Marks, Parameters, WAL_PAGE_BYTES};
+
+use crate::cache::Cache;
+use crate::config::InstanceConfig;
+use crate::memory::Room;
+use crate::postgresql::Postmaster;
+use crate::postgresql_log::PostgresqlLog;
+use crate::replication::{Walsender, knock};
+use crate::settings::{self, StartFacts};
+use crate::settings_files::SettingsFiles;
+use crate::{settings_check, shared_memory};
+
+/// How long killed processes may take to be gone.
+pub(crate) const KILL_LIMIT: Duration = Duration::from_secs(10);
+/// How often the page cache is looked after.
+const CACHE_PAUSE: Duration = Duration::from_secs(1);
+
+/// What PostgreSQL is started with, once its data directory is written.
+pub(crate) struct Launch<'a> {
+    pub(crate) config: Rc<InstanceConfig>,
+    pub(crate) cache: Rc<RefCell<Cache>>,
+    pub(crate) topology: Rc<Topology>,
+    pub(crate) catalog: Rc<RefCell<Catalog>>,
+    pub(crate) source: Rc<PageSource>,
+    /// As of the end of the data directory's log.
+    pub(crate) marks: &'a Marks,
+    pub(crate) wal_file_bytes: u64,
+    pub(crate) user_preload_libraries: &'a str,
+    /// Of a standby: its writer's.
+    pub(crate) followed: Option<Parameters>,
+}
+
+/// A PostgreSQL that was started.
+pub(crate) struct Launched {
+    pub(crate) config: Rc<InstanceConfig>,
+    pub(crate) postmaster: Postmaster,
+    pub(crate) log: PostgresqlLog,
+    pub(crate) walsender: Walsender,
+    pub(crate) cache: Rc<RefCell<Cache>>,
+    pub(crate) broker: Rc<Broker>,
+    _serving: Task,
+    /// When the cache was last looked after.
+    cache_seen: Instant,
+}
+
+impl Launch<'_> {
+    pub(crate) fn start(self) -> Result<Launched, Ended> {
+        let Launch {
+            config,
+            cache,
+            wal_file_bytes,
+            ..
+        } = self;
+        let record_end = move |lsn| without_page_header(lsn, wal_file_bytes);
+        let broker = Broker::new(
+            self.source,
+            self.catalog,
+            self.topology,
+            config.limits.readahead_pages_max,
+            config.limits.backends_max,
+            record_end,
+        );
+        let serving = Task::spawn({
+            let (broker, socket) = (broker.clone(), config.broker_socket());
+            async move {
+                if let Err(error) = broker.serve(&socket).await {
+                    tracing::error!(%error, "broker.serve");
+                }
+            }
+        });
+        let walsender = Walsender {
+            socket: config.postgresql_socket(config.port),
+            name: format!("borealis_{:016x}", u64::from_le_bytes(random_bytes()?)),
+            timeline: self.marks.state.timeline,
+        };
+        let facts = StartFacts {
+            start: self.marks.end,
+            synchronous_name: &walsender.name,
+            user_preload_libraries: self.user_preload_libraries,
+            cache_memory: cache.borrow().path(),
+            followed: self.followed,
+        };
+        let command = settings::command(&config, &facts);
+        let (postmaster, log) = Postmaster::start(command).map_err(|error| broken("start PostgreSQL", &error))?;
+        POSTGRESQL_STARTS.increment();
+        tracing::info!(pid = postmaster.pid(), "postgresql.start");
+        Ok(Launched {
+            config,
+            postmaster,
+            log: PostgresqlLog::forward(log),
+            walsender,
+            cache,
+            broker,
+            _serving: serving,
+            cache_seen: Instant::now(),
+        })
+    }
+}
+
+impl Launched {
+    /// Time passes: it tells its part of the status.
+    pub(crate) fn tick(&mut self, status: &mut InstanceStatus) {
+        status.pages_read_ahead = self.broker.pages_read_ahead.get();
+        // A failover compares the caches of readers, also of one that has just opened.
+        let pause = if status.cache.is_some() {
+            CACHE_PAUSE
+        } else {
+            CACHE_PAUSE / 25
+        };
+        if self.cache_seen.elapsed() < pause {
+            return;
+        }
+        self.cache_seen = Instant::now();
+        let mut cache = self.cache.borrow_mut();
+        status.cache = cache.status();
+        // The page cache follows the memory that the host has.
+        if let Some((room, status)) = Room::of_host().zip(status.cache.as_ref())
+            && cache.follow(room, status.size_bytes)
+        {
+            tokio::task::spawn_local(knock(self.walsender.clone(), None));
+        }
+    }
+
+    /// Asks it to end in order.
+    pub(crate) fn stop(&self) -> Result<(), Ended> {
+        self.postmaster
+            .stop_fast()
+            .map_err(|error| broken("stop PostgreSQL", &error))
+    }
+
+    /// How it ended, if it has.
+    pub(crate) fn ended(&mut self) -> Result<Option<String>, Ended> {
+        let ended = self.postmaster.ended().map_err(|error| broken("PostgreSQL", &error))?;
+        Ok(ended.map(|how| how.to_string()))
+    }
+
+    /// Kills what is left of it, to the last process.
+    pub(crate) fn kill(&mut self) -> Result<(), Ended> {
+        if let Err(error) = self.postmaster.kill_all(KILL_LIMIT) {
+            let why = format!("PostgreSQL does not die, so nothing may take its place: {error}");
+            return Err(Ended::Unusable(why));
+        }
+        if let Err(error) = shared_memory::remove_leftover(&self.config.data_directory()) {
+            tracing::warn!(%error, "postgresql.end: a segment of shared memory stays behind");
+        }
+        Ok(())
+    }
+
+    /// What it complained of, if it never came to start.
+    pub(crate) fn complaints(&mut self) -> Option<String> {
+        let said = self.postmaster.gave_up().then(|| self.log.first_words())?;
+        let directory = &self.config.directory;
+        let files = SettingsFiles::read(directory);
+        let complaints = settings_check::complaints(&said, directory, &self.config.data_directory(), &files);
+        (!complaints.is_empty()).then_some(complaints)
+    }
+}
+
+/// PostgreSQL's insert position may stand just behind the header of a WAL page, where no record ever ends: the record
+/// before it ends at the page's beginning.
+fn without_page_header(lsn: Lsn, wal_file_bytes: u64) -> Lsn {
+    const SHORT_HEADER: u64 = 24;
+    const LONG_HEADER: u64 = 40;
+    let at = lsn.raw();
+    let behind_long_header = at % wal_file_bytes == LONG_HEADER;
+    let behind_short_header = at % WAL_PAGE_BYTES == SHORT_HEADER && SHORT_HEADER < at % wal_file_bytes;
+    match (behind_long_header, behind_short_header) {
+        (true, _) => Lsn::from_raw(at - LONG_HEADER),
+        (_, true) => Lsn::from_raw(at - SHORT_HEADER),
+        _ => lsn,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_lsn_behind_a_page_header_is_the_page_boundary() {
+        const FILE: u64 = 16 << 20;
+        let check = |at: u64, expected: u64| {
+            assert_eq!(
+                without_page_header(Lsn::from_raw(at), FILE),
+                Lsn::from_raw(expected),
+                "at {at}"
+            );
+        };
+        check(8192 + 24, 8192);
+        check(8192 + 32, 8192 + 32);
+        check(FILE + 40, FILE);
+        check(8192 + 40, 8192 + 40); // a record may well end there: only the first page of a file has the long header
+    }
+}

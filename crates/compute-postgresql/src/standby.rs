@@ -1,0 +1,325 @@
+//! One run of PostgreSQL as a reader: a hot standby on a skeleton.
+
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::fs::File;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use compute::catalog::Catalog;
+use compute::database::{ReaderStart, ReplayProgress, Standby};
+use compute::log::{Records, Stretch};
+use compute::pages::PageSource;
+use compute::socket::listen;
+use compute::status::{InstanceState, InstanceStatus};
+use compute::system::now_us;
+use compute::task::Task;
+use compute::topology::Topology;
+use compute::{Ended, broken};
+use skeleton::control_file::CONTROL_FILE;
+use skeleton::{ControlFile, Skeleton, shutdown_checkpoint};
+use units::{Epoch, Lsn, Position, VolumeId};
+use volume::{FlushParts, Opened};
+use wal::{DecodedRecord, Marks, Parameters, RecordHeader, StateChange, link_record, record_checksum};
+use wire_format::CatalogEntry;
+use wire_format::broker::{READER_FILE, WITH_CACHE};
+
+use crate::cache::{self, Cache};
+use crate::catalog::{apply_all, tablespaces};
+use crate::chain::Chain;
+use crate::config::InstanceConfig;
+use crate::first_flush::{checkpoint_flush, marks_of};
+use crate::last_page::LogFacts;
+use crate::launched::{KILL_LIMIT, Launch, Launched};
+use crate::server::Running;
+use crate::settings::FEED_PORT;
+use crate::standby_feed::StandbyFeed;
+use crate::{data_directory, inheritance, postgresql, starting_point, state};
+
+/// How long it may take to say goodbye to its clients. It has nothing else to do before it ends.
+const STOP_LIMIT: Duration = Duration::from_millis(500);
+/// Between two looks at a server that ends or is promoted.
+const PAUSE: Duration = Duration::from_millis(1);
+/// The line of `postmaster.pid` that tells whether it takes clients (`LOCK_FILE_LINE_PM_STATUS`).
+const STATUS_LINE: usize = 8;
+
+/// Where the last record before the starting point begins.
+#[derive(Clone, Copy)]
+struct Seam {
+    in_volume: Lsn,
+    in_skeleton: Lsn,
+}
+
+/// The reign that a reader begins.
+pub(crate) struct Promotion {
+    volume: VolumeId,
+    epoch: Epoch,
+    /// Where the log before it ends.
+    base: Position,
+    /// As of the end of its first flush.
+    marks: Marks,
+}
+
+/// A reader's PostgreSQL.
+pub(crate) struct HotStandby {
+    launched: RefCell<Launched>,
+    /// Until it is promoted.
+    writers_cache: Cell<Option<File>>,
+    parameters: Parameters,
+    wal_file_bytes: u64,
+    has_opened: Cell<bool>,
+    /// The signal would kill a postmaster that has only just begun.
+    is_reload_due: Cell<bool>,
+    chain: RefCell<Chain>,
+    /// Until the first record is given.
+    seam: Cell<Option<Seam>>,
+    feed: Rc<StandbyFeed>,
+    _feeding: Task,
+}
+
+impl HotStandby {
+    pub(crate) async fn start(
+        config: Rc<InstanceConfig>,
+        topology: Rc<Topology>,
+        start: ReaderStart<'_>,
+        user_preload_libraries: &str,
+    ) -> Result<HotStandby, Ended> {
+        let unfit = |error: &dyn Display| broken("the state at the starting point", error);
+        let state = starting_point::decode(start.point).map_err(|error| unfit(&error))?;
+        let marks = Marks::decode(&state.marks).map_err(|error| unfit(&error))?;
+        let inputs = state::skeleton_inputs(start.reader, start.catalog, marks, now_us() / 1_000_000).await;
+        let inputs = inputs.map_err(|error| unfit(&error))?;
+        let facts = LogFacts {
+            timeline: marks.state.timeline,
+            system_identifier: inputs.control.system_identifier(),
+            wal_file_bytes: inputs.control.wal_file_bytes(),
+        };
+        let running = state.running.into_iter().map(Vec::from).collect();
+        let mut skeleton =
+            Skeleton::of_standby(inputs, running, state.oldest_running).map_err(|error| unfit(&error))?;
+        // It is gone with the agent that started this process.
+        let writers_cache = config.cache_memory.as_deref().and_then(|path| cache::open(path).ok());
+        let path = writers_cache.as_ref().map(cache::path_of).unwrap_or_default();
+        skeleton.files.insert(0, (READER_FILE.to_owned(), path.into_bytes()));
+        postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
+            .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
+        data_directory::write_for_reader(&config, &skeleton, tablespaces(start.catalog))
+            .map_err(|error| broken("write the data directory", &error))?;
+
+        let listener = listen(&config.postgresql_socket(FEED_PORT))
+            .map_err(|error| broken("listen for the walreceiver", &error))?;
+        let feed = Rc::new(StandbyFeed::new(facts, marks.end));
+        let feeding = feed.clone();
+        let readers = config
+            .readers
+            .names()
+            .map_err(|error| broken("count the readers", &error))?;
+        let cache = Cache::of_reader(readers.len(), start.volume, Position::new(start.epoch, marks.end));
+        let launch = Launch {
+            config,
+            topology,
+            cache: Rc::new(RefCell::new(cache)),
+            catalog: start.forks,
+            source: start.source,
+            marks: &marks,
+            wal_file_bytes: facts.wal_file_bytes,
+            user_preload_libraries,
+            followed: Some(marks.parameters),
+        };
+        Ok(HotStandby {
+            launched: RefCell::new(launch.start()?),
+            writers_cache: Cell::new(writers_cache),
+            parameters: marks.parameters,
+            wal_file_bytes: facts.wal_file_bytes,
+            has_opened: Cell::new(false),
+            is_reload_due: Cell::new(false),
+            chain: RefCell::new(Chain::behind(facts, skeleton.last.start, marks.end)),
+            seam: Cell::new(Some(Seam {
+                in_volume: marks.last_record,
+                in_skeleton: skeleton.last.start,
+            })),
+            feed,
+            _feeding: Task::spawn(async move { feeding.serve(listener).await }),
+        })
+    }
+
+    /// Goes on with the last writer's page cache, unless that one only sleeps. Gives the reader's own.
+    async fn adopt_cache(&self, promotion: &Promotion) -> Option<Cache> {
+        let adopted = Cache::adopt(
+            self.writers_cache.take()?,
+            promotion.volume,
+            promotion.epoch,
+            promotion.base,
+        )
+        .await;
+        let adopted = adopted.inspect_err(|error| tracing::info!(%error, "cache.adopt: the reader keeps its own"));
+        Some(self.launched.borrow().cache.replace(adopted.ok()?))
+    }
+
+    /// With lower settings than the writer's PostgreSQL would pause its replay for ever.
+    fn require(&self, writers: &Parameters) -> Result<(), Ended> {
+        let mut both = writers.required().into_iter().zip(self.parameters.required());
+        match both.find(|(writers, own)| own.1 < writers.1) {
+            Some(((name, value), _)) => Err(Ended::Broken(format!("the writer has raised {name} to {value}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the first record of all follow the skeleton's last one. One that is not sound stays as it is, for the chain to refuse.
+    fn sew(&self, records: &mut Records) {
+        if let Some(first) = records.values_mut().next()
+            && let Some(seam) = self.seam.take()
+            && let Some(header) = RecordHeader::decode(first)
+            && (header.previous, header.checksum) == (seam.in_volume, record_checksum(first))
+        {
+            let mut record = first.to_vec();
+            link_record(&mut record, seam.in_skeleton);
+            *first = record.into();
+        }
+    }
+}
+
+impl Standby for HotStandby {
+    type Server = Running;
+    type Promotion = Promotion;
+
+    fn changes(&self, records: &Records, catalog: &mut Catalog) -> Result<Vec<CatalogEntry>, Ended> {
+        let (mut changes, mut entries) = (Vec::new(), Vec::new());
+        for (end, record) in records {
+            let unreadable = |error: &dyn Display| broken(&format!("the record that ends at {end}"), error);
+            let decoded = DecodedRecord::decode(record).map_err(|error| unreadable(&error))?;
+            changes.clear();
+            wal::state_changes(&decoded, &mut changes).map_err(|error| unreadable(&error))?;
+            if let [StateChange::ParametersChanged(parameters)] = &changes[..] {
+                self.require(parameters)?;
+            }
+            apply_all(catalog, &changes, *end, &mut entries);
+        }
+        Ok(entries)
+    }
+
+    async fn replay(&self, mut stretch: Stretch) -> Result<(), Ended> {
+        self.sew(&mut stretch.records);
+        let laid = self.chain.borrow_mut().lay(&stretch.records, &stretch.page_flags);
+        if let Some((_, log)) = laid.map_err(|error| broken("the log", &error))? {
+            self.feed.give(log.into()).await;
+        }
+        Ok(())
+    }
+
+    fn tick(&self, status: &mut InstanceStatus) -> Result<Lsn, Ended> {
+        if self.is_reload_due.get() {
+            self.reload()?;
+        }
+        let launched = &mut *self.launched.borrow_mut();
+        if let Some(how) = launched.ended()? {
+            return Err(launched
+                .complaints()
+                .map_or(Ended::Broken(format!("PostgreSQL ended ({how})")), Ended::Refused));
+        }
+        launched.tick(status);
+        status.postmaster_pid = Some(launched.postmaster.pid());
+        if !self.has_opened.get() {
+            // The file is missing until the postmaster has written it.
+            let told = std::fs::read_to_string(launched.config.data_directory().join("postmaster.pid"));
+            if told.is_ok_and(|told| told.lines().nth(STATUS_LINE - 1).map(str::trim_end) == Some("ready")) {
+                self.has_opened.set(true);
+                launched.log.has_started();
+                status.state = InstanceState::Available;
+                tracing::info!("instance.available");
+            }
+        }
+        Ok(self.feed.ask().replayed)
+    }
+
+    async fn progress(&self) -> ReplayProgress {
+        self.feed.progress().await
+    }
+
+    fn reload(&self) -> Result<(), Ended> {
+        self.is_reload_due.set(!self.has_opened.get());
+        match self.has_opened.get() {
+            true => self
+                .launched
+                .borrow()
+                .postmaster
+                .reload()
+                .map_err(|error| broken("signal PostgreSQL", &error)),
+            false => Ok(()),
+        }
+    }
+
+    fn first_flush(&self, opened: &Opened) -> Result<(Promotion, FlushParts), Ended> {
+        let mut marks = marks_of(opened)?;
+        let checkpoint = shutdown_checkpoint(&marks, self.wal_file_bytes, now_us() / 1_000_000);
+        let flush = checkpoint_flush(&checkpoint, &mut marks)?;
+        let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
+        inheritance::note_reign(&self.launched.borrow().config, volume, epoch)
+            .map_err(|error| broken("write the data directory", &error))?;
+        let base = Position::new(opened.last.epoch, opened.branch);
+        Ok((
+            Promotion {
+                volume,
+                epoch,
+                base,
+                marks,
+            },
+            flush,
+        ))
+    }
+
+    async fn promote(
+        &self,
+        promotion: &Promotion,
+        catalog: Rc<RefCell<Catalog>>,
+        source: Rc<PageSource>,
+    ) -> Result<(), Ended> {
+        let marks = &promotion.marks;
+        let data = self.launched.borrow().config.data_directory();
+        self.launched.borrow().broker.change_over_at(marks.end, source, catalog);
+        let own_cache = self.adopt_cache(promotion).await;
+        let order = format!("{}{}", marks.end, if own_cache.is_some() { WITH_CACHE } else { "" });
+        self.feed.flushed(marks.end).await;
+        let promoting = async {
+            std::fs::write(data.join(READER_FILE), order)?;
+            self.launched.borrow().postmaster.promote(&data)?;
+            // The file has another checksum while PostgreSQL writes it.
+            while !ControlFile::parse(&std::fs::read(data.join(CONTROL_FILE))?)
+                .is_ok_and(|file| file.is_in_production())
+            {
+                tokio::time::sleep(PAUSE).await;
+            }
+            tokio::task::spawn_blocking(|| {
+                if let Some(Err(error)) = own_cache.map(Cache::discard) {
+                    tracing::warn!(%error, "cache.discard: the reader's memory stays in use");
+                }
+            });
+            std::fs::remove_file(data.join(READER_FILE))
+        };
+        promoting.await.map_err(|error| broken("promote PostgreSQL", &error))
+    }
+
+    fn into_server(self, promotion: Promotion, catalog: Rc<RefCell<Catalog>>) -> Running {
+        Running::of(
+            self.launched.into_inner(),
+            promotion.marks,
+            self.wal_file_bytes,
+            catalog,
+        )
+    }
+
+    async fn end(self) -> Result<(), Ended> {
+        let (mut launched, began) = (self.launched.into_inner(), Instant::now());
+        let stopping = async {
+            if launched.ended()?.is_none() {
+                launched.stop()?;
+            }
+            while launched.ended()?.is_none() && began.elapsed() < STOP_LIMIT {
+                tokio::time::sleep(PAUSE).await;
+            }
+            Ok(())
+        };
+        let stopped = stopping.await;
+        launched.kill().and(stopped)
+    }
+}

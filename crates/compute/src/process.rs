@@ -1,0 +1,183 @@
+//! The writer's instance process, and how it comes to hold the volume. That is the same for a new server and a promoted one.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use control_plane::Client;
+use tokio::time::Instant;
+use units::{Epoch, GroupId};
+use volume::fleet::{Identities, Pace};
+use volume::holder::Holder;
+use volume::{FlushParts, Opened, Shipper, ShipperLimits, VolumeDescriptor};
+
+use crate::catalog::Catalog;
+use crate::config::Instance;
+use crate::copies::Copies;
+use crate::database::{Database, VolumeEnd};
+use crate::ended::{Ended, broken};
+use crate::feed::Feed;
+use crate::fleet::FleetWatch;
+use crate::floor::Floor;
+use crate::holding::Holding;
+use crate::log::LogReader;
+use crate::metadata::Metadata;
+use crate::metrics::OPEN_SECONDS;
+use crate::pages::PageSource;
+use crate::pauses::Stage;
+use crate::shipping::Shipping;
+use crate::state::StateReader;
+use crate::status::SharedStatus;
+use crate::system::random_bytes;
+use crate::{creation, epoch, open};
+
+/// How long the end of the log may take to be read: another group's share of it is not worth more.
+const LOG_LIMIT: Duration = Duration::from_secs(2);
+
+/// What goes on from reign to reign.
+pub(crate) struct Process<'a, D> {
+    pub(crate) instance: &'a Instance,
+    pub(crate) database: &'a D,
+    pub(crate) control: Client,
+    pub(crate) watch: Rc<FleetWatch>,
+    pub(crate) status: SharedStatus,
+    /// How far the last reign came.
+    pub(crate) stage: Cell<Stage>,
+}
+
+/// An open volume in which the reign's first flush is durable.
+pub(crate) struct Held {
+    pub(crate) shipping: Shipping,
+    pub(crate) holding: Holding,
+    pub(crate) floor: Floor,
+    pub(crate) feed: Feed,
+    pub(crate) catalog: Rc<RefCell<Catalog>>,
+    pub(crate) source: Rc<PageSource>,
+}
+
+impl<'a, D: Database> Process<'a, D> {
+    /// Begins to watch the storage nodes.
+    pub(crate) fn new(instance: &'a Instance, database: &'a D, status: SharedStatus) -> Process<'a, D> {
+        let control = Client::new(&instance.control_socket);
+        Process {
+            watch: FleetWatch::start(&control, &instance.caller),
+            instance,
+            database,
+            control,
+            status,
+            stage: Cell::new(Stage::Opening),
+        }
+    }
+
+    /// Takes an epoch and opens the volume, which it makes first if there is none.
+    async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
+        let Process {
+            instance,
+            control,
+            status,
+            watch,
+            ..
+        } = self;
+        let began = Instant::now();
+        let mut taken = epoch::take(instance, control, status).await?;
+        if taken.descriptor.is_none() {
+            creation::create(instance, self.database, control, status, &taken).await?;
+            taken = epoch::take(instance, control, status).await?;
+        }
+        let epoch = Epoch::from_raw(taken.epoch);
+        let text = taken
+            .descriptor
+            .ok_or_else(|| Ended::Broken("the volume's descriptor is gone".to_owned()))?;
+        let descriptor = VolumeDescriptor::parse(&text).map_err(|error| Ended::Unusable(error.to_string()))?;
+        if descriptor.engine != D::ENGINE {
+            let why = format!(
+                "the volume has the log of {}, and this instance runs {}",
+                descriptor.engine,
+                D::ENGINE
+            );
+            return Err(Ended::Unusable(why));
+        }
+        tracing::info!(volume = %descriptor.volume, %epoch, "volume.open");
+        let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
+        let metadata = Metadata::new(control, epoch, taken.revision);
+        let limit = Duration::from_millis(instance.limits.opening_ms_max);
+        let opened = open::open(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
+        self.stage.set(Stage::Opened);
+        OPEN_SECONDS.observe_duration(began.elapsed());
+        tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
+        let identities = Identities::from_seed(random_bytes()?);
+        let holder = Holder::new(epoch, opened.descriptor.clone(), Pace::default(), identities);
+        Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
+    }
+
+    /// Opens the volume, and ships the first flush, which `restore` makes.
+    pub(crate) async fn hold<R>(
+        &self,
+        restore: impl AsyncFnOnce(VolumeEnd<'_>) -> Result<(R, FlushParts), Ended>,
+    ) -> Result<(Held, R), Ended> {
+        let (opened, copies, holding) = self.open().await?;
+        let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
+        let limit = Duration::from_millis(limits.opening_ms_max);
+        let reader = StateReader {
+            copies: copies.of_lead_group(),
+            epoch,
+            at: opened.branch,
+            limit,
+        };
+        let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
+        let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
+        let mut log = LogReader::new(descriptor, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
+        log.know(GroupId::LEAD, copies.of_lead_group());
+        let end = VolumeEnd {
+            opened: &opened,
+            catalog: &catalog,
+            reader: &reader,
+            log,
+        };
+        let (restored, flush) = restore(end).await?;
+
+        let floor = Floor::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
+        let shipper_limits = ShipperLimits {
+            window_bytes_max: limits.window_bytes_max,
+            small_flushes_max: limits.small_flushes_max,
+            full_lag_max: Duration::from_millis(limits.full_lag_ms_max),
+            retained_bytes_max: limits.retained_bytes_max,
+        };
+        let mut shipping = Shipping::new(Shipper::of(opened, shipper_limits), copies)?;
+        let end = flush.end;
+        shipping.submit(flush)?;
+        if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {
+            return Err(Ended::Broken(
+                "no write quorum took the first record of the reign".to_owned(),
+            ));
+        }
+
+        let catalog = Rc::new(RefCell::new(catalog));
+        let source = Rc::new(PageSource::new(
+            epoch,
+            shipping.copies.reads.clone(),
+            (catalog.clone(), shipping.groups.clone()),
+            shipping.durable(),
+            Duration::from_millis(limits.page_read_ms_max),
+            Duration::from_millis(limits.hedge_ms),
+        ));
+        let feed = Feed::start(
+            self.instance,
+            holding.holder.descriptor(),
+            shipping.groups.clone(),
+            shipping.durable(),
+        );
+        let feed = feed.map_err(|error| broken("listen for readers", &error))?;
+        Ok((
+            Held {
+                shipping,
+                holding,
+                floor,
+                feed,
+                catalog,
+                source,
+            },
+            restored,
+        ))
+    }
+}

@@ -1,0 +1,110 @@
+//! How far a reader's server has replayed the log, and the catalog as of there.
+//!
+//! Invariants:
+//! - The position never goes back, and is never beyond what the server has replayed.
+//! - The catalog has every change up to the position, and none beyond.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use tokio::sync::{Notify, watch};
+use units::Lsn;
+use wire_format::CatalogEntry;
+
+use crate::catalog::Catalog;
+use crate::system::now_us;
+
+/// A server that is behind is asked how far, and has answered within this time if it can.
+const ANSWER_US: u64 = 100_000;
+
+/// What a reader's server tells, or the hindmost of several.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReplayProgress {
+    /// Its queries see the log up to here.
+    pub replayed: Lsn,
+    /// The oldest transaction whose rows it asks the writer to keep.
+    pub feedback: Option<u64>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Replay {
+    pub(crate) catalog: Rc<RefCell<Catalog>>,
+    /// Zero until the reader has its starting point.
+    position: watch::Sender<Lsn>,
+    /// What the log that the server was given changes beyond the position.
+    coming: RefCell<VecDeque<CatalogEntry>>,
+    /// The end of each stretch of that log, and when the writer wrote its beginning.
+    written_at_us: RefCell<VecDeque<(Lsn, u64)>>,
+    /// The highest floor that the writer or a storage node has named.
+    floor: Cell<Lsn>,
+    /// When the server last told its progress: its lag, and what it asked the writer to keep.
+    told_lag_us: Cell<u64>,
+    pub(crate) feedback: Cell<Option<u64>>,
+    /// Tells that it did.
+    pub(crate) progressed: Notify,
+}
+
+impl Replay {
+    pub(crate) fn position(&self) -> Lsn {
+        *self.position.borrow()
+    }
+
+    pub(crate) fn positions(&self) -> watch::Receiver<Lsn> {
+        self.position.subscribe()
+    }
+
+    /// The server is about to get the log up to `end`, which makes these changes.
+    pub(crate) fn expect(&self, end: Lsn, written_at_us: u64, changes: Vec<CatalogEntry>) {
+        self.coming.borrow_mut().extend(changes);
+        self.written_at_us.borrow_mut().push_back((end, written_at_us));
+    }
+
+    /// The server has replayed at least so far.
+    pub(crate) fn advance(&self, replayed: Lsn) {
+        if replayed <= self.position() {
+            return;
+        }
+        let (mut coming, mut times) = (self.coming.borrow_mut(), self.written_at_us.borrow_mut());
+        let due = coming.partition_point(|entry| entry.lsn <= replayed);
+        coming
+            .drain(..due)
+            .for_each(|entry| self.catalog.borrow_mut().replay(&entry));
+        let over = times.partition_point(|(end, _)| *end <= replayed);
+        times.drain(..over);
+        self.position.send_replace(replayed);
+    }
+
+    pub(crate) fn note_progress(&self, progress: ReplayProgress) {
+        self.advance(progress.replayed);
+        self.told_lag_us.set(self.behind_us());
+        self.feedback.set(progress.feedback);
+        self.progressed.notify_one();
+    }
+
+    /// The age of the oldest log that the server has not replayed.
+    pub(crate) fn lag_us(&self) -> u64 {
+        let behind_us = self.behind_us();
+        self.told_lag_us
+            .get()
+            .clamp(behind_us.saturating_sub(ANSWER_US), behind_us)
+    }
+
+    /// The same, if it has replayed nothing since it was last heard.
+    fn behind_us(&self) -> u64 {
+        self.written_at_us
+            .borrow()
+            .front()
+            .map_or(0, |(_, time)| now_us().unsigned_abs().saturating_sub(*time))
+    }
+
+    pub(crate) fn hear_floor(&self, floor: Lsn) {
+        self.floor.set(self.floor.get().max(floor));
+    }
+
+    /// Whether versions that the server needs may be gone.
+    pub(crate) fn is_below_floor(&self) -> bool {
+        self.position() < self.floor.get()
+    }
+}

@@ -1,0 +1,387 @@
+//! A reader's side of the feed: it follows one writer after the other, and knows the volume through them.
+//!
+//! Invariants:
+//! - It always listens, however far behind its server is: a page read may wait for what the writer says next.
+//! - It follows a writer only if that one's history has all log that was called durable before.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+use std::io;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use control_plane::Client;
+use node_link::NodeLink;
+use timeline::Path;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio::net::unix::{ReadHalf, WriteHalf};
+use tokio::signal::unix::Signal;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use units::{GroupId, Lsn, Position, SegmentKind};
+use volume::VolumeDescriptor;
+use wire_format::feed::{Directive, FEED_VERSION, FedFlush, FeedEvent, FeedRequest, InstanceStanding, StartingPoint};
+use wire_format::frame::{FRAME_BYTES_MAX, encode_fed};
+
+use crate::config::Instance;
+use crate::feed::{HEARTBEAT, KEPT_BYTES_MAX};
+use crate::groups::Groups;
+use crate::log::{LogReader, Stretch};
+use crate::pages::{PageSource, ReadCopy};
+use crate::replay::Replay;
+use crate::socket::hear;
+use crate::state::StateReader;
+
+/// A writer that is silent for so long may have been replaced.
+const SILENCE_MAX: Duration = HEARTBEAT.saturating_mul(8);
+/// Between two attempts to reach the writer, at first: the next one may be this instance.
+const CALL_PAUSE_MIN: Duration = Duration::from_millis(3);
+/// How long a question to a group may take before it is asked anew, perhaps of other copies and in another epoch.
+const QUESTION_LIMIT: Duration = Duration::from_secs(10);
+/// Bytes of flushes that make one stretch, about.
+const STRETCH_BYTES: usize = 1 << 20;
+
+/// The volume as the last writer described it.
+pub(crate) struct View {
+    pub(crate) descriptor: VolumeDescriptor,
+    path: Path,
+    /// One connection a node, which all its copies share.
+    links: BTreeMap<String, NodeLink>,
+    /// The full copies of each group.
+    copies: BTreeMap<GroupId, Vec<Rc<ReadCopy>>>,
+}
+
+/// The log that follows a position.
+pub(crate) enum Next {
+    /// The writer has sent it.
+    Fed(Stretch),
+    /// Up to here only the storage nodes have it.
+    Stored(Lsn),
+}
+
+/// See the module.
+pub(crate) struct Subscription<'a> {
+    instance: &'a Instance,
+    pub(crate) replay: Rc<Replay>,
+    pub(crate) source: Rc<PageSource>,
+    groups: Rc<Groups>,
+    view: RefCell<Option<Rc<View>>>,
+    start: RefCell<Option<StartingPoint>>,
+    flushes: RefCell<VecDeque<FedFlush>>,
+    flushes_bytes: Cell<usize>,
+    pub(crate) durable: Cell<Position>,
+    /// Why no writer is heard, if none is.
+    pub(crate) silence: RefCell<Option<String>>,
+    /// Tells that this instance is to be the writer.
+    pub(crate) named: Notify,
+    /// Tells that the server is to read its settings anew.
+    pub(crate) reloading: Notify,
+    /// Until when replay is to stand still, and for how many percent of each second.
+    stall: Cell<Option<(Instant, u32)>>,
+    heard_at: Cell<Instant>,
+    news: Notify,
+}
+
+fn bytes_of(flush: &FedFlush) -> usize {
+    flush
+        .records
+        .iter()
+        .map(|record| size_of_val(record) + record.1.len())
+        .sum()
+}
+
+impl Subscription<'_> {
+    pub(crate) fn new(instance: &Instance) -> Subscription<'_> {
+        let (replay, groups) = (Rc::<Replay>::default(), Rc::<Groups>::default());
+        Subscription {
+            instance,
+            source: Rc::new(PageSource::of_reader(replay.clone(), groups.clone(), &instance.limits)),
+            replay,
+            groups,
+            view: RefCell::default(),
+            start: RefCell::default(),
+            flushes: RefCell::default(),
+            flushes_bytes: Cell::new(0),
+            durable: Cell::new(Position::ZERO),
+            silence: RefCell::default(),
+            named: Notify::new(),
+            reloading: Notify::new(),
+            stall: Cell::new(None),
+            heard_at: Cell::new(Instant::now()),
+            news: Notify::new(),
+        }
+    }
+
+    /// Listens to whichever instance is the writer, for ever. While the control process is away, its last answer stands.
+    pub(crate) async fn run(&self, writer_named: &mut Signal) -> Infallible {
+        loop {
+            tokio::select! {
+                never = self.follow_writers() => match never {},
+                Some(()) = writer_named.recv() => {}
+            }
+        }
+    }
+
+    async fn follow_writers(&self) -> Infallible {
+        let (control, mut writer) = (Client::new(&self.instance.control_socket), None);
+        loop {
+            match control.writer().await {
+                Ok(named) => writer = named,
+                Err(error) => tracing::debug!(%error, "feed.find"),
+            }
+            if writer.as_ref().is_some_and(|writer| writer.name == self.instance.name) {
+                self.named.notify_one();
+            }
+            if let Some(writer) = &writer
+                && let Err(error) = self.listen_to(&writer.name).await
+            {
+                let why = format!("{}: {error}", writer.name);
+                if self.silence.replace(Some(why.clone())).as_ref() != Some(&why) {
+                    tracing::info!(%why, "feed.end");
+                }
+            }
+            sleep((self.heard_at.get().elapsed() / 32).clamp(CALL_PAUSE_MIN, HEARTBEAT)).await;
+        }
+    }
+
+    async fn listen_to(&self, writer: &str) -> io::Result<()> {
+        let mut stream = UnixStream::connect(self.instance.feed_socket(writer)).await?;
+        let (events, requests) = stream.split();
+        tokio::select! {
+            ended = self.ask(requests) => ended,
+            ended = self.take_events(events, writer == self.instance.name) => ended,
+        }
+    }
+
+    async fn ask(&self, mut requests: WriteHalf<'_>) -> io::Result<()> {
+        let hold = || Some(self.source.lowest_read_point()).filter(|hold| *hold != Lsn::ZERO);
+        let hello = FeedRequest::Hello {
+            version: FEED_VERSION,
+            name: self.instance.name.clone(),
+            hold: hold(),
+        };
+        requests.write_all(&encode_fed(&hello)).await?;
+        loop {
+            tokio::select! {
+                () = sleep(HEARTBEAT) => {}
+                () = self.groups.wanting.notified() => {}
+                () = self.replay.progressed.notified() => {}
+            }
+            let wanted = self.groups.take_wanted().into_iter().map(FeedRequest::Wake);
+            let standing = hold().map(|hold| InstanceStanding {
+                durable: self.durable.get().lsn,
+                replayed: self.replay.position(),
+                hold,
+                lag_us: self.replay.lag_us(),
+                feedback: self.replay.feedback.get(),
+                pages_read: self.source.pages_read.get(),
+                processor_permille: self.instance.topology.processor_permille(),
+            });
+            for request in wanted.chain(standing.map(FeedRequest::Standing)) {
+                requests.write_all(&encode_fed(&request)).await?;
+            }
+        }
+    }
+
+    async fn take_events(&self, mut events: ReadHalf<'_>, is_own: bool) -> io::Result<()> {
+        let (mut buffer, mut epoch) = (BytesMut::new(), None);
+        loop {
+            match (
+                timeout(SILENCE_MAX, hear(&mut events, &mut buffer, FRAME_BYTES_MAX)).await??,
+                epoch,
+            ) {
+                (FeedEvent::Refused(reason), _) => return Err(io::Error::other(reason)),
+                (FeedEvent::Descriptor(text), _) => {
+                    self.describe(VolumeDescriptor::parse(&text).map_err(io::Error::other)?)?;
+                    epoch = Some(self.source.epoch.get());
+                }
+                (_, None) => return Err(io::Error::other("a feed begins with the volume's descriptor")),
+                (FeedEvent::Start(point), _) => {
+                    self.replay.advance(point.at);
+                    self.start.replace(Some(point));
+                    self.news.notify_one();
+                }
+                // The feed of this very process keeps the topology itself.
+                (FeedEvent::Topology(_), _) if is_own => {}
+                (FeedEvent::Topology(participants), _) => {
+                    *self.instance.topology.participants.borrow_mut() = participants
+                }
+                (FeedEvent::Directive(Directive::Reload), _) => self.reloading.notify_one(),
+                (FeedEvent::Directive(Directive::Stall { percent, seconds, .. }), _) => {
+                    tracing::warn!(
+                        percent,
+                        seconds,
+                        "reader.stall: a statement on the writer asks for this fault"
+                    );
+                    self.stall
+                        .set(Some((Instant::now() + Duration::from_secs(seconds.into()), percent)));
+                }
+                (FeedEvent::Drained, _) => return Err(io::Error::other("an answer to another question")),
+                (FeedEvent::Group { group, durable }, _) => self.groups.advanced(group, durable),
+                (FeedEvent::Flush(flush), _) => {
+                    self.flushes_bytes.update(|bytes| bytes + bytes_of(&flush));
+                    self.flushes.borrow_mut().push_back(flush);
+                    while self
+                        .take_flush_if(|_| KEPT_BYTES_MAX < self.flushes_bytes.get())
+                        .is_some()
+                    {}
+                }
+                (FeedEvent::Progress { durable, floor }, Some(epoch)) => {
+                    self.durable.update(|known| known.max(Position::new(epoch, durable)));
+                    self.replay.hear_floor(floor);
+                    self.silence.take();
+                    self.heard_at.set(Instant::now());
+                    self.news.notify_one();
+                }
+            }
+        }
+    }
+
+    fn describe(&self, descriptor: VolumeDescriptor) -> io::Result<()> {
+        let (path, durable) = (descriptor.path().map_err(io::Error::other)?, self.durable.get());
+        let before = self.view.borrow().clone();
+        if let Some(before) = &before {
+            let goes_on = before.path.epoch() <= path.epoch() && (durable == Position::ZERO || path.sees(durable));
+            if before.descriptor.volume != descriptor.volume {
+                return Err(io::Error::other(format!("it writes the volume {}", descriptor.volume)));
+            }
+            if !goes_on {
+                return Err(io::Error::other(format!("its history does not go on from {durable}")));
+            }
+        }
+        let (mut links, mut copies) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for group in &descriptor.groups {
+            let members = group.all_members().into_iter().map(|member| member.member());
+            for member in members.filter(|member| member.kind == SegmentKind::Full) {
+                let start = || {
+                    NodeLink::start(
+                        &self.instance.caller,
+                        &member.node,
+                        &member.address,
+                        Rc::default(),
+                        |_| (),
+                    )
+                };
+                let known = before
+                    .as_ref()
+                    .and_then(|before| before.links.get(&member.node).cloned());
+                let link = links
+                    .entry(member.node.clone())
+                    .or_insert_with(|| known.unwrap_or_else(start));
+                let group = GroupId::from_raw(group.group);
+                copies
+                    .entry(group)
+                    .or_default()
+                    .push(ReadCopy::new(group, &member, link.clone()));
+            }
+        }
+        self.source.set_copies(copies.values().flatten().cloned().collect());
+        if self.source.epoch.replace(path.epoch()) != path.epoch() {
+            tracing::info!(epoch = %path.epoch(), "feed.begin");
+            self.groups.fall_asleep();
+            self.stall.take();
+        }
+        self.view.replace(Some(Rc::new(View {
+            descriptor,
+            path,
+            links,
+            copies,
+        })));
+        Ok(())
+    }
+
+    /// Waits for the writer to say where this reader begins. What follows here may be called only after it.
+    pub(crate) async fn starting_point(&self) -> StartingPoint {
+        loop {
+            if let Some(point) = self.start.take() {
+                return point;
+            }
+            self.news.notified().await;
+        }
+    }
+
+    /// Whether a fault that was asked for holds replay up just now.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stall.get().is_some_and(|(until, percent)| {
+            until
+                .checked_duration_since(Instant::now())
+                .is_some_and(|left| left.subsec_millis() / 10 < percent)
+        })
+    }
+
+    pub(crate) fn view(&self) -> Rc<View> {
+        self.view
+            .borrow()
+            .clone()
+            .expect("the descriptor comes before the starting point")
+    }
+
+    /// Reads group 0 as of a durable position, for as long as this writer reigns.
+    pub(crate) fn state_at(&self, at: Lsn) -> StateReader {
+        let view = self.view();
+        StateReader {
+            copies: view.copies.get(&GroupId::LEAD).cloned().unwrap_or_default(),
+            epoch: view.path.epoch(),
+            at,
+            limit: QUESTION_LIMIT,
+        }
+    }
+
+    /// Reads the log that is durable by now.
+    pub(crate) fn log(&self) -> LogReader {
+        let view = self.view();
+        let mut log = LogReader::new(
+            &view.descriptor,
+            view.path.clone(),
+            &self.instance.caller,
+            QUESTION_LIMIT,
+        );
+        view.copies
+            .iter()
+            .for_each(|(group, copies)| log.know(*group, copies.clone()));
+        log
+    }
+
+    /// Waits until there is durable log behind `after`, the end of a flush.
+    pub(crate) async fn next(&self, after: Lsn) -> Next {
+        while self.durable.get().lsn <= after {
+            self.news.notified().await;
+        }
+        let (mut stretch, mut bytes) = (
+            Stretch {
+                end: after,
+                ..Stretch::default()
+            },
+            0,
+        );
+        while let Some(flush) = self.take_flush_if(|flush| flush.after <= stretch.end && bytes < STRETCH_BYTES) {
+            // One from further back came twice.
+            if let Some((end, _)) = flush.records.last().filter(|_| flush.after == stretch.end) {
+                if bytes == 0 {
+                    stretch.written_at_us = flush.written_at_us;
+                }
+                (stretch.end, bytes) = (*end, bytes + bytes_of(&flush));
+                stretch.records.extend(flush.records);
+            }
+        }
+        match bytes {
+            0 => Next::Stored(
+                self.flushes
+                    .borrow()
+                    .front()
+                    .map_or(self.durable.get().lsn, |flush| flush.after),
+            ),
+            _ => Next::Fed(stretch),
+        }
+    }
+
+    fn take_flush_if(&self, is_wanted: impl Fn(&FedFlush) -> bool) -> Option<FedFlush> {
+        let mut flushes = self.flushes.borrow_mut();
+        let bytes = flushes.front().filter(|flush| is_wanted(flush)).map(bytes_of)?;
+        self.flushes_bytes.update(|kept| kept - bytes);
+        flushes.pop_front()
+    }
+}

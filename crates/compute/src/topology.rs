@@ -1,0 +1,78 @@
+//! The cluster as statements see it: who takes part, and what they may ask of the readers.
+
+use std::cell::{Cell, RefCell};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tokio::sync::broadcast;
+use wire_format::feed::{Directive, Participant};
+
+/// Directives that wait for one reader; it misses older ones.
+const DIRECTIVES_MAX: usize = 16;
+/// The use of the processor is the average over at least this long.
+const PROCESSOR_WINDOW: Duration = Duration::from_secs(1);
+
+/// Shared by the page broker, which asks, and the feed or the subscription, which tells.
+pub struct Topology {
+    own_name: String,
+    /// The writer first.
+    pub(crate) participants: RefCell<Vec<Participant>>,
+    pub(crate) directives: broadcast::Sender<Directive>,
+    /// When the window began, the processor time until then, and the thousandths used in the window before.
+    processor: Cell<(Instant, Duration, u32)>,
+}
+
+impl Topology {
+    /// That of the instance of this name.
+    pub fn new(own_name: &str) -> Topology {
+        Topology {
+            own_name: own_name.to_owned(),
+            participants: RefCell::default(),
+            directives: broadcast::Sender::new(DIRECTIVES_MAX),
+            processor: Cell::new((Instant::now(), Duration::ZERO, 0)),
+        }
+    }
+
+    /// Passes a directive on, and answers to how many connections.
+    pub(crate) fn direct(&self, directive: Directive) -> usize {
+        self.directives.send(directive).unwrap_or(0)
+    }
+
+    /// How busy this process was lately; 0 where the kernel does not count it.
+    pub(crate) fn processor_permille(&self) -> u32 {
+        let (since, before, _) = self.processor.get();
+        if PROCESSOR_WINDOW <= since.elapsed() {
+            let counts = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
+            let used = counts.split(' ').next().and_then(|count| count.parse().ok());
+            let used = used.map_or(before, Duration::from_nanos);
+            let share = used.saturating_sub(before).div_duration_f64(since.elapsed());
+            self.processor.set((Instant::now(), used, (1000.0 * share) as u32));
+        }
+        self.processor.get().2
+    }
+
+    /// What an engine's SQL functions make their rows of.
+    pub(crate) fn to_json(&self) -> String {
+        let row = |Participant {
+                       name,
+                       session,
+                       heard_at_us,
+                       standing,
+                   }: &Participant| {
+            json!({
+                "name": name,
+                "session": session,
+                "heard_at_us": heard_at_us,
+                "durable": standing.durable.raw(),
+                "replayed": standing.replayed.raw(),
+                "hold": standing.hold.raw(),
+                "lag_us": standing.lag_us,
+                "feedback": standing.feedback,
+                "pages_read": standing.pages_read,
+                "processor_permille": standing.processor_permille,
+            })
+        };
+        let rows: Vec<Value> = self.participants.borrow().iter().map(row).collect();
+        json!({ "name": self.own_name, "participants": rows }).to_string()
+    }
+}

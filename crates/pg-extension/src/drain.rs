@@ -1,0 +1,109 @@
+//! Before an orderly failover the writer lets its clients' transactions end, and get their answers.
+//!
+//! A transaction that begins too late waits before its first statement does anything, and is lost with its connection. If the
+//! failover does not come, it goes on.
+
+use std::ffi::c_int;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{self, PGPROC, QueryDesc};
+use wire_format::feed::Drain;
+
+use crate::shared_memory;
+
+/// How long new transactions wait for a failover.
+const HOLD_US: i64 = 2_000_000;
+/// What they wait for meanwhile; `pg_stat_activity` calls it `Extension`.
+const HELD: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
+/// `WAIT_EVENT_CLIENT_READ`.
+const IDLE: u32 = pg_sys::PG_WAIT_CLIENT;
+const PAUSE: Duration = Duration::from_micros(500);
+const HELD_PAUSE_MS: i64 = 100;
+
+static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
+
+unsafe extern "C-unwind" {
+    // Without the guard of the binding: see `start_executor`.
+    fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
+}
+
+/// In the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+    unsafe {
+        PREVIOUS = pg_sys::ExecutorStart_hook;
+        pg_sys::ExecutorStart_hook = Some(start_executor);
+    }
+}
+
+/// An error of the statement passes over this frame as PostgreSQL raised it, so nothing here has a destructor.
+unsafe extern "C-unwind" fn start_executor(query: *mut QueryDesc, flags: c_int) {
+    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS` was set in `install`.
+    unsafe {
+        guarded(hold_if_late);
+        PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
+    }
+}
+
+/// Before a statement.
+pub fn hold_if_late() {
+    let since = shared_memory::held_since().load(Ordering::Acquire);
+    // SAFETY: variables and the latch of this process, in a place where PostgreSQL takes interrupts.
+    unsafe {
+        while since != 0
+            && pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND
+            && since < pg_sys::GetCurrentTransactionStartTimestamp()
+            && (since..since + HOLD_US).contains(&pg_sys::GetCurrentTimestamp())
+        {
+            let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
+            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, HELD);
+            pg_sys::ResetLatch(pg_sys::MyLatch);
+            pg_sys::check_for_interrupts!();
+        }
+    }
+}
+
+/// Takes the step; in a process of the instance's own.
+pub fn take(step: Drain) {
+    if step == Drain::Hold {
+        // SAFETY: reads the clock.
+        shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::Release);
+    }
+    let (began, before) = (Instant::now(), clients().collect::<Vec<_>>());
+    let is_busy = |(now, before): (Client, &Client)| match step {
+        Drain::Finish => now.transaction != 0 && now.transaction == before.transaction,
+        Drain::Hold => now.waits_for != HELD && (now.transaction, now.waits_for) != (0, IDLE),
+    };
+    while clients().zip(&before).any(is_busy) && began.elapsed() < step.limit() {
+        std::thread::sleep(PAUSE.max(began.elapsed() / 32));
+    }
+}
+
+/// One place for a client's backend; a free one is idle.
+struct Client {
+    /// Its own number for its transaction; 0: none.
+    transaction: u32,
+    waits_for: u32,
+}
+
+fn clients() -> impl Iterator<Item = Client> {
+    // SAFETY: the first `max_connections` places are the clients' (`InitProcGlobal`). The fields are aligned words, which PostgreSQL
+    // reads without a lock, too. Only a living process owns its latch.
+    unsafe {
+        (0..pg_sys::MaxConnections as usize).map(|index| {
+            let place: *const PGPROC = (*pg_sys::ProcGlobal).allProcs.add(index);
+            match (&raw const (*place).procLatch.owner_pid).read_volatile() {
+                0 => Client {
+                    transaction: 0,
+                    waits_for: IDLE,
+                },
+                _ => Client {
+                    transaction: (&raw const (*place).lxid).read_volatile(),
+                    waits_for: (&raw const (*place).wait_event_info).read_volatile(),
+                },
+            }
+        })
+    }
+}

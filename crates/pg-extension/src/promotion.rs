@@ -1,0 +1,118 @@
+//! The end of a reader's replay: it becomes the writer, with its sessions and its pages.
+//!
+//! Invariants:
+//! - Replay ends only where the instance process says so, which holds the volume by then. Any other end is the server's.
+//! - PostgreSQL's timeline stays what it is. The volume's epochs tell histories apart, and no reader ever had log of a lost one.
+//!
+//! Source: xlog.c (`StartupXLOG`), xlogrecovery.c (`PerformWalRecovery`), reinit.c, standby.c of PostgreSQL 15.
+
+use std::ffi::c_int;
+use std::sync::OnceLock;
+use std::{fs, io};
+
+use pgrx::pg_sys::{self, Datum, ForkNumber, FunctionCallInfo, RmgrData};
+use pgrx::{PgSqlErrorCode, pg_guard};
+use units::{Lsn, PAGE_BYTES, RelationKey, fork};
+use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
+
+use crate::c_string::text;
+use crate::{broker_client, builtin_functions, cache_memory, errors, free_space, log_position};
+
+/// How the startup process takes the signal to promote.
+static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();
+
+/// In the postmaster of a reader.
+pub fn install() {
+    // SAFETY: the first entry of PostgreSQL's own table, which has neither function; this is the postmaster with its one thread.
+    let log = unsafe { &mut *(&raw mut pg_sys::RmgrTable).cast::<RmgrData>() };
+    log.rm_startup = Some(begin_replay);
+    log.rm_cleanup = Some(end_replay);
+    builtin_functions::replace([(c"pg_promote", refuse)]);
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn refuse(_call: FunctionCallInfo) -> Datum {
+    errors::raise(
+        PgSqlErrorCode::ERRCODE_FEATURE_NOT_SUPPORTED,
+        "an instance cannot make itself the writer".to_owned(),
+        "\"borealis failover --to NAME\" does that.",
+    )
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn begin_replay() {
+    // SAFETY: in the startup process, long before it is promoted.
+    STOCK_HANDLER.get_or_init(|| unsafe { pg_sys::pqsignal(libc::SIGUSR2, Some(hurry)) });
+}
+
+/// From the signal to promote on, replay waits for no query: all writes wait for replay.
+unsafe extern "C-unwind" fn hurry(signal: c_int) {
+    unsafe extern "C-unwind" {
+        // Without the guard of the binding, which is not for signal handlers.
+        fn SetLatch(latch: *mut pg_sys::Latch);
+    }
+    // SAFETY: plain variables that each wait for a conflict reads anew once it is woken, and what PostgreSQL's own handlers do.
+    unsafe {
+        let errno = *libc::__errno_location();
+        (&raw mut pg_sys::max_standby_streaming_delay).write_volatile(0);
+        (&raw mut pg_sys::max_standby_archive_delay).write_volatile(0);
+        SetLatch(pg_sys::MyLatch);
+        if let Some(Some(stock)) = STOCK_HANDLER.get() {
+            stock(signal);
+        }
+        *libc::__errno_location() = errno;
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn end_replay() {
+    let order = fs::read_to_string(READER_FILE).unwrap_or_default();
+    let ordered = order.trim_end_matches(WITH_CACHE).parse::<Lsn>().ok();
+    let Some(end) = log_position::replayed().filter(|end| Some(*end) == ordered) else {
+        errors::die(
+            "replay has ended, and not where this instance was made the writer".to_owned(),
+            "",
+        );
+    };
+    // By this question the broker learns that replay is over, and answers for the new reign from now on.
+    broker_client::fork_blocks(RelationKey::TRANSACTION_STATUS.fork(fork::MAIN), end);
+    if order.ends_with(WITH_CACHE)
+        && let Err(error) = cache_memory::adopt_writers(end)
+    {
+        errors::die(format!("cannot take the writer's page cache over: {error}"), "");
+    }
+    broker_client::for_each_fork(None, None, |size| {
+        if size.fork.fork == fork::INIT
+            && let Err(error) = reset_unlogged(size)
+        {
+            errors::die(format!("cannot make an empty relation of {}: {error}", size.fork), "");
+        }
+    });
+    // SAFETY: a plain variable of this process, of which PostgreSQL from here on only takes the successor for its own timeline.
+    unsafe { pg_sys::recoveryTargetTLI -= 1 };
+}
+
+/// An unlogged relation begins anew as its INIT fork. PostgreSQL would copy that from a file, which has none of its pages.
+fn reset_unlogged(init: ForkSize) -> io::Result<()> {
+    let node = free_space::node(init.fork.relation);
+    let mut pages = vec![[0; PAGE_BYTES]; init.blocks as usize];
+    // SAFETY: in the startup process; redo writes pages of INIT forks out at once, and each is read into room for one.
+    let path = unsafe {
+        let relation = pg_sys::smgropen(node, pg_sys::InvalidBackendId);
+        for (block, page) in (0..).zip(&mut pages) {
+            pg_sys::smgrread(relation, ForkNumber::INIT_FORKNUM, block, page.as_mut_ptr().cast());
+        }
+        text(pg_sys::GetRelationPath(
+            node.dbNode,
+            node.spcNode,
+            node.relNode,
+            pg_sys::InvalidBackendId,
+            ForkNumber::MAIN_FORKNUM,
+        ))
+        .to_string()
+    };
+    match fs::remove_file(format!("{path}_init")) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => fs::write(path, pages.as_flattened()),
+    }
+}
