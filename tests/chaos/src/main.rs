@@ -15,6 +15,9 @@ struct Arguments {
     /// Three copies of each group have log only, as `borealis up --segments full-and-tail` makes them.
     #[arg(long)]
     tails: bool,
+    /// Readers of the cluster: they are looked at and audited, too, and take over from writers.
+    #[arg(long, default_value_t = 0)]
+    readers: usize,
     /// Keeps the cluster's files also if nothing is wrong.
     #[arg(long)]
     keep: bool,
@@ -29,6 +32,7 @@ fn main() -> Result<()> {
         seed: arguments.seed.unwrap_or_else(chaos::fresh_seed),
         length: chaos::length_of(arguments.minutes)?,
         tails: arguments.tails,
+        readers: arguments.readers,
         keep: arguments.keep,
     };
     if arguments.plan {

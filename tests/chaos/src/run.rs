@@ -1,4 +1,4 @@
-//! One run: a cluster, the bank's clients and readers, the plan's faults, and what has to hold when they are over.
+//! One run: a cluster, the bank's clients and onlookers, the plan's faults, and what has to hold when they are over.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,6 @@ use system_tests::Cluster;
 use tokio::runtime::Runtime;
 
 use crate::audit::audit;
-use crate::bank;
 use crate::book::{Book, Pause};
 use crate::checks::{Memory, no_panic, wait_until_whole};
 use crate::fault::{Fault, Node, seconds};
@@ -17,12 +16,12 @@ use crate::plan::{Plan, Round, WRITES_GO_ON_WITHOUT};
 use crate::random::Random;
 use crate::strike::{Hand, Mended, Strike};
 use crate::summary::Summary;
-use crate::{client, grower, reader};
+use crate::{bank, client, grower, onlooker};
 
 /// Clients that move money.
 const CLIENTS_COUNT: usize = 6;
 /// Sessions that only look.
-const READERS_COUNT: usize = 2;
+const ONLOOKERS_COUNT: usize = 2;
 /// Small, so that pages are read from the storage nodes, and room for prepared transactions.
 const SETTINGS: [&str; 2] = ["shared_buffers=4MB", "max_prepared_transactions=20"];
 /// What the seed may choose for the page cache: as good as none, so that storage nodes make nearly every page, or all data, so that each
@@ -60,6 +59,8 @@ pub struct Options {
     pub length: Duration,
     /// Three copies of each group have log only.
     pub tails: bool,
+    /// Readers of the cluster.
+    pub readers: usize,
     /// Keeps the cluster's files also if nothing is wrong.
     pub keep: bool,
 }
@@ -69,10 +70,11 @@ pub fn run(options: Options) -> Result<Summary> {
     let plan = Plan::new(options.seed, options.length);
     let minutes = options.length.as_secs_f64() / 60.0;
     println!(
-        "seed {}, {minutes:.2} minutes; again with: make chaos SEED={} MINUTES={minutes}{}",
+        "seed {}, {minutes:.2} minutes; again with: make chaos SEED={} MINUTES={minutes} ARGUMENTS='--readers {}{}'",
         options.seed,
         options.seed,
-        if options.tails { " ARGUMENTS=--tails" } else { "" }
+        options.readers,
+        if options.tails { " --tails" } else { "" }
     );
     let machine = Machine::look();
     machine.announce();
@@ -80,7 +82,7 @@ pub fn run(options: Options) -> Result<Summary> {
     let cache = CACHES[(options.seed % CACHES.len() as u64) as usize];
     let mut cluster = Cluster::prepare("chaos", &[&SETTINGS[..], &[cache]].concat())?;
     let kinds = ["--segments", if options.tails { "full-and-tail" } else { "full" }];
-    cluster.start_with(&[&GROUPS[..], &kinds].concat())?;
+    cluster.start_with(&[&GROUPS[..], &kinds, &["--readers", &options.readers.to_string()]].concat())?;
     let book = Arc::new(Book::new(CLIENTS_COUNT));
     let mut strikes = Vec::new();
     let outcome = course(&mut cluster, &book, &machine, &plan, options.tails, &mut strikes);
@@ -213,9 +215,18 @@ impl Course<'_> {
             self.runtime
                 .spawn(client::run(url.clone(), book.clone(), client, random));
         }
-        for index in 0..READERS_COUNT {
+        for index in 0..ONLOOKERS_COUNT {
             let random = Random::of_part(plan.seed, 1000 + index as u64);
-            self.runtime.spawn(reader::run(url.clone(), book.clone(), random));
+            self.runtime
+                .spawn(onlooker::run(url.clone(), book.clone(), random, false));
+            if !self.cluster.readers()?.is_empty() {
+                let (url, random) = (
+                    self.cluster.endpoint("reader")?,
+                    Random::of_part(plan.seed, 2000 + index as u64),
+                );
+                self.runtime
+                    .spawn(onlooker::run(url.into(), book.clone(), random, true));
+            }
         }
         self.runtime.spawn(grower::run(url.clone(), book.clone()));
         let groups = groups(self.cluster)?;
@@ -340,6 +351,13 @@ impl Course<'_> {
         let whole_after = wait_until_whole(self.cluster)?;
         self.whole_after = self.whole_after.max(whole_after);
         let transactions = self.runtime.block_on(audit(url, self.book)).context("audit")?;
+        for reader in self.cluster.readers()? {
+            self.cluster.caught_up(&reader)?;
+            let url = self.cluster.endpoint(&format!("instances/{reader}"))?;
+            self.runtime
+                .block_on(audit(&url, self.book))
+                .with_context(|| format!("audit of {reader}"))?;
+        }
         no_panic(self.cluster)?;
         self.memory.look(self.cluster)?;
         println!(

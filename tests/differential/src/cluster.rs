@@ -50,6 +50,11 @@ pub fn up(random: &mut Random, early: &[Step]) -> Result<(Cluster, String)> {
     }
     start(&cluster, environment)?;
     cluster.connect()?;
+    // A promoted reader has no files to compare pages with.
+    if !settings.contains(&"borealis.compare=on".to_owned()) && random.percent(70) {
+        settings.push("a reader".to_owned());
+        cluster.borealis(&["reader", "add"])?;
+    }
     Ok((cluster, settings.join(", ")))
 }
 

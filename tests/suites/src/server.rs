@@ -69,14 +69,18 @@ impl Server {
     }
 
     /// Starts a cluster; in compare mode, it ends itself when a page differs from the one that files would have.
-    pub fn cluster(in_compare_mode: bool, has_default_cache: bool) -> Result<Server> {
+    pub fn cluster(in_compare_mode: bool, has_default_cache: bool, has_reader: bool) -> Result<Server> {
         let mut settings = SETTINGS.to_vec();
         settings.push(OVERLAY);
         settings.extend(has_default_cache.then_some("borealis.cache_size="));
         if in_compare_mode {
             settings.push("borealis.compare=on");
         }
-        Ok(Server::Cluster(Box::new(Cluster::up("suites", &settings)?)))
+        let cluster = Cluster::up("suites", &settings)?;
+        if has_reader {
+            cluster.borealis(&["reader", "add"])?;
+        }
+        Ok(Server::Cluster(Box::new(cluster)))
     }
 
     /// The word for it in tables and paths.

@@ -9,11 +9,22 @@ use system_tests::Cluster;
 /// A sequence may go on up to 32 values further, as after any crash.
 const SEQUENCE: &str = "SELECT pg_catalog.setval(";
 
-/// Fails if a database is not the same after the writer's death, or if amcheck finds fault with it.
+/// Fails if a database is not the same on a reader or after the writer's death, or if amcheck finds fault with it.
 pub fn check(cluster: &Cluster) -> Result<()> {
-    let before = dumps(cluster)?;
+    let before = dumps(cluster, cluster.url())?;
+    for reader in cluster.readers()? {
+        cluster.caught_up(&reader)?;
+        ensure!(
+            !cluster.log(&reader)?.contains("reader.reopen"),
+            "{reader} was lost on the way"
+        );
+        ensure!(
+            before == dumps(cluster, &cluster.endpoint("reader")?)?,
+            "{reader} shows other databases"
+        );
+    }
     cluster.kill_writer()?;
-    let after = dumps(cluster)?;
+    let after = dumps(cluster, cluster.url())?;
     for (database, dump) in &before {
         let again = after.get(database).map_or(&[][..], Vec::as_slice);
         let mut lines = dump.iter().zip(again);
@@ -33,12 +44,15 @@ pub fn check(cluster: &Cluster) -> Result<()> {
 }
 
 /// `pg_dump` of every database, as lines.
-fn dumps(cluster: &Cluster) -> Result<BTreeMap<String, Vec<String>>> {
+fn dumps(cluster: &Cluster, url: &str) -> Result<BTreeMap<String, Vec<String>>> {
     let databases = cluster.sql("SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate")?;
     let mut dumps = BTreeMap::new();
     for database in databases.lines() {
         // Unlogged tables are empty after a restart.
-        let text = cluster.client("pg_dump", &["--no-unlogged-table-data", database])?;
+        let text = cluster.client(
+            "pg_dump",
+            &["--no-unlogged-table-data", &format!("{url}?dbname={database}")],
+        )?;
         let kept = text.lines().filter(|line| !is_new_each_time(line)).map(str::to_owned);
         dumps.insert(database.to_owned(), kept.collect());
     }

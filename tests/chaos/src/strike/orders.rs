@@ -35,7 +35,10 @@ impl Hand<'_> {
         let path = self.cluster.directory().join("cluster.json");
         let cluster: Value = serde_json::from_slice(&fs::read(&path)?)?;
         let instances = cluster["instances"].as_array().context("a list of instances")?;
-        let writer = instances.iter().rev().find(|instance| instance["retired"] == false);
+        let writer = instances
+            .iter()
+            .rev()
+            .find(|instance| instance["retired"] == false && instance["reader"] != true);
         let name = writer.and_then(|writer| writer["name"].as_str());
         Ok(name.context("no instance is the writer")?.to_owned())
     }

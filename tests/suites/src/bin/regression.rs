@@ -21,6 +21,9 @@ struct Arguments {
     /// The cluster's page cache has its default size, not its smallest.
     #[arg(long)]
     default_cache: bool,
+    /// A reader follows, has to show the same databases, and takes over in the end.
+    #[arg(long)]
+    reader: bool,
     /// Only the suites of these names: `regress`, `isolation`, or a module of contrib.
     suites: Vec<String>,
 }
@@ -47,7 +50,7 @@ fn main() -> Result<()> {
     println!("on stock PostgreSQL:");
     let stock = run_all(&suites, &Server::stock(), work)?;
     println!("on a cluster:");
-    let server = Server::cluster(arguments.compare, arguments.default_cache)?;
+    let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader)?;
     let cluster = run_all(&suites, &server, work)?;
     let survival = server.survives();
     let mut comparison = Comparison::default();

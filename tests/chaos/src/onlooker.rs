@@ -1,4 +1,4 @@
-//! Readers: in the middle of everything, the sum of all money never changes, no client's counter goes back behind what was
+//! Onlookers: in the middle of everything, the sum of all money never changes, no client's counter goes back behind what was
 //! acknowledged or shown before, and an account's balance is what its entries say.
 
 use std::sync::Arc;
@@ -15,25 +15,25 @@ use crate::random::Random;
 const LOOKS_PER_SESSION: u64 = 200;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Runs one reader until the book is closed.
-pub async fn run(url: Arc<str>, book: Arc<Book>, mut random: Random) {
+/// Runs one onlooker until the book is closed. What `may_lag` is not held to the latest acknowledgements.
+pub async fn run(url: Arc<str>, book: Arc<Book>, mut random: Random, may_lag: bool) {
     while !book.is_stopped() {
-        if let Err(error) = session(&url, &book, &mut random).await
+        if let Err(error) = session(&url, &book, &mut random, may_lag).await
             && std::env::var_os("BOREALIS_TEST_VERBOSE").is_some()
         {
-            eprintln!("reader: {error:#}");
+            eprintln!("onlooker: {error:#}");
         }
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn session(url: &str, book: &Book, random: &mut Random) -> Result<()> {
-    let session = Session::connect(url, "bank reader").await?;
+async fn session(url: &str, book: &Book, random: &mut Random, may_lag: bool) -> Result<()> {
+    let session = Session::connect(url, "bank onlooker").await?;
     for _ in 0..random.below(LOOKS_PER_SESSION) + 1 {
         if book.is_stopped() {
             return Ok(());
         }
-        match random.below(4) {
+        match random.below(if may_lag { 3 } else { 4 }) {
             0 => whole(&session, book).await?,
             1 => account(&session, book, random).await?,
             2 => batches(&session, book, random).await?,
