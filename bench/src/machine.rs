@@ -65,3 +65,27 @@ impl Machine {
         })
     }
 }
+
+impl Machine {
+    /// Prints the report of a subcommand, and keeps it in `bench/results` unless options have changed its sizes.
+    pub fn publish(&self, title: &str, body: &str) -> Result<()> {
+        let arguments: Vec<String> = std::env::args().skip(1).collect();
+        let Machine {
+            date,
+            commit,
+            hardware,
+            load_before,
+            ..
+        } = self;
+        let command = arguments.join(" ");
+        let page = format!(
+            "# {title}\n\n`cargo xtask bench {command}`: {date}, commit {commit}. {hardware}. Load average before the start {load_before}.\n\n{body}"
+        );
+        println!("{page}");
+        if let [name] = &arguments[..] {
+            std::fs::create_dir_all("bench/results")?;
+            std::fs::write(format!("bench/results/{name}.md"), page)?;
+        }
+        Ok(())
+    }
+}

@@ -8,12 +8,14 @@
 //!
 //! Every system lives under the temporary directory.
 
+mod failovers;
 mod latency;
 mod machine;
 mod memory;
 mod opening;
 mod plan;
 mod processor;
+mod readers;
 mod repair;
 mod report;
 mod results;
@@ -75,6 +77,10 @@ enum Command {
     Opening(opening::Size),
     /// A storage node with an empty disk becomes whole: how fast, and what commits feel of it.
     Repair(repair::Sizes),
+    /// Readers beside stock streaming standbys: their start, lag, speed and cost.
+    Readers(readers::Sizes),
+    /// How long writes stand still when a reader takes over, beside the restart of a single writer.
+    Failovers(failovers::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -87,6 +93,8 @@ fn main() -> Result<()> {
         Some(Command::Soak(sizes)) => return soak::run(sizes),
         Some(Command::Opening(size)) => return opening::run(size),
         Some(Command::Repair(sizes)) => return repair::run(sizes),
+        Some(Command::Readers(sizes)) => return readers::run(sizes),
+        Some(Command::Failovers(sizes)) => return failovers::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

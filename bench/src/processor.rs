@@ -1,4 +1,4 @@
-//! Processor time by kind of process, from `/proc`.
+//! Processor time and memory by kind of process, from `/proc`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,6 +11,21 @@ pub type Seconds = BTreeMap<String, f64>;
 
 /// What every process that belongs to `directory` has used so far, children that ended included.
 pub fn used(directory: &Path) -> Seconds {
+    sum_by_kind(directory, |_, ticks| ticks as f64 / TICKS_PER_SECOND)
+}
+
+/// The mebibytes that they have in memory; what several processes share counts in parts.
+pub fn memory(directory: &Path) -> BTreeMap<String, f64> {
+    sum_by_kind(directory, |pid, _| {
+        // One that has ended has none.
+        let sizes = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
+        let kibibytes = sizes.split_whitespace().skip_while(|word| *word != "Pss:").nth(1);
+        kibibytes.and_then(|number| number.parse().ok()).unwrap_or(0.0) / 1024.0
+    })
+}
+
+/// `measure` gets a process and its clock ticks.
+fn sum_by_kind(directory: &Path, measure: impl Fn(u32, u64) -> f64) -> BTreeMap<String, f64> {
     let needle = directory.to_string_lossy().into_owned();
     let mut roots = BTreeMap::new();
     let mut parents = BTreeMap::new();
@@ -41,7 +56,7 @@ pub fn used(directory: &Path) -> Seconds {
             roots.insert(pid, kind(&words));
         }
     }
-    let mut seconds = Seconds::new();
+    let mut sums = BTreeMap::new();
     for (pid, ticks) in &ticks {
         let mut at = *pid;
         let kind = loop {
@@ -52,15 +67,21 @@ pub fn used(directory: &Path) -> Seconds {
             }
         };
         if let Some(kind) = kind {
-            *seconds.entry(kind.clone()).or_default() += *ticks as f64 / TICKS_PER_SECOND;
+            *sums.entry(kind.clone()).or_default() += measure(*pid, *ticks);
         }
     }
-    seconds
+    sums
 }
 
 fn kind(words: &[String]) -> String {
     let program = words[0].rsplit('/').next().unwrap_or_default();
     match (program, words) {
+        _ if words
+            .iter()
+            .any(|word| word.starts_with("reader-") || word.contains("/reader-")) =>
+        {
+            "standby".to_owned()
+        }
         ("borealis", [_, word, role, ..]) if word == "role" => role.to_owned(),
         ("borealis", [_, role, ..]) => role.to_owned(),
         ("postgres", _) if words.iter().any(|word| word.contains("/copy")) => "standby".to_owned(),

@@ -309,7 +309,7 @@ fn write_method(text: &mut String, plan: &Plan, results: &Results) -> Result<()>
     writeln!(
         text,
         "\n## How\n\n\
-         Ours is Borealis as `borealis up` makes it, through its cluster endpoint. (a) is stock PostgreSQL on the local disk; (b) stock \
+         Ours is Borealis as `borealis up --readers 0` makes it, through its cluster endpoint. (a) is stock PostgreSQL on the local disk; (b) stock \
          with six `pg_receivewal --synchronous` and `ANY 4`; (c) stock with six synchronous hot standbys and `ANY 4`, as many page \
          copies as ours. Every process of every system runs on this machine. The systems are measured in turn, each first in turn, with \
          a wait after each measurement that writes until the system's processes rest. Where the data is in the buffers, `pg_prewarm` \

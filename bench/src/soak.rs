@@ -308,7 +308,7 @@ impl Soak {
             text,
             "# Memory and disk under a long load: {verdict}\n\n\
              `cargo xtask soak --scale {} --seconds {}`: {}, commit {}. {}. Load average before the start {}.\n\n\
-             A cluster as `borealis up` makes it, all settings at their defaults. First `pgbench -i -s {}`; then, with the \
+             A cluster as `borealis up --readers 0` makes it, all settings at their defaults. First `pgbench -i -s {}`; then, with the \
              layers at rest, four clients that update ten of the hundred rows of 1.9 kB of one table at a time.\n",
             sizes.scale,
             sizes.seconds,

@@ -30,3 +30,15 @@ pub fn spread(values: &[f64]) -> Option<Spread> {
 pub fn median(values: &[f64]) -> f64 {
     spread(values).map_or(f64::NAN, |spread| spread.median)
 }
+
+/// Three cells of a table: the median, the 99th percentile and the maximum.
+pub fn distribution(values: &[f64]) -> String {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let at = |percent: usize| {
+        *sorted
+            .get((sorted.len() * percent).div_ceil(100).saturating_sub(1))
+            .unwrap_or(&f64::NAN)
+    };
+    format!("{:.2} | {:.2} | {:.2}", median(values), at(99), at(100))
+}

@@ -118,7 +118,7 @@ impl Stock {
             match kind {
                 Copies::None => {}
                 Copies::Receivers => stock.start_receiver(name)?,
-                Copies::Standbys => stock.start_standby(name)?,
+                Copies::Standbys => stock.start_standby(name).map(drop)?,
             }
         }
         Ok(stock)
@@ -166,7 +166,8 @@ impl Stock {
         Ok(())
     }
 
-    fn start_standby(&mut self, name: &str) -> Result<()> {
+    /// Copies the primary, and starts a streaming standby on the copy. Its port.
+    pub fn start_standby(&mut self, name: &str) -> Result<u16> {
         let data = self.directory.join(name);
         let connection = format!(
             "host=127.0.0.1 port={} user=postgres application_name={name}",
@@ -188,7 +189,7 @@ impl Stock {
         let port = self.ports.further(self.copies.len());
         let child = spawn_server(&self.directory, &data, port, &[])?;
         self.copies.push((child, IMMEDIATE_SHUTDOWN));
-        self.wait_until_ready(port)
+        self.wait_until_ready(port).map(|()| port)
     }
 
     fn wait_until_ready(&self, port: u16) -> Result<()> {

@@ -51,7 +51,7 @@ struct Address {
 }
 
 impl System {
-    /// Borealis, as `borealis up` makes it, through its cluster endpoint.
+    /// Borealis, as `borealis up --readers 0` makes it, through its cluster endpoint.
     pub fn ours() -> Result<System> {
         System::borealis(OURS, &[])
     }

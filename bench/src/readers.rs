@@ -1,0 +1,244 @@
+//! Readers beside stock streaming standbys: how soon they open, how far they lag, how fast they answer, and what they cost.
+
+use std::fmt::Write;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use system_tests::{Cluster, Session};
+
+use crate::machine::Machine;
+use crate::processor;
+use crate::spread::{distribution, median};
+use crate::stock::{Copies, Stock};
+
+/// `pgbench` scale of what fits into stock's buffers: 100 MB.
+const SMALL_SCALE: u32 = 7;
+const LOAD: [&str; 5] = ["-n", "-c", "8", "-j", "2"];
+/// Between two commits whose way to the reader is timed.
+const PROBE_PAUSE: Duration = Duration::from_millis(10);
+const READERS_MAX: usize = 15;
+
+/// How much.
+#[derive(Args)]
+pub struct Sizes {
+    /// `pgbench` scale of the data that is ten times stock's buffers.
+    #[arg(long, default_value_t = 85)]
+    scale: u32,
+    /// Further megabytes in the volume to which readers are added last.
+    #[arg(long, default_value_t = 1700)]
+    ballast: u32,
+    /// Rounds of each measurement.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Length of a round.
+    #[arg(long, default_value_t = 4)]
+    seconds: u64,
+}
+
+/// A writer with one reader, or a stock primary with one standby.
+struct Pair {
+    name: &'static str,
+    writer: String,
+    reader: String,
+    directory: PathBuf,
+}
+
+struct Run<'a> {
+    sizes: &'a Sizes,
+    cluster: Cluster,
+    /// Rows of the two tables.
+    times: String,
+    figures: String,
+}
+
+/// Measures, and publishes the report.
+pub fn run(sizes: &Sizes) -> Result<()> {
+    let machine = Machine::observe()?;
+    let mut stock = Stock::start("standby", Copies::None)?;
+    let mut run = Run {
+        sizes,
+        cluster: Cluster::up("readers", &[])?,
+        times: String::new(),
+        figures: String::new(),
+    };
+    let url = |port| format!("postgres://postgres@127.0.0.1:{port}/postgres");
+    let peer = Pair {
+        name: "stock standby",
+        writer: url(stock.port()),
+        reader: url(stock.start_standby("copy1")?),
+        directory: stock.directory().to_owned(),
+    };
+    for writer in [run.cluster.url(), &peer.writer] {
+        run.load(writer, SMALL_SCALE)?;
+    }
+    run.additions()?;
+    run.cost_to_the_writer()?;
+    run.set_readers(1)?;
+    let ours = Pair {
+        name: "reader",
+        writer: run.cluster.url().to_owned(),
+        reader: run.cluster.endpoint("reader")?,
+        directory: run.cluster.directory().to_owned(),
+    };
+    let pairs = [ours, peer];
+    run.selects(&pairs, SMALL_SCALE)?;
+    pairs.iter().try_for_each(|pair| run.visibility(pair))?;
+    pairs.iter().try_for_each(|pair| run.load(&pair.writer, sizes.scale))?;
+    run.selects(&pairs, sizes.scale)?;
+    drop(stock);
+
+    run.set_readers(0)?;
+    let rows = sizes.ballast * 128 * 4;
+    run.cluster.sql(&format!(
+        "CREATE TABLE ballast AS SELECT repeat(md5(n::text), 60) FROM generate_series(1, {rows}) n"
+    ))?;
+    run.additions()?;
+    run.idle_readers()?;
+    let body = format!(
+        "Default settings on both sides; `pgbench {}`, {} rounds of {} s.\n\n| ms | median | 99 % | most |\n|---|---|---|---|\n{}\n| | |\n|---|---|\n{}",
+        LOAD.join(" "),
+        sizes.rounds,
+        sizes.seconds,
+        run.times,
+        run.figures
+    );
+    machine.publish("Readers beside stock streaming standbys", &body)
+}
+
+impl Run<'_> {
+    fn load(&self, writer: &str, scale: u32) -> Result<()> {
+        self.cluster.pgbench(&["-i", "-q", "-s", &scale.to_string(), writer])?;
+        Session::open(writer)?.sql("CHECKPOINT").map(drop)
+    }
+
+    /// Transactions a second in one round.
+    fn rate(&self, url: &str, options: &[&str]) -> Result<f64> {
+        let said = self
+            .cluster
+            .pgbench(&[&LOAD, options, &["-T", &self.sizes.seconds.to_string(), url]].concat())?;
+        let rate = said.split_once("tps = ").and_then(|(_, rest)| rest.split(' ').next());
+        Ok(rate.context("pgbench tells no rate")?.parse()?)
+    }
+
+    fn set_readers(&self, count: usize) -> Result<()> {
+        let readers = self.cluster.readers()?;
+        for reader in readers.iter().skip(count) {
+            self.cluster.borealis(&["reader", "remove", reader])?;
+        }
+        (readers.len()..count).try_for_each(|_| self.cluster.borealis(&["reader", "add"]).map(drop))
+    }
+
+    fn additions(&mut self) -> Result<()> {
+        let mut took = Vec::new();
+        for _ in 0..2 * self.sizes.rounds {
+            let began = Instant::now();
+            self.set_readers(1)?;
+            Session::open(&self.cluster.endpoint("instances/reader-1")?)?.sql("TABLE pgbench_branches")?;
+            took.push(began.elapsed().as_secs_f64() * 1e3);
+            self.set_readers(0)?;
+        }
+        let size = self
+            .cluster
+            .sql("SELECT pg_size_pretty(pg_database_size('postgres'))")?;
+        Ok(writeln!(
+            self.times,
+            "| `reader add` and a first query, {size} | {} |",
+            distribution(&took)
+        )?)
+    }
+
+    fn cost_to_the_writer(&mut self) -> Result<()> {
+        let mut ratios = Vec::new();
+        self.rate(self.cluster.url(), &[])?;
+        for _ in 0..self.sizes.rounds {
+            let with = |count| {
+                self.set_readers(count)
+                    .and_then(|()| self.rate(self.cluster.url(), &[]))
+            };
+            ratios.push(with(2)? / with(0)?);
+        }
+        self.note_ratios("TPC-B on a writer with two readers, against none", &ratios)
+    }
+
+    fn selects(&mut self, pairs: &[Pair; 2], scale: u32) -> Result<()> {
+        for pair in pairs {
+            pair.caught_up()?.sql("SELECT sum(abalance) FROM pgbench_accounts")?;
+            self.rate(&pair.reader, &["-S"])?;
+        }
+        let round = |_| Ok(self.rate(&pairs[0].reader, &["-S"])? / self.rate(&pairs[1].reader, &["-S"])?);
+        let ratios = (0..self.sizes.rounds).map(round).collect::<Result<Vec<_>>>()?;
+        self.note_ratios(
+            &format!("select-only on a reader, against a stock standby, scale {scale}"),
+            &ratios,
+        )
+    }
+
+    fn note_ratios(&mut self, what: &str, ratios: &[f64]) -> Result<()> {
+        Ok(writeln!(
+            self.figures,
+            "| {what} | **{:.2}** of {ratios:.2?} |",
+            median(ratios)
+        )?)
+    }
+
+    /// From an acknowledged commit to the end of the first query that shows it, at half of the writer's most transactions.
+    fn visibility(&mut self, pair: &Pair) -> Result<()> {
+        let writer = Session::open(&pair.writer)?;
+        writer.sql("CREATE TABLE probe AS SELECT 0 n")?;
+        let half = (self.rate(&pair.writer, &[])? / 2.0).round();
+        let (reader, mut took) = (pair.caught_up()?, Vec::new());
+        let (before, began) = (processor::used(&pair.directory), Instant::now());
+        std::thread::scope(|scope| {
+            let round = |_| self.rate(&pair.writer, &["-R", &half.to_string()]).map(drop);
+            let rounds = self.sizes.rounds;
+            let load = scope.spawn(move || (0..rounds).try_for_each(round));
+            while !load.is_finished() {
+                let written = writer.sql("UPDATE probe SET n = n + 1 RETURNING n")?;
+                let acknowledged = Instant::now();
+                while reader.sql("TABLE probe")? != written {}
+                took.push(acknowledged.elapsed().as_secs_f64() * 1e3);
+                std::thread::sleep(PROBE_PAUSE);
+            }
+            load.join().expect("it does not panic")
+        })?;
+        let used = processor::difference(&before, &processor::used(&pair.directory))["standby"];
+        let (name, memory) = (pair.name, processor::memory(&pair.directory)["standby"]);
+        let percent = 100.0 * used / began.elapsed().as_secs_f64();
+        writeln!(
+            self.times,
+            "| from a commit to its sight on a {name}, at {half} transactions a second | {} |",
+            distribution(&took)
+        )?;
+        Ok(writeln!(
+            self.figures,
+            "| a {name} meanwhile, without the kernel's file cache | {memory:.0} MiB, {percent:.0} % of a core |"
+        )?)
+    }
+
+    fn idle_readers(&mut self) -> Result<()> {
+        self.set_readers(READERS_MAX)?;
+        let directory = self.cluster.directory();
+        let (before, seconds) = (processor::used(directory), 2 * self.sizes.seconds);
+        std::thread::sleep(Duration::from_secs(seconds));
+        let used = processor::difference(&before, &processor::used(directory));
+        let percent = 100.0 * (used["standby"] + used["proxy"]) / seconds as f64;
+        let memory = processor::memory(directory)["standby"];
+        Ok(writeln!(
+            self.figures,
+            "| {READERS_MAX} idle readers, and the endpoint that watches them | {memory:.0} MiB, {percent:.0} % of a core |"
+        )?)
+    }
+}
+
+impl Pair {
+    fn caught_up(&self) -> Result<Session> {
+        let end = Session::open(&self.writer)?.sql("SELECT pg_current_wal_flush_lsn()")?;
+        let reader = Session::open(&self.reader)?;
+        while reader.sql(&format!("SELECT pg_last_wal_replay_lsn() < '{end}'"))? == "t" {
+            std::thread::sleep(PROBE_PAUSE);
+        }
+        Ok(reader)
+    }
+}
