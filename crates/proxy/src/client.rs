@@ -22,6 +22,8 @@ use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
 /// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A held client tries by itself after so long in line: the first one may be one that no server answers.
+const LINE_LIMIT: Duration = Duration::from_secs(1);
 /// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
 const STARTUP_LIMIT: Duration = Duration::from_secs(60);
 /// How long what a backend has sent may take to reach a client before its handover is given up.
@@ -153,7 +155,7 @@ impl Endpoint {
             }
             // A new writer that got them all at once would let none in before it is done with all.
             if first_in_line.is_none() {
-                first_in_line = Some(self.line.lock().await);
+                first_in_line = tokio::time::timeout(LINE_LIMIT, self.line.lock()).await.ok();
                 continue;
             }
             tokio::select! {
