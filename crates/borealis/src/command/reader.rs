@@ -84,6 +84,10 @@ pub fn failover(layout: &Layout, to: Option<&str>) -> Result<ExitCode> {
 /// How many readers hear the writer, once all that run do, or it has taken long.
 fn followers_count(layout: &Layout) -> Result<usize> {
     let (cluster, began) = (Cluster::load(layout)?, Instant::now());
+    let Answer::List(listed) = ask_agent(layout, Verb::List, "")? else {
+        bail!("an answer to another order");
+    };
+    let rests = |name: &str| listed.iter().any(|one| one.name == name && (one.stopped || one.paused));
     let follows = |name: &str| loop {
         let status = instance_status_blocking(layout, name).unwrap_or_default();
         let follows = status.state == InstanceState::Available && status.lag_ms.is_some();
@@ -94,7 +98,7 @@ fn followers_count(layout: &Layout) -> Result<usize> {
     };
     Ok(cluster
         .readers()
-        .filter(|reader| !cluster.stopped.contains(&reader.name) && follows(&reader.name))
+        .filter(|reader| !rests(&reader.name) && follows(&reader.name))
         .count())
 }
 
