@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use sim::{Broken, Fault};
 
-/// Seeds of the ordinary run. `make test` runs fresh ones for a minute besides.
+/// Seeds of the ordinary run. `make test` runs fresh ones besides.
 const SEEDS: std::ops::Range<u64> = 0..400;
 /// Seeds in which something was once wrong, each with what it was.
 const REGRESSIONS: &str = include_str!("../seeds/regressions.txt");

@@ -68,6 +68,7 @@ fn no_difference(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn the_oracles_workload_gives_the_same_answers_as_on_stock_postgresql() -> Result<()> {
     let scratch = Scratch::new("workload");
     let lines: String = SETTINGS

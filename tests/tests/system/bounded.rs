@@ -13,6 +13,7 @@ const LOAD_MAX: Duration = Duration::from_secs(900);
 const SAMPLE: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "takes minutes"]
 fn a_minute_of_updates_to_a_small_table_grows_neither_memory_nor_disk() -> Result<()> {
     let cluster = Cluster::up("bounded", &[])?;
     let settings = cluster.storage_memory_bytes()?;

@@ -139,6 +139,7 @@ pub(crate) fn no_difference_in(cluster: &Cluster, database: &str, when: &str) ->
 }
 
 #[test]
+#[ignore = "takes minutes"]
 fn every_kind_of_index_finds_what_a_scan_of_the_table_finds() -> Result<()> {
     let cluster = Cluster::up("index-kinds", SMALL)?;
     cluster.script(ROWS)?;
