@@ -98,6 +98,8 @@ impl Publisher {
                     Ok(cluster.sql(&format!("DROP SUBSCRIPTION IF EXISTS {name}")).is_ok())
                 })?;
             }
+            // What a dropped subscription has prepared keeps its locks, and no worker ends it any more.
+            cluster.script("SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts \\gexec")?;
             cluster.sql(&format!("TRUNCATE {}", TABLES.join(", ")))?;
         }
         bail!("{COPIES_MAX} times a copy was stranded: that is not chance any more")
