@@ -65,7 +65,7 @@ impl StateReader {
                     Err(said) => why = format!("{}: {said}", copy.node),
                 }
             }
-            patience *= 2;
+            patience = (2 * patience).min(self.limit);
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         Err(Unreachable { what, why })
@@ -216,6 +216,15 @@ mod tests {
             );
             let error = pages.await.expect("within its limit").expect_err("nobody answers");
             assert!(error.why.contains("no answer in time"), "{error}");
+        });
+    }
+
+    #[test]
+    fn patience_does_not_overflow_in_hundreds_of_quick_refusals() {
+        on_one_thread(async {
+            let reader = reader(vec![copy("storage-1", Node::Refuses).await], 400 * RETRY_PAUSE);
+            let error = reader.pages(fork(9).page(0), 1).await.expect_err("it refuses");
+            assert!(error.why.starts_with("storage-1"), "{error}");
         });
     }
 

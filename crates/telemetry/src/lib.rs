@@ -86,7 +86,7 @@ pub fn log_to(path: &Path) -> io::Result<()> {
     tracing_subscriber::registry().with(lines).with(wanted).init();
     let to_standard_error = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!(%panic, "process.panic");
+        tracing::error!(panic = %panic.to_string().replace('\n', " "), "process.panic");
         to_standard_error(panic);
     }));
     Ok(())
