@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use tokio_postgres::NoTls;
+use tokio_postgres::error::SqlState;
 
 use crate::Cluster;
 
@@ -15,22 +16,44 @@ use crate::Cluster;
 /// up commits that would still come only makes it later.
 const STATEMENT_LIMIT: Duration = Duration::from_secs(30);
 
+/// What the clients have met beside acknowledgements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Troubles {
+    /// Inserts that were called lost.
+    pub lost: usize,
+    /// Inserts whose outcome was called unknown.
+    pub unknown: usize,
+    /// Connections that were given up, or never came to be.
+    pub dropped: usize,
+}
+
 #[derive(Default)]
 struct Book {
     acknowledged: BTreeSet<i64>,
+    /// The database said that these are not there.
+    lost: BTreeSet<i64>,
+    unknown: usize,
     /// When the latest insert was acknowledged.
     last: Option<Instant>,
     /// The longest time between two acknowledgements of one client.
     longest_gap: Duration,
     /// The longest time without any acknowledgement, since that was last asked for.
     longest_stall: Duration,
-    errors: u64,
+    dropped: usize,
     last_error: Option<String>,
 }
 
 impl Book {
+    fn troubles(&self) -> Troubles {
+        Troubles {
+            lost: self.lost.len(),
+            unknown: self.unknown,
+            dropped: self.dropped,
+        }
+    }
+
     fn count(&mut self, error: &anyhow::Error) {
-        self.errors += 1;
+        self.dropped += 1;
         self.last_error = Some(format!("{error:#}"));
     }
 }
@@ -66,6 +89,11 @@ impl Ledger {
             .len()
     }
 
+    /// What went wrong so far.
+    pub fn troubles(&self) -> Troubles {
+        self.book.lock().expect("no client panics with the book").troubles()
+    }
+
     /// Time since the latest acknowledgement.
     pub fn silence(&self) -> Duration {
         let last = self.book.lock().expect("no client panics with the book").last;
@@ -92,8 +120,8 @@ impl Ledger {
         Ok(started.elapsed())
     }
 
-    /// Stops the clients and checks that nothing acknowledged is missing. Returns how many inserts were acknowledged and
-    /// the longest time any client waited between two acknowledgements.
+    /// Stops the clients and checks that nothing acknowledged is missing, and nothing there that was called lost. Returns how
+    /// many inserts were acknowledged and the longest time any client waited between two acknowledgements.
     pub fn settle(mut self, cluster: &Cluster) -> Result<(usize, Duration)> {
         self.stop.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
@@ -110,12 +138,17 @@ impl Ledger {
             missing.is_empty(),
             "acknowledged rows are missing, the first: {missing:?}"
         );
+        let found: Vec<&i64> = book.lost.intersection(&present).take(10).collect();
+        ensure!(
+            found.is_empty(),
+            "rows that were called lost are there, the first: {found:?}"
+        );
         ensure!(!book.acknowledged.is_empty(), "the ledger is empty: nothing was proven");
         eprintln!(
-            "ledger: {} acknowledged, {} present, {} errors, longest gap {:?}",
+            "ledger: {} acknowledged, {} present, {:?}, longest gap {:?}",
             book.acknowledged.len(),
             present.len(),
-            book.errors,
+            book.troubles(),
             book.longest_gap
         );
         Ok((book.acknowledged.len(), book.longest_gap))
@@ -161,7 +194,7 @@ async fn session(url: &str, next: &mut i64, last: &mut Instant, stop: &AtomicBoo
     let connection = tokio::spawn(connection);
     let filler = "x".repeat(100);
     while !stop.load(Ordering::Relaxed) {
-        // An id is used once: after an error nobody knows whether its row is there.
+        // An id is used once: after most errors nobody knows whether its row is there.
         let id = *next;
         *next += 1;
         let values: [&(dyn tokio_postgres::types::ToSql + Sync); 2] = [&id, &filler];
@@ -176,6 +209,12 @@ async fn session(url: &str, next: &mut i64, last: &mut Instant, stop: &AtomicBoo
                 let stall = book.last.replace(now).map_or(Duration::ZERO, |last| now - last);
                 book.longest_stall = book.longest_stall.max(stall);
                 *last = now;
+            }
+            Ok(Err(error)) if error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE) => {
+                book.lock().expect("no client panics with the book").lost.insert(id);
+            }
+            Ok(Err(error)) if error.code() == Some(&SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN) => {
+                book.lock().expect("no client panics with the book").unknown += 1;
             }
             Ok(Err(error)) => {
                 connection.abort();

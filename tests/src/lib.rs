@@ -12,6 +12,7 @@ mod ports;
 mod programs;
 mod session;
 pub mod small_table;
+pub mod wire;
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 pub use footprint::Footprint;
-pub use ledger::Ledger;
+pub use ledger::{Ledger, Troubles};
 pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
 pub use programs::{Lines, end_of};

@@ -100,10 +100,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "page-cache",
         ],
     ),
-    ("proxy", &["control-plane", "wire-format", "supervision", "telemetry"]),
+    ("slate", &[]),
+    (
+        "proxy",
+        &["control-plane", "wire-format", "slate", "supervision", "telemetry"],
+    ),
     (
         "pg-extension",
-        &["units", "wal", "wire-format", "owned-settings", "page-cache"],
+        &["units", "wal", "wire-format", "owned-settings", "page-cache", "slate"],
     ),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),

@@ -8,7 +8,10 @@ use bytes::Bytes;
 use skeleton::control_file::CONTROL_FILE;
 use skeleton::{ControlFile, Skeleton};
 use units::{Lsn, Position, VolumeId};
+use volume::Opened;
+use wal::Marks;
 use wire_format::broker::TABLESPACE_LOCATIONS;
+use wire_format::reign::{REIGN_FILE, Reign};
 
 use crate::config::InstanceConfig;
 use crate::files::{DirectoryError, at, make};
@@ -48,6 +51,17 @@ pub(crate) fn write_for_reader<'a>(
         None,
         MemorySettings::of_host().shared_by(readers.len()),
     )
+}
+
+/// Tells the library of the reign that begins where the volume was opened, with these marks.
+pub(crate) fn write_reign(config: &InstanceConfig, opened: &Opened, marks: &Marks) -> Result<(), DirectoryError> {
+    let reign = Reign {
+        epoch: opened.path.epoch().raw(),
+        previous_epoch: opened.last.epoch.raw(),
+        first_transaction: marks.state.next_transaction,
+    };
+    let path = config.data_directory().join(REIGN_FILE);
+    fs::write(&path, reign.to_text()).map_err(at(&path))
 }
 
 /// `unlogged_lsn` is known if the files of unlogged relations have stayed.

@@ -96,6 +96,7 @@ impl Database for PostgreSql {
         let begun = Position::new(epoch, skeleton.last.end);
         data_directory::write(config, &skeleton, tablespaces(end.catalog), (volume, opened.last))
             .and_then(|()| inheritance::expect(config, volume, opened.last, begun))
+            .and_then(|()| data_directory::write_reign(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let flush = checkpoint_flush(&skeleton.last, &mut marks)?;
         let restored = Restored {

@@ -254,7 +254,9 @@ impl Standby for HotStandby {
         let checkpoint = shutdown_checkpoint(&marks, self.wal_file_bytes, now_us() / 1_000_000);
         let flush = checkpoint_flush(&checkpoint, &mut marks)?;
         let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
-        inheritance::note_reign(&self.launched.borrow().config, volume, epoch)
+        let config = &self.launched.borrow().config;
+        inheritance::note_reign(config, volume, epoch)
+            .and_then(|()| data_directory::write_reign(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let base = Position::new(opened.last.epoch, opened.branch);
         Ok((

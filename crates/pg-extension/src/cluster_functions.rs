@@ -1,7 +1,7 @@
 //! SQL functions about the cluster: who takes part, waiting for a reader, faults for trials. `cluster_functions.sql` declares them.
 
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, Pg_finfo_record};
 use pgrx::{FromDatum, PgSqlErrorCode, Spi, pg_guard};
@@ -14,10 +14,6 @@ export!(pg_finfo_borealis_topology);
 export!(pg_finfo_borealis_wait_for_lsn);
 export!(pg_finfo_borealis_crash);
 export!(pg_finfo_borealis_stall);
-
-/// Between two looks at how far replay is: an eighth of the wait so far, within these.
-const PAUSE_MIN: Duration = Duration::from_micros(100);
-const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 static STOCK_RELOAD: OnceLock<PGFunction> = OnceLock::new();
 
@@ -72,15 +68,7 @@ pub extern "C-unwind" fn borealis_wait_for_lsn(call: FunctionCallInfo) -> Datum 
     let Ok(limit) = u64::try_from(argument::<i32>(call, 1)).map(Duration::from_millis) else {
         refuse("the timeout is negative".to_owned(), "0 looks once, and does not wait.");
     };
-    let began = Instant::now();
-    while log_position::replayed().unwrap_or_else(log_position::inserted) < wanted {
-        if limit <= began.elapsed() {
-            return datum(false);
-        }
-        std::thread::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
-        pg_sys::check_for_interrupts!();
-    }
-    datum(true)
+    datum(log_position::wait_for(wanted, limit))
 }
 
 /// `aurora_inject_crash(what)`: SIGKILL for this PostgreSQL, or for its instance process, which takes it along.

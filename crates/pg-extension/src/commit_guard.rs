@@ -7,7 +7,7 @@
 //!
 //! - `synchronous_commit` is raised to `on`, whatever the session says;
 //! - SIGINT and SIGTERM are held back until the commit is over. On SIGTERM the client's connection is shut, so that no answer
-//!   ever leaves; the transaction stays invisible until its quorum;
+//!   ever leaves, unless the next server is to answer it (`lending`); the transaction stays invisible until its quorum;
 //! - a process whose wait the postmaster's death cut short, a moment before the kernel kills it as well (`life`), ends at once:
 //!   it would go on, and a subscription's worker would tell its publisher that it needs the transaction no more.
 //!
@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 
-use crate::life;
+use crate::{lending, life};
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
 /// No value of `synchronous_commit`: nothing to put back.
@@ -75,7 +75,7 @@ impl Signal {
     }
 }
 
-/// Runs as signal handler: atomics, and one system call.
+/// Runs as signal handler: atomics and system calls.
 extern "C" fn on_signal(number: c_int) {
     let Some(signal) = SIGNALS.iter().find(|signal| signal.number == number) else {
         return;
@@ -86,6 +86,7 @@ extern "C" fn on_signal(number: c_int) {
     signal.arrived.store(true, Ordering::SeqCst);
     if number == libc::SIGTERM
         && let Some(socket) = client_socket()
+        && !lending::outlives_server()
     {
         // SAFETY: shuts a socket down without closing it; harmless if it is shut already. `errno` is put back, as a
         // handler must.

@@ -1,10 +1,10 @@
 //! Before an orderly failover the writer lets its clients' transactions end, and get their answers.
 //!
-//! A transaction that begins too late waits before its first statement does anything, and is lost with its connection. If the
-//! failover does not come, it goes on.
+//! A transaction that begins too late waits. That of a lent client waits unread, and the next writer runs it. Any other waits before
+//! its first statement does anything, and is lost with its connection. If the failover does not come, both go on.
 
 use std::ffi::c_int;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
@@ -22,6 +22,8 @@ const IDLE: u32 = pg_sys::PG_WAIT_CLIENT;
 const PAUSE: Duration = Duration::from_micros(500);
 const HELD_PAUSE_MS: i64 = 100;
 
+/// This backend waits before it reads, so what it has read may end.
+static HOLDS_READS: AtomicBool = AtomicBool::new(false);
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
 
 unsafe extern "C-unwind" {
@@ -50,17 +52,39 @@ unsafe extern "C-unwind" fn start_executor(query: *mut QueryDesc, flags: c_int) 
 /// Before a statement.
 pub fn hold_if_late() {
     let since = shared_memory::held_since().load(Ordering::Acquire);
-    // SAFETY: variables and the latch of this process, in a place where PostgreSQL takes interrupts.
+    // SAFETY: variables of this process.
+    let is_late = || unsafe {
+        pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND && since < pg_sys::GetCurrentTransactionStartTimestamp()
+    };
+    if since != 0 && !HOLDS_READS.load(Ordering::Relaxed) && is_late() {
+        hold(since, || {
+            pg_sys::check_for_interrupts!();
+        });
+    }
+}
+
+/// This backend calls [`hold_before_read`] from now on.
+pub fn leave_holding_to_reads() {
+    HOLDS_READS.store(true, Ordering::Relaxed);
+}
+
+/// Before the first message of a transaction is read.
+pub fn hold_before_read() {
+    let since = shared_memory::held_since().load(Ordering::Acquire);
+    if since != 0 {
+        // SAFETY: what PostgreSQL does when its wait for the client is interrupted (`secure_read`, be-secure.c).
+        hold(since, || unsafe { pg_sys::ProcessClientReadInterrupt(true) });
+    }
+}
+
+fn hold(since: i64, take_interrupts: impl Fn()) {
+    // SAFETY: the clock, and the latch of this process.
     unsafe {
-        while since != 0
-            && pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND
-            && since < pg_sys::GetCurrentTransactionStartTimestamp()
-            && (since..since + HOLD_US).contains(&pg_sys::GetCurrentTimestamp())
-        {
+        while (since..since + HOLD_US).contains(&pg_sys::GetCurrentTimestamp()) {
             let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
             pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, HELD);
             pg_sys::ResetLatch(pg_sys::MyLatch);
-            pg_sys::check_for_interrupts!();
+            take_interrupts();
         }
     }
 }

@@ -25,6 +25,18 @@ pub fn refuse_connection(message: String, hint: &str) -> ! {
     unreachable!("FATAL does not return")
 }
 
+/// The same with the code of a server that is starting, after which the endpoint tries again.
+#[track_caller]
+pub fn refuse_for_now(message: String) -> ! {
+    report(
+        PgLogLevel::FATAL,
+        PgSqlErrorCode::ERRCODE_CANNOT_CONNECT_NOW,
+        message,
+        "",
+    );
+    unreachable!("FATAL does not return")
+}
+
 /// Ends the whole server: going on would spread something wrong.
 #[track_caller]
 pub fn panic_server(message: String) -> ! {

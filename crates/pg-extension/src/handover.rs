@@ -3,26 +3,25 @@
 //! The endpoint has to stand between a client and the writer until it is known who both are. After that it would only carry
 //! bytes, at the cost of two more wake-ups for every message. So once a client is authenticated this process asks the
 //! endpoint for the client's socket and puts it in the place of its own. Whatever is in the way, a client that went on
-//! talking before it was let in or an endpoint that does not answer, leaves everything as it was.
+//! talking before it was let in or an endpoint that does not answer, leaves everything as it was. A client that
+//! comes with a slate outlives this process (`lending`).
 //!
 //! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`), auth.c (`ClientAuthentication`) of PostgreSQL 15.
 
 use std::ffi::{CString, c_char, c_int, c_void};
-use std::io::{self, IoSliceMut, Write};
-use std::mem::{ManuallyDrop, MaybeUninit};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::mem::ManuallyDrop;
+use std::net::TcpStream;
 use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use wire_format::handover::{Handover, TAKEN};
+use wire_format::handover::{Call, Ends, Handover};
 
-use crate::{commit_guard, errors, settings};
+use crate::lending::{self, SharedBoard};
+use crate::{commit_guard, endpoint, errors, settings};
 
-/// How long the endpoint may take to answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const STATUS_OK: c_int = 0;
 /// `FeBeWaitSetNEvents` (libpq.h).
 const WAIT_EVENTS: c_int = 3;
@@ -57,6 +56,15 @@ unsafe extern "C-unwind" {
 }
 
 static mut PREVIOUS: AuthenticationHook = None;
+/// The client was let in without a password, since the endpoint has brought it back.
+static IS_RETURNING: AtomicBool = AtomicBool::new(false);
+
+/// What the endpoint gives.
+struct Given {
+    client: OwnedFd,
+    board: Option<SharedBoard>,
+    endpoint: UnixStream,
+}
 
 /// Asks for every client from now on; in the postmaster. Does nothing without `borealis.endpoint_socket`.
 pub fn install() {
@@ -68,6 +76,30 @@ pub fn install() {
         PREVIOUS = ClientAuthentication_hook;
         ClientAuthentication_hook = Some(after_authentication);
     }
+    lending::install();
+}
+
+/// Before the authentication: whether the endpoint says that this client was let in before, and has lost its backend.
+pub fn ask_whether_returning() -> bool {
+    let asking = || {
+        let (_, ends) = connection()?;
+        let stream = endpoint::call(Call::IsReturning(ends), &[]).ok()??;
+        endpoint::answer(&stream).ok()?
+    };
+    IS_RETURNING.store(asking().is_some(), Ordering::Relaxed);
+    IS_RETURNING.load(Ordering::Relaxed)
+}
+
+/// PostgreSQL's connection to its client, if that could be the endpoint.
+fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
+    // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
+    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(commit_guard::client_socket()?) });
+    // A unix socket has no such addresses.
+    let ends = Ends {
+        endpoint: client.peer_addr().ok()?,
+        server_port: client.local_addr().ok()?.port(),
+    };
+    Some((client, ends))
 }
 
 #[pgrx::pg_guard]
@@ -80,27 +112,27 @@ unsafe extern "C-unwind" fn after_authentication(port: *mut PortBeginning, statu
     if status != STATUS_OK {
         return;
     }
-    match ask() {
-        Ok(Some((client, endpoint))) => {
-            // SAFETY: PostgreSQL's own `Port`, in the process that it belongs to, before anything else uses its socket.
-            unsafe { take_over(port, client) };
-            // Open as long as this process lives: its end tells the endpoint.
-            let _ = endpoint.into_raw_fd();
-        }
-        Ok(None) => {}
-        Err(error) => pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}"),
+    let given = ask().unwrap_or_else(|error| {
+        pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
+        None
+    });
+    let board = given.as_ref().and_then(|given| given.board.as_ref());
+    if board.is_some_and(|board| board.left().has_begun()) != IS_RETURNING.load(Ordering::Relaxed) {
+        errors::refuse_for_now("the endpoint and this process have missed each other".to_owned());
+    }
+    let Some(given) = given else { return };
+    // SAFETY: PostgreSQL's own `Port`, in the process that it belongs to, before anything else uses its socket.
+    unsafe { take_over(port, given.client) };
+    match given.board {
+        Some(board) => lending::begin(board, given.endpoint),
+        // Open as long as this process lives: its end tells the endpoint.
+        None => drop(given.endpoint.into_raw_fd()),
     }
 }
 
-/// The client's own socket and the connection to the endpoint, if the client came through it and nothing is on its way.
-fn ask() -> io::Result<Option<(OwnedFd, UnixStream)>> {
-    let Some(socket) = commit_guard::client_socket() else {
-        return Ok(None);
-    };
-    // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
-    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(socket) });
-    // A unix socket has no such address.
-    let Ok(endpoint @ (SocketAddr::V4(_) | SocketAddr::V6(_))) = client.peer_addr() else {
+/// The client, if it came through the endpoint and nothing is on its way.
+fn ask() -> io::Result<Option<Given>> {
+    let Some((client, ends)) = connection() else {
         return Ok(None);
     };
     let Some((received, sent)) = transferred(&client)? else {
@@ -112,59 +144,29 @@ fn ask() -> io::Result<Option<(OwnedFd, UnixStream)>> {
     if buffered || !is_quiet {
         return Ok(None);
     }
-    let mut stream = match UnixStream::connect(settings::endpoint_socket()) {
-        // No endpoint, or one that hands nothing over.
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {
-            return Ok(None);
-        }
-        other => other?,
-    };
+    // SAFETY: plain variables of this process.
+    let key =
+        unsafe { u64::from(pg_sys::MyProcPid.cast_unsigned()) << 32 | u64::from(pg_sys::MyCancelKey.cast_unsigned()) };
     let handover = Handover {
-        endpoint,
-        server_port: client.local_addr()?.port(),
+        ends,
         sent,
         received,
+        key,
     };
-    stream.write_all(handover.to_string().as_bytes())?;
-    Ok(answer(&stream)?.map(|client| (client, stream)))
-}
-
-/// The socket that comes with the endpoint's answer, if it gives it away.
-fn answer(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
-    let deadline = Instant::now() + ANSWER_LIMIT;
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        stream.set_read_timeout(Some(left))?;
-        let mut answer = [0];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let mut attached = RecvAncillaryBuffer::new(&mut space);
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut answer)],
-            &mut attached,
-            RecvFlags::CMSG_CLOEXEC,
-        );
-        match received {
-            // A signal, or the end of the time.
-            Err(rustix::io::Errno::INTR | rustix::io::Errno::AGAIN) => continue,
-            Err(error) => return Err(error.into()),
-            Ok(received) if received.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(_) => {}
-        }
-        let mut sockets = attached.drain().filter_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(sockets) => Some(sockets),
-            _ => None,
-        });
-        let socket = sockets.next().and_then(|mut sockets| sockets.next());
-        return match (answer[0], socket) {
-            (TAKEN, Some(socket)) => Ok(Some(socket)),
-            (TAKEN, None) => Err(io::Error::other("the client's socket did not come with the answer")),
-            _ => Ok(None),
-        };
-    }
+    let Some(endpoint) = endpoint::call(Call::Handover(handover), &[])? else {
+        return Ok(None);
+    };
+    let Some(mut files) = endpoint::answer(&endpoint)?.map(Vec::into_iter) else {
+        return Ok(None);
+    };
+    let map = |slate| SharedBoard::map(slate, client.as_raw_fd());
+    Ok(Some(Given {
+        client: files
+            .next()
+            .ok_or_else(|| io::Error::other("the client's socket did not come with the answer"))?,
+        board: files.next().map(map).transpose()?,
+        endpoint,
+    }))
 }
 
 /// Bytes received and sent on a connection so far; `None` from a kernel that does not count them.

@@ -28,12 +28,12 @@ const MESSAGE_HEAD_BYTES: usize = 5;
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct Methods {
-    comm_reset: unsafe extern "C-unwind" fn(),
-    flush: unsafe extern "C-unwind" fn() -> c_int,
-    flush_if_writable: unsafe extern "C-unwind" fn() -> c_int,
-    is_send_pending: unsafe extern "C-unwind" fn() -> bool,
+    pub comm_reset: unsafe extern "C-unwind" fn(),
+    pub flush: unsafe extern "C-unwind" fn() -> c_int,
+    pub flush_if_writable: unsafe extern "C-unwind" fn() -> c_int,
+    pub is_send_pending: unsafe extern "C-unwind" fn() -> bool,
     pub putmessage: unsafe extern "C-unwind" fn(c_char, *const c_char, usize) -> c_int,
-    putmessage_noblock: unsafe extern "C-unwind" fn(c_char, *const c_char, usize),
+    pub putmessage_noblock: unsafe extern "C-unwind" fn(c_char, *const c_char, usize),
 }
 
 unsafe extern "C" {
@@ -90,7 +90,7 @@ fn stock() -> &'static Methods {
 }
 
 /// Ends this process if the postmaster is dead. Nobody is left who would miss what an orderly end cleans up.
-fn look() {
+pub fn look() {
     // SAFETY: a read of one byte from a pipe that is open, does not block and never holds any; `errno` is put back. Then a plain
     // end.
     unsafe {

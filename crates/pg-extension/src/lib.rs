@@ -34,8 +34,11 @@ mod commit_guard;
 mod copies_of_files;
 mod databases;
 mod drain;
+mod endpoint;
 mod file_numbers;
 mod handover;
+mod lending;
+mod own_rules;
 mod protected_settings;
 mod range_maps;
 mod reserved_name;
@@ -101,6 +104,7 @@ pub extern "C-unwind" fn _PG_init() {
     file_numbers::install();
     commit_guard::install();
     reserved_name::install();
+    own_rules::install();
     shipper_login::install();
     copies_of_files::install();
     protected_settings::install();
@@ -112,8 +116,8 @@ pub extern "C-unwind" fn _PG_init() {
     statements::install();
     drain::install();
     cluster_functions::install();
-    handover::install();
     last_words::install();
+    handover::install();
     tablespaces::install();
     initial_privileges::install();
     if starts_as_reader() {

@@ -4,6 +4,7 @@
 //! pages up to there.
 
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use pgrx::pg_sys;
 use units::Lsn;
@@ -14,6 +15,23 @@ const PAGE_BYTES: u64 = pg_sys::XLOG_BLCKSZ as u64;
 /// `SizeOfXLogShortPHD` and `SizeOfXLogLongPHD`: what stands on a log page before the first record.
 const SHORT_HEADER_BYTES: u64 = 24;
 const LONG_HEADER_BYTES: u64 = 40;
+
+/// Between two looks at how far replay is: an eighth of the wait so far, within these.
+const PAUSE_MIN: Duration = Duration::from_micros(100);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// Waits until the next snapshot has all commits up to `wanted`; `false` if that takes longer.
+pub fn wait_for(wanted: Lsn, limit: Duration) -> bool {
+    let began = Instant::now();
+    while replayed().unwrap_or_else(inserted) < wanted {
+        if limit <= began.elapsed() {
+            return false;
+        }
+        std::thread::sleep((began.elapsed() / 8).clamp(PAUSE_MIN, PAUSE_MAX));
+        pg_sys::check_for_interrupts!();
+    }
+    true
+}
 
 /// On a reader: the end of the last record that it has redone or skipped.
 pub fn replayed() -> Option<Lsn> {

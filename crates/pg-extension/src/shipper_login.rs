@@ -3,36 +3,23 @@
 //! The instance process is PostgreSQL's one synchronous standby: a server that it cannot log in to reports no commit. But every name
 //! and every right of a role is its owner's to change, and so is every line of `pg_hba.conf`. So it needs none of them:
 //!
-//! - It asks for a protocol option that PostgreSQL does not know. The answer to that leaves a new process before it looks for a line
-//!   that fits its client. If the kernel says that the client is the instance process, this process reads one line of its own in the
-//!   place of the people's. Nobody else's rules are touched.
+//! - It is let in by a line of its own (`own_rules`).
 //! - Once let in, it is the bootstrap superuser, the one role that cannot be dropped, by whatever name that has now. In this process's
 //!   own cached copies of the catalog's row, all that PostgreSQL looks at, that role may log in and replicate.
 //!
-//! Source: postmaster.c (`ProcessStartupPacket`, `BackendRun`), hba.c (`load_hba`), miscinit.c (`InitializeSessionUserId`), superuser.c of
-//! PostgreSQL 15.
+//! Source: miscinit.c (`InitializeSessionUserId`), superuser.c of PostgreSQL 15.
 
-use std::ffi::{CStr, CString, c_char, c_int};
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::fd::AsRawFd;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::ffi::{CStr, c_char, c_int};
 
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
-use rustix::fs::{MemfdFlags, memfd_create};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
 use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
 use crate::handover::PortBeginning;
-use crate::last_words::{METHODS, Methods};
-use crate::{cache, drain, errors, reserved_name, settings};
+use crate::{cache, drain, errors, own_rules, settings};
 
-/// The kind of the message that answers an unknown protocol option (`NegotiateProtocolVersion`).
-const UNKNOWN_OPTION: c_char = b'v' as c_char;
-/// What stands in the place of `pg_hba.conf` for the log shipper.
-const RULE: &[u8] = b"local replication all trust\n";
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
 const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
 
@@ -45,15 +32,7 @@ struct Port {
     user_name: *mut c_char,
 }
 
-unsafe extern "C-unwind" {
-    fn load_hba() -> bool;
-}
-
 static mut PREVIOUS: AuthenticationHook = None;
-/// PostgreSQL's own way to its client.
-static mut STOCK: *const Methods = std::ptr::null();
-/// This process's client is the log shipper.
-static IS_SHIPPER: AtomicBool = AtomicBool::new(false);
 
 /// Lets it in from now on; in the postmaster, for every process that will have a client. Does nothing without
 /// `borealis.instance_pid`.
@@ -61,69 +40,23 @@ pub fn install() {
     if settings::instance_pid().is_none() {
         return;
     }
-    // SAFETY: plain variables, and this is the postmaster with its one thread; both tables live as long as the process.
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
     unsafe {
-        STOCK = METHODS;
-        let watching = Box::leak(Box::new(*STOCK));
-        watching.putmessage = first_message;
-        METHODS = watching;
         PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
         CLIENT_AUTHENTICATION_HOOK = Some(authenticated);
-    }
-}
-
-/// Sends the first message to a client.
-#[pg_guard]
-unsafe extern "C-unwind" fn first_message(kind: c_char, content: *const c_char, bytes: usize) -> c_int {
-    // SAFETY: set in `install`.
-    let stock = unsafe {
-        METHODS = STOCK;
-        (*STOCK).putmessage
-    };
-    if kind == UNKNOWN_OPTION && reserved_name::is_instance_process() {
-        match read_own_rule() {
-            Ok(()) => IS_SHIPPER.store(true, Ordering::Relaxed),
-            Err(error) => errors::warn(format!(
-                "the log shipper's own line for pg_hba.conf cannot be read: {error}"
-            )),
-        }
-    }
-    // SAFETY: PostgreSQL's own function, with what we were given.
-    unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| stock(kind, content, bytes)) }
-}
-
-/// Has PostgreSQL read our line, in this process only.
-fn read_own_rule() -> io::Result<()> {
-    let mut file = File::from(memfd_create("pg_hba.conf", MemfdFlags::CLOEXEC)?);
-    file.write_all(RULE)?;
-    let path = CString::new(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
-    // SAFETY: the variable of the setting `hba_file`, which is put back before anybody else looks at it. PostgreSQL reads the file
-    // here just as in the postmaster, whose memory for it this process has until its client is let in.
-    let is_read = unsafe {
-        let of_the_people = pg_sys::HbaFileName;
-        pg_sys::HbaFileName = path.as_ptr().cast_mut();
-        let is_read = pg_sys::ffi::pg_guard_ffi_boundary(|| load_hba());
-        pg_sys::HbaFileName = of_the_people;
-        is_read
-    };
-    if is_read {
-        Ok(())
-    } else {
-        Err(io::Error::other("PostgreSQL does not take it"))
     }
 }
 
 /// Called when it is known who the client is, or that it may not come in.
 #[pg_guard]
 unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int) {
-    // SAFETY: set in `install`; the arguments are PostgreSQL's own. Most clients are let in before anything is sent to them.
+    // SAFETY: set in `install`; the arguments are PostgreSQL's own.
     unsafe {
         if let Some(previous) = PREVIOUS {
             pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
         }
-        METHODS = STOCK;
     }
-    if status == pg_sys::STATUS_OK as c_int && IS_SHIPPER.load(Ordering::Relaxed) {
+    if status == pg_sys::STATUS_OK as c_int && own_rules::is_shipper() {
         // It also comes when memory is short, and nobody else may look at the cache for long.
         cache::look();
         // SAFETY: PostgreSQL's own `Port`, with the name that the client sent.

@@ -10,7 +10,9 @@ use pgrx::pg_sys::{self, NodeTag, ObjectAccessType, Oid, PlannedStmt, Transactio
 use pgrx::{PgSqlErrorCode, pg_guard};
 
 use crate::c_string::text;
-use crate::{auto_settings, commit_guard, databases, drain, errors, protected_settings, range_maps, tablespaces};
+use crate::{
+    auto_settings, commit_guard, databases, drain, errors, lending, protected_settings, range_maps, tablespaces,
+};
 
 static mut PREVIOUS_UTILITY: pg_sys::ProcessUtility_hook_type = None;
 static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
@@ -80,6 +82,8 @@ unsafe extern "C-unwind" fn utility(
 ) {
     // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_UTILITY` was set in `install`.
     unsafe {
+        let is_at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
+        let lent = guarded(|| lending::Utility::begin(planned, query, is_at_top));
         let prepared = guarded(|| prepare(planned, read_only, context));
         PREVIOUS_UTILITY.unwrap_or(stock_utility)(
             prepared.planned,
@@ -91,6 +95,10 @@ unsafe extern "C-unwind" fn utility(
             receiver,
             completion,
         );
+        guarded(|| {
+            lent.into_iter()
+                .for_each(|statement| statement.end(completion.as_ref()))
+        });
         guarded(|| match prepared.afterwards {
             Afterwards::Nothing => {}
             Afterwards::DatabaseCopied => range_maps::log(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use control_plane::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use wire_format::handover::Ends;
 
 use crate::handover::{Handovers, Session, Wanted};
 use crate::postmaster::Postmasters;
@@ -42,7 +43,10 @@ impl Backend {
         handovers: &Arc<Handovers>,
     ) -> io::Result<Backend> {
         let stream = postmasters.connect(instance).await?;
-        let session = handovers.register((stream.local_addr()?, stream.peer_addr()?.port()));
+        let session = handovers.register(Ends {
+            endpoint: stream.local_addr()?,
+            server_port: stream.peer_addr()?.port(),
+        });
         Ok(Backend {
             stream,
             session,
@@ -54,6 +58,9 @@ impl Backend {
     /// Hands it a client's message. An error if it ends, or is still starting. A cancel request is answered with nothing but the
     /// end of the connection, which tells the client that it was taken note of.
     pub(crate) async fn ask(&mut self, startup: &Startup) -> Result<First, StartupError> {
+        if startup.is_returning {
+            self.session.vouch();
+        }
         self.stream.write_all(startup.message()).await?;
         self.sent += startup.message().len();
         let mut answer = vec![0; ANSWER_BYTES_MAX];
@@ -62,7 +69,12 @@ impl Backend {
             wanted = self.session.wanted() => return Ok(First::Wanted(wanted)),
         };
         answer.truncate(count);
-        let starting = answer.first() == Some(&b'E') && answer.windows(STARTING.len()).any(|part| part == STARTING);
+        let is_error = answer.first() == Some(&slate::message::ERROR);
+        let starting = match is_error {
+            true => answer.windows(STARTING.len()).any(|part| part == STARTING),
+            // It has not heard in time that the client is returning, and wants a password.
+            false => startup.is_returning,
+        };
         if starting || (answer.is_empty() && !startup.is_cancel()) {
             return Err(StartupError::Starting);
         }

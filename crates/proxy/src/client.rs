@@ -1,6 +1,9 @@
 //! One client, from its first message to its end.
 
+mod lending;
+
 use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,11 +11,12 @@ use std::time::Duration;
 use control_plane::message::Instance;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
 use crate::backend::{Backend, First};
 use crate::handover::{Handovers, Wanted};
+use crate::loan::{Borrower, Borrowers, Loan};
 use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
 use crate::passage::OneWay;
 use crate::postmaster::Postmasters;
@@ -39,6 +43,9 @@ pub(crate) struct Endpoint {
     pub(crate) spread: Option<Spread>,
     pub(crate) postmasters: Postmasters,
     pub(crate) handovers: Arc<Handovers>,
+    pub(crate) borrowers: Arc<Borrowers>,
+    /// Has the proxy ask at once who the writer is.
+    pub(crate) asking: Arc<Notify>,
     /// How long a client is held while there is no writer.
     pub(crate) hold: Duration,
     /// Whether PostgreSQL began to encrypt when a client last asked for it.
@@ -73,7 +80,7 @@ impl Endpoint {
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
             if !answered(DECLINED) {
-                return self.connect(routed, client).await;
+                return self.connect(routed, client, None).await;
             }
             startup = decline(&mut client).await?;
             routed.backend.answered += DECLINED.len();
@@ -85,21 +92,27 @@ impl Endpoint {
         if !has_place && !startup.is_cancel() {
             return self.refuse(client, &startup, Reason::NoPlace).await;
         }
+        if let Some(borrower) = startup.cancel_key().and_then(|key| self.borrowers.of(key)) {
+            self.cancel(&Startup::cancel(borrower.key), &borrower.instance).await;
+            return Ok(());
+        }
         if self.spread.is_some() && startup.is_cancel() {
             // The request does not tell whose session it is. All others ignore it.
             for instance in self.postmasters.known() {
-                if !matches!(
-                    tokio::time::timeout(CANCEL_LIMIT, self.ask(&startup, &instance, None)).await,
-                    Ok(Ok(_))
-                ) {
-                    tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
-                }
+                self.cancel(&startup, &instance).await;
             }
             return Ok(());
         }
         match self.hold(&client, &startup, declined).await? {
-            Some(routed) => self.connect(routed, client).await,
+            Some(routed) => self.connect(routed, client, Some(startup)).await,
             None => self.refuse(client, &startup, Reason::NoWriter).await,
+        }
+    }
+
+    async fn cancel(&self, request: &Startup, instance: &Instance) {
+        let asked = tokio::time::timeout(CANCEL_LIMIT, self.ask(request, instance, None)).await;
+        if !matches!(asked, Ok(Ok(_))) {
+            tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
         }
     }
 
@@ -158,6 +171,7 @@ impl Endpoint {
                 first_in_line = tokio::time::timeout(LINE_LIMIT, self.line.lock()).await.ok();
                 continue;
             }
+            self.asking.notify_one();
             tokio::select! {
                 () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
                 Ok(()) = writer.changed() => pause = RETRY_PAUSE_MIN,
@@ -179,23 +193,31 @@ impl Endpoint {
         Ok((backend, first))
     }
 
-    /// Lets client and backend talk until one of them ends or the writer is replaced.
-    async fn connect(&self, routed: Routed, client: TcpStream) -> Result<(), StartupError> {
+    /// Returns when this instance is the writer no more. A reader's clients stay, also when it becomes the writer; then they go with its
+    /// reign.
+    async fn replaced(&self, instance: &Instance) {
+        let (mut writer, mut was_writer) = (self.writer.clone(), self.spread.is_none());
+        let is_replaced = |now: &Option<Instance>| {
+            let is_writer = now.as_ref() == Some(instance);
+            now.is_some() && std::mem::replace(&mut was_writer, is_writer) && !is_writer
+        };
+        if writer.wait_for(is_replaced).await.is_err() {
+            // The proxy is ending, and its clients stay with their backends.
+            std::future::pending().await
+        }
+    }
+
+    /// Serves a client whose first message a server has taken. Only one with a `plain` startup message can have another backend.
+    async fn connect(&self, routed: Routed, client: TcpStream, plain: Option<Startup>) -> Result<(), StartupError> {
         HOLD_SECONDS.observe_duration(routed.held);
-        let mut writer = self.writer.clone();
-        // A reader's clients stay, also when it becomes the writer; then they go with its reign.
-        let mut was_writer = self.spread.is_none();
-        let is_replaced = writer.wait_for(|now| {
-            let is_writer = now.as_ref() == Some(&routed.instance);
-            std::mem::replace(&mut was_writer, is_writer) && !is_writer
-        });
+        let is_replaced = self.replaced(&routed.instance);
         tokio::pin!(is_replaced);
         let (client, wanted) = tokio::select! {
             passed = pass(client, routed.backend, routed.first) => match passed? {
                 Some(handed) => handed,
                 None => return Ok(()),
             },
-            _ = &mut is_replaced => {
+            () = &mut is_replaced => {
                 CUT.increment();
                 tracing::info!("proxy.cut: the writer was replaced");
                 return Ok(());
@@ -203,11 +225,20 @@ impl Endpoint {
         };
         // No longer watched for what the client says: that is the backend's now.
         let client = client.into_std()?;
-        let given = wanted.give(&client).await?;
         HANDED_OVER.increment();
+        if let Some(startup) = plain {
+            let borrower = Borrower {
+                instance: routed.instance.clone(),
+                key: wanted.handover.key,
+            };
+            let loan = Loan::new(startup, borrower, &self.borrowers)?;
+            let given = wanted.give(&[client.as_fd(), loan.slate()]).await;
+            return self.watch(client, loan, given).await;
+        }
+        let mut given = wanted.give(&[client.as_fd()]).await;
         tokio::select! {
             () = given.ended() => {}
-            _ = is_replaced => {
+            () = is_replaced => {
                 CUT.increment();
                 tracing::info!("proxy.cut: the writer was replaced");
                 // The backend has it, too: closing our end would cut nothing.
@@ -225,14 +256,18 @@ impl Endpoint {
             decline(&mut client).await?;
         }
         let (code, text) = match reason {
-            Reason::NoWriter if self.spread.is_some() => ("57P03", "no instance of this endpoint is available"),
-            Reason::NoWriter => (
-                "57P03",
-                "there is no writer: a failover takes longer than the endpoint holds connections",
-            ),
+            Reason::NoWriter => ("57P03", self.without_server()),
             Reason::NoPlace | Reason::Overrun => ("53300", "the cluster endpoint has no place for another connection"),
         };
         startup::refuse(&mut client, code, text).await
+    }
+
+    /// What a client is told that was held in vain.
+    fn without_server(&self) -> &'static str {
+        match self.spread {
+            Some(_) => "no instance of this endpoint is available",
+            None => "there is no writer: a failover takes longer than the endpoint holds connections",
+        }
     }
 }
 

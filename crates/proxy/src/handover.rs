@@ -1,32 +1,34 @@
-//! Clients that are handed to their backends, so that nothing passes through here any more.
+//! The endpoints' side of their backends' calls.
 //!
 //! A backend asks for its client's socket once the client is authenticated. It gets it if nothing is on its way, and from
-//! then on the endpoint only watches: it cuts the client when the writer is replaced, and closes its own handle when the backend
-//! ends.
+//! then on the endpoint only watches. A backend that has outlived the proxy brings its client to the next one.
 
 use std::collections::HashMap;
-use std::io;
-use std::io::IoSlice;
+use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::net::SocketAddr;
-use std::os::fd::AsFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
+use rustix::io::Errno;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
+    recvmsg, sendmsg,
+};
+use rustix::process::Signal;
+use supervision::Process;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
-use wire_format::handover::{Handover, LINE_BYTES_MAX, REFUSED, TAKEN};
+use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, YES};
 
 /// How long a backend may take to ask.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 /// The pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Names a connection: the endpoint's address of it, and the server's port.
-type Ends = (SocketAddr, u16);
+/// Clients of an earlier proxy that wait for one endpoint; the backends of any more call again.
+const REJOINING_MAX: usize = 128;
 
 /// A backend that wants its client's socket.
 pub(crate) struct Wanted {
@@ -38,48 +40,73 @@ impl Wanted {
     /// Leaves the client where it is.
     pub(crate) async fn refuse(mut self) {
         // A backend that has gone meanwhile ends the session by itself.
-        let _ = self.stream.write_all(&[REFUSED]).await;
+        let _ = self.stream.write_all(&[NO]).await;
     }
 
-    /// Hands the socket over. What is returned is readable, or at its end, once the backend has ended.
-    pub(crate) async fn give(self, client: &std::net::TcpStream) -> io::Result<Given> {
+    /// Hands over the socket, and the slate if there is one. A backend that has gone meanwhile counts as one that ends next.
+    pub(crate) async fn give(self, files: &[BorrowedFd<'_>]) -> Given {
         let stream = self.stream;
         let send = || {
-            let sockets = [client.as_fd()];
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
             let mut attached = SendAncillaryBuffer::new(&mut space);
-            if !attached.push(SendAncillaryMessage::ScmRights(&sockets)) {
-                return Err(io::ErrorKind::OutOfMemory.into());
-            }
-            let sent = sendmsg(&stream, &[IoSlice::new(&[TAKEN])], &mut attached, SendFlags::NOSIGNAL)?;
-            if sent == 1 {
-                Ok(())
-            } else {
-                Err(io::ErrorKind::WriteZero.into())
-            }
+            assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
+            Ok(sendmsg(
+                &stream,
+                &[IoSlice::new(&[YES])],
+                &mut attached,
+                SendFlags::NOSIGNAL,
+            )?)
         };
-        stream.async_io(Interest::WRITABLE, send).await?;
-        Ok(Given { stream })
+        // One that lives ends the connection when it has waited long enough.
+        if let Err(error) = stream.async_io(Interest::WRITABLE, send).await {
+            tracing::debug!(%error, "proxy.handover");
+        }
+        Given { stream }
     }
 }
 
-/// A client that its backend has.
+/// The backend that has a client.
 pub(crate) struct Given {
     stream: UnixStream,
 }
 
 impl Given {
-    /// Returns when the backend has ended.
-    pub(crate) async fn ended(mut self) {
+    /// Returns when the backend has ended. Cancel-safe.
+    pub(crate) async fn ended(&mut self) {
         // It says nothing: whatever comes is the end.
         let _ = self.stream.read(&mut [0]).await;
     }
+
+    /// Ends the backend at once, also one that is paused.
+    pub(crate) fn kill(&self) -> io::Result<()> {
+        let pid = self.stream.peer_cred()?.pid().ok_or(io::ErrorKind::Unsupported)?;
+        let backend = Process::of(pid.cast_unsigned());
+        // While the connection is open, no other process has got that pid.
+        let is_open = rustix::net::recv(&self.stream, &mut [0], RecvFlags::PEEK) == Err(Errno::AGAIN);
+        backend
+            .filter(|_| is_open)
+            .map_or(Ok(()), |backend| backend.signal(Signal::KILL))
+    }
 }
 
-/// Connections to backends, by the endpoint's own address.
+/// A client that an earlier proxy has lent.
+pub(crate) struct Rejoined {
+    pub(crate) client: std::net::TcpStream,
+    pub(crate) slate: OwnedFd,
+    pub(crate) given: Given,
+}
+
+struct Expected {
+    wanted: mpsc::Sender<Wanted>,
+    is_returning: bool,
+}
+
+/// Whom each call concerns.
 #[derive(Default)]
 pub(crate) struct Handovers {
-    sessions: Mutex<HashMap<Ends, mpsc::Sender<Wanted>>>,
+    sessions: Mutex<HashMap<Ends, Expected>>,
+    /// The endpoints, by the ports of their clients.
+    endpoints: Mutex<HashMap<u16, mpsc::Sender<Rejoined>>>,
 }
 
 /// A connection whose backend may ask for the client, until this is dropped.
@@ -98,28 +125,47 @@ impl Session {
             None => std::future::pending().await,
         }
     }
+
+    /// Its backend lets the client in without a password.
+    pub(crate) fn vouch(&self) {
+        if let Some(expected) = locked(&self.handovers.sessions).get_mut(&self.ends) {
+            expected.is_returning = true;
+        }
+    }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.handovers.sessions().remove(&self.ends);
+        locked(&self.handovers.sessions).remove(&self.ends);
     }
 }
 
-impl Handovers {
-    fn sessions(&self) -> std::sync::MutexGuard<'_, HashMap<Ends, mpsc::Sender<Wanted>>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// No table is ever half changed.
+pub(crate) fn locked<T>(table: &Mutex<T>) -> MutexGuard<'_, T> {
+    table.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
-    /// From now on a backend may ask for the client of the connection that begins at `endpoint`.
+impl Handovers {
+    /// From now on a backend may ask for the client of this connection.
     pub(crate) fn register(self: &Arc<Handovers>, ends: Ends) -> Session {
         let (ask, wanted) = mpsc::channel(1);
-        self.sessions().insert(ends, ask);
+        let expected = Expected {
+            wanted: ask,
+            is_returning: false,
+        };
+        locked(&self.sessions).insert(ends, expected);
         Session {
             ends,
             handovers: self.clone(),
             wanted,
         }
+    }
+
+    /// The clients that an earlier proxy let in on this port.
+    pub(crate) fn rejoining(&self, port: u16) -> mpsc::Receiver<Rejoined> {
+        let (brought, rejoining) = mpsc::channel(REJOINING_MAX);
+        locked(&self.endpoints).insert(port, brought);
+        rejoining
     }
 
     /// Listens for backends until it is dropped.
@@ -134,7 +180,7 @@ impl Handovers {
                 Ok((stream, _)) => {
                     let handovers = self.clone();
                     tokio::spawn(async move {
-                        match tokio::time::timeout(ASK_LIMIT, handovers.ask(stream)).await {
+                        match tokio::time::timeout(ASK_LIMIT, handovers.answer(stream)).await {
                             Ok(Ok(())) => {}
                             Ok(Err(error)) => tracing::debug!(%error, "proxy.handover"),
                             Err(_) => tracing::debug!("proxy.handover: a backend asked nothing"),
@@ -149,26 +195,59 @@ impl Handovers {
         }
     }
 
-    /// Brings a backend's wish to the session that it concerns.
-    async fn ask(&self, stream: UnixStream) -> io::Result<()> {
-        let mut line = String::new();
-        let mut reader = BufReader::new(stream).take(LINE_BYTES_MAX as u64);
-        reader.read_line(&mut line).await?;
-        let handover: Handover = line.parse().map_err(io::Error::other)?;
-        let stream = reader.into_inner().into_inner();
-        let wanted = Wanted { handover, stream };
-        let session = self.sessions().get(&(handover.endpoint, handover.server_port)).cloned();
-        let refused = match session {
-            Some(session) => session
-                .try_send(wanted)
-                .err()
-                .map(mpsc::error::TrySendError::into_inner),
-            // Connected to the writer itself.
-            None => Some(wanted),
-        };
-        if let Some(wanted) = refused {
-            wanted.refuse().await;
+    async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
+        match hear(&stream).await? {
+            (Call::IsReturning(ends), _) => {
+                let is_returning = locked(&self.sessions)
+                    .get(&ends)
+                    .is_some_and(|known| known.is_returning);
+                stream.write_all(&[if is_returning { YES } else { NO }]).await
+            }
+            (Call::Handover(handover), _) => {
+                let wanted = Wanted { handover, stream };
+                let refused = match locked(&self.sessions).get(&handover.ends) {
+                    Some(known) => known
+                        .wanted
+                        .try_send(wanted)
+                        .err()
+                        .map(mpsc::error::TrySendError::into_inner),
+                    // Connected to the server itself.
+                    None => Some(wanted),
+                };
+                if let Some(wanted) = refused {
+                    wanted.refuse().await;
+                }
+                Ok(())
+            }
+            (Call::Rejoin, files) => {
+                let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
+                let (client, given) = (std::net::TcpStream::from(client), Given { stream });
+                let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();
+                let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, slate, given }).ok());
+                taken.ok_or_else(|| io::Error::other("the client's endpoint does not take it just now"))
+            }
         }
-        Ok(())
     }
+}
+
+/// A backend sends its line at once, with its files.
+async fn hear(stream: &UnixStream) -> io::Result<(Call, Vec<OwnedFd>)> {
+    let receive = || {
+        let mut line = [0; LINE_BYTES_MAX];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+        let mut attached = RecvAncillaryBuffer::new(&mut space);
+        let received = recvmsg(
+            stream,
+            &mut [IoSliceMut::new(&mut line)],
+            &mut attached,
+            RecvFlags::CMSG_CLOEXEC,
+        )?;
+        let files = attached.drain().filter_map(|message| match message {
+            RecvAncillaryMessage::ScmRights(files) => Some(files),
+            _ => None,
+        });
+        let call = String::from_utf8_lossy(&line[..received.bytes]).parse();
+        Ok((call.map_err(io::Error::other)?, files.flatten().collect()))
+    };
+    stream.async_io(Interest::READABLE, receive).await
 }

@@ -1,14 +1,15 @@
 //! The cluster endpoint: a stable address in front of the current writer.
 //!
 //! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
-//! one. Connections of a writer that was replaced or that ended are cut. What passes is not looked at beyond the first
-//! messages, so encryption is between the client and PostgreSQL. A client that is authenticated is handed to its backend: from
-//! then on the endpoint costs nothing. Without the control process the last known writer stands, also across a restart of the
+//! one. What passes is not looked at beyond the first messages, so encryption is between the client and PostgreSQL. A client that is
+//! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, the client gets
+//! another one; an encrypted client is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy.
 
 mod backend;
 mod client;
 mod handover;
+mod loan;
 pub mod metrics;
 mod passage;
 mod postmaster;
@@ -29,16 +30,18 @@ use control_plane::Client;
 use control_plane::message::Instance;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::spread::Spread;
 use client::Endpoint;
 use handover::Handovers;
+use loan::Borrowers;
 use metrics::{ACCEPTED, OPEN, PROXY, Reason, WRITER_CHANGES, WRITER_UNKNOWN, refused};
 use postmaster::Postmasters;
+use startup::StartupError;
 
-/// How often the control process is asked who the writer is.
+/// How often the control process is asked who the writer is, while no client is held.
 const WRITER_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -112,8 +115,9 @@ pub async fn run(
     tracing::info!(address = %config.listen, "proxy.start");
     let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
     let control = Client::new(&config.control_socket);
-    let asking = tokio::spawn(follow_writer(control, told, config.writer_file));
-    let handovers = Arc::<Handovers>::default();
+    let asking = Arc::<Notify>::default();
+    let following = tokio::spawn(follow_writer(control, told, config.writer_file, asking.clone()));
+    let (handovers, borrowers) = (Arc::<Handovers>::default(), Arc::<Borrowers>::default());
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
     let serve = |listener, spread| {
         let endpoint = Endpoint {
@@ -121,6 +125,8 @@ pub async fn run(
             spread,
             postmasters: Postmasters::new(config.instances.clone()),
             handovers: handovers.clone(),
+            borrowers: borrowers.clone(),
+            asking: asking.clone(),
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
             line: Default::default(),
@@ -133,7 +139,7 @@ pub async fn run(
         never = telemetry::metrics::serve(metrics, PROXY, |_| ()) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
-    asking.abort();
+    following.abort();
     handing.abort();
     Ok(())
 }
@@ -175,8 +181,19 @@ async fn serve_further<F: Future<Output = ()> + Send + 'static>(
 async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connections_max: usize) {
     let places = Arc::new(Semaphore::new(connections_max));
     let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
+    let port = listener.local_addr().map_or(0, |address| address.port());
+    let mut rejoining = endpoint.handovers.rejoining(port);
     loop {
-        let stream = match listener.accept().await {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            Some(rejoined) = rejoining.recv() => {
+                // It is in already, with a place or without.
+                let (place, endpoint) = (places.clone().try_acquire_owned().ok(), endpoint.clone());
+                tokio::spawn(attend(place, async move { endpoint.rejoin(rejoined).await }));
+                continue;
+            }
+        };
+        let stream = match accepted {
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::warn!(%error, "proxy.accept");
@@ -185,19 +202,22 @@ async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connecti
             }
         };
         ACCEPTED.increment();
-        let (place, refusal) = (places.clone().try_acquire_owned().ok(), refusals.clone());
-        let endpoint = endpoint.clone();
-        tokio::spawn(async move {
-            let has_place = place.is_some();
-            let Some(place) = place.or_else(|| refusal.try_acquire_owned().ok()) else {
-                return refused(Reason::Overrun);
-            };
-            let _counted = OPEN.hold();
-            if let Err(error) = endpoint.serve(stream, has_place).await {
-                tracing::debug!(%error, "proxy.disconnect");
-            }
-            drop(place);
-        });
+        let place = places.clone().try_acquire_owned().ok();
+        let (has_place, endpoint) = (place.is_some(), endpoint.clone());
+        match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {
+            None => refused(Reason::Overrun),
+            place => drop(tokio::spawn(attend(place, async move {
+                endpoint.serve(stream, has_place).await
+            }))),
+        }
+    }
+}
+
+/// Counts a client, and keeps its place, for as long as it is served.
+async fn attend(_place: Option<OwnedSemaphorePermit>, serving: impl Future<Output = Result<(), StartupError>>) {
+    let _counted = OPEN.hold();
+    if let Err(error) = serving.await {
+        tracing::debug!(%error, "proxy.disconnect");
     }
 }
 
@@ -226,7 +246,12 @@ fn remember(file: &Path, writer: &Instance) -> std::io::Result<()> {
 }
 
 /// Keeps asking who the writer is. While the control process is away, the last answer stands.
-async fn follow_writer(control: Client, told: watch::Sender<Option<Instance>>, file: Option<PathBuf>) {
+async fn follow_writer(
+    control: Client,
+    told: watch::Sender<Option<Instance>>,
+    file: Option<PathBuf>,
+    asking: Arc<Notify>,
+) {
     loop {
         match control.writer().await {
             Ok(writer) if *told.borrow() != writer => {
@@ -245,7 +270,10 @@ async fn follow_writer(control: Client, told: watch::Sender<Option<Instance>>, f
                 tracing::debug!(%error, "proxy.route");
             }
         }
-        tokio::time::sleep(WRITER_PAUSE).await;
+        tokio::select! {
+            () = tokio::time::sleep(WRITER_PAUSE) => {}
+            () = asking.notified() => {}
+        }
     }
 }
 

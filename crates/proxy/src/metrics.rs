@@ -1,5 +1,6 @@
 //! What the cluster endpoint tells in numbers.
 
+use slate::Tie;
 use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram};
 
 telemetry::metrics! {
@@ -20,6 +21,14 @@ telemetry::metrics! {
     pub(crate) HOLD_SECONDS: Histogram<16> = Histogram::seconds("proxy_connection_hold_seconds");
     /// Connections that were handed to their backends: from then on nothing passes through the endpoint.
     pub(crate) HANDED_OVER: Counter = Counter::new("proxy_connections_handed_over_total");
+    /// Connections whose backends have ended, and that have no other one just now: an idle client gets one when it speaks.
+    pub(crate) KEPT: Gauge = Gauge::new("proxy_connections_kept");
+    /// Times that a client was lent to another backend.
+    pub(crate) MOVED: Counter = Counter::new("proxy_connections_moved_total");
+    /// Connections that were closed at their backend's end, since the session held something that cannot move.
+    pub(crate) TIED: CounterBy<{ Tie::ALL.len() }> = CounterBy::new("proxy_connections_tied_total", &["reason"], [
+        "temporary", "listen", "lock", "cursor", "interpreter", "unsettled", "size", "long_message"
+    ]);
     /// Connections that were cut, since the writer was replaced.
     pub(crate) CUT: Counter = Counter::new("proxy_connections_cut_total");
     /// Times that another writer was named, or the first one.

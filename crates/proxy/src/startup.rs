@@ -1,7 +1,9 @@
 //! The first messages of a client, each of which is kept until a writer takes it.
 
+use slate::message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use wire_format::handover::{CancelKey, RETURNING_OPTION};
 
 /// `MAX_STARTUP_PACKET_LENGTH`.
 const STARTUP_BYTES_MAX: usize = 10_000;
@@ -26,9 +28,12 @@ pub(crate) enum StartupError {
 }
 
 /// A message with which a client begins, whole.
+#[derive(Clone)]
 pub(crate) struct Startup {
     message: Vec<u8>,
     code: u32,
+    /// The client was let in with it before, and has lost its backend.
+    pub(crate) is_returning: bool,
 }
 
 impl Startup {
@@ -51,8 +56,41 @@ impl Startup {
         let mut message = length.to_be_bytes().to_vec();
         message.resize(length as usize, 0);
         client.read_exact(&mut message[4..]).await?;
-        let code = u32::from_be_bytes([message[4], message[5], message[6], message[7]]);
-        Ok(Startup { message, code })
+        Startup::of(message).ok_or(StartupError::Length(length))
+    }
+
+    /// `None` if it is too short for a code.
+    pub(crate) fn of(message: Vec<u8>) -> Option<Startup> {
+        Some(Startup {
+            code: u32::from_be_bytes(*message.get(4..)?.first_chunk()?),
+            message,
+            is_returning: false,
+        })
+    }
+
+    /// The same for the next backend of a client that was let in with it.
+    pub(crate) fn returning(&self) -> Startup {
+        // Length and version come first, then the options in any order.
+        let mut message = [&self.message[..8], RETURNING_OPTION, &self.message[8..]].concat();
+        let length = message.len() as u32;
+        message[..4].copy_from_slice(&length.to_be_bytes());
+        Startup {
+            message,
+            code: self.code,
+            is_returning: true,
+        }
+    }
+
+    /// Whose query it asks to cancel.
+    pub(crate) fn cancel_key(&self) -> Option<CancelKey> {
+        let key = self.message[8..].try_into().ok().filter(|_| self.is_cancel());
+        key.map(CancelKey::from_be_bytes)
+    }
+
+    /// A request to cancel the query of the backend that has this key.
+    pub(crate) fn cancel(key: CancelKey) -> Startup {
+        let head = [16, CANCEL_REQUEST].map(u32::to_be_bytes);
+        Startup::of([head.as_flattened(), &key.to_be_bytes()].concat()).expect("it has a code")
     }
 
     /// Whether it asks to cancel another connection's query. PostgreSQL answers by closing the connection.
@@ -70,18 +108,14 @@ impl Startup {
     }
 }
 
+/// An error that ends a session, whole.
+pub(crate) fn fatal(code: &str, text: &str) -> Vec<u8> {
+    let body = message::error("FATAL", code, text, "");
+    [&message::head(message::ERROR, body.len())[..], &body].concat()
+}
+
 /// Ends a connection with an error that PostgreSQL's clients understand.
-pub(crate) async fn refuse(client: &mut TcpStream, code: &str, message: &str) -> Result<(), StartupError> {
-    let mut body = Vec::new();
-    for (field, text) in [(b'S', "FATAL"), (b'V', "FATAL"), (b'C', code), (b'M', message)] {
-        body.push(field);
-        body.extend_from_slice(text.as_bytes());
-        body.push(0);
-    }
-    body.push(0);
-    let mut error = vec![b'E'];
-    error.extend_from_slice(&(body.len() as u32 + 4).to_be_bytes());
-    error.extend_from_slice(&body);
-    client.write_all(&error).await?;
+pub(crate) async fn refuse(client: &mut TcpStream, code: &str, text: &str) -> Result<(), StartupError> {
+    client.write_all(&fatal(code, text)).await?;
     Ok(client.shutdown().await?)
 }

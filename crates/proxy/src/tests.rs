@@ -74,6 +74,8 @@ impl Instances {
             spread: None,
             postmasters: Postmasters::new(self.0.clone()),
             handovers: Arc::default(),
+            borrowers: Arc::default(),
+            asking: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
             line: Default::default(),

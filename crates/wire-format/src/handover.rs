@@ -1,70 +1,113 @@
-//! How a PostgreSQL backend takes its client over from the cluster endpoint.
+//! What a PostgreSQL backend asks of the endpoint, over its unix socket.
 //!
 //! The endpoint reads a client's first messages and hands them on. Once the client is authenticated, the backend asks for its
-//! socket, and from then on they talk without anybody between them. Over the endpoint's unix socket goes one line of text, as
-//! [`Handover`] writes it; the answer is one byte: [`TAKEN`], with the socket attached (`SCM_RIGHTS`), or [`REFUSED`], and
-//! everything stays as it is. After [`TAKEN`] the connection says nothing more; that it is open says that the backend lives.
+//! socket, and from then on they talk without anybody between them. Each connection carries one [`Call`], as a line of text, and one
+//! byte as the answer: [`YES`] or [`NO`]. Where the backend has the client afterwards, the connection stays open and says nothing
+//! more: that it is open says that the backend lives.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
 /// The longest line.
-pub const LINE_BYTES_MAX: usize = 160;
-/// The client's socket comes with this.
-pub const TAKEN: u8 = b'y';
-/// There is no such connection, or bytes are on their way in it.
-pub const REFUSED: u8 = b'n';
+pub const LINE_BYTES_MAX: usize = 192;
+/// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and its slate unless it is encrypted.
+pub const YES: u8 = b'y';
+/// There is no such connection, or bytes are on their way in it. Everything stays as it is.
+pub const NO: u8 = b'n';
+/// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
+/// and its answer to one is the library's only chance to act before the authentication.
+pub const RETURNING_OPTION: &[u8] = b"_pq_.borealis_returning\0on\0";
 
-const GREETING: &str = "borealis-handover-2";
+const GREETING: &str = "borealis-handover-3";
 
-/// What a backend asks. The two counts tell the endpoint whether anything is still on its way: then the client stays where it
-/// is.
+/// Names a connection from the endpoint to a server.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Ends {
+    /// The endpoint's own end.
+    pub endpoint: SocketAddr,
+    /// The server's port. Connections to different servers may come from the same address.
+    pub server_port: u16,
+}
+
+/// The backend's pid and secret, as they follow each other in a request to cancel a query.
+pub type CancelKey = u64;
+
+/// A backend asks for its client. The two counts tell the endpoint whether anything is still on its way: then the client stays where
+/// it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Handover {
-    /// The endpoint's own end of its connection to the backend.
-    pub endpoint: SocketAddr,
-    /// The port of the backend's server. Connections to different servers may come from the same address.
-    pub server_port: u16,
+    /// The connection that stands for the client so far.
+    pub ends: Ends,
     /// Bytes that the backend has sent on it.
     pub sent: u64,
     /// Bytes that the backend has received on it, and read.
     pub received: u64,
+    /// What cancels the backend's queries.
+    pub key: CancelKey,
 }
 
-/// A line that is not a [`Handover`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a request for a client's socket")]
-pub struct NotAHandover;
+/// What a backend asks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Call {
+    /// Whether this connection stands for a client that was let in before, and has lost its backend.
+    IsReturning(Ends),
+    /// See there.
+    Handover(Handover),
+    /// The endpoint that lent the client has ended. Its socket and its slate come with this line, for the next one to watch.
+    Rejoin,
+}
 
-impl fmt::Display for Handover {
+/// A line that is not a [`Call`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("not a backend's call")]
+pub struct NotACall;
+
+impl fmt::Display for Call {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Handover {
-            endpoint,
-            server_port,
-            sent,
-            received,
-        } = self;
-        writeln!(out, "{GREETING} {endpoint} {server_port} {sent} {received}")
+        match self {
+            Call::IsReturning(ends) => writeln!(out, "{GREETING} returning {} {}", ends.endpoint, ends.server_port),
+            Call::Handover(Handover {
+                ends,
+                sent,
+                received,
+                key,
+            }) => writeln!(
+                out,
+                "{GREETING} handover {} {} {sent} {received} {key}",
+                ends.endpoint, ends.server_port
+            ),
+            Call::Rejoin => writeln!(out, "{GREETING} rejoin"),
+        }
     }
 }
 
-impl FromStr for Handover {
-    type Err = NotAHandover;
+fn parsed<T: FromStr>(word: &str) -> Result<T, NotACall> {
+    word.parse().map_err(|_| NotACall)
+}
 
-    fn from_str(line: &str) -> Result<Handover, NotAHandover> {
-        let mut words = line.strip_suffix('\n').ok_or(NotAHandover)?.split(' ');
-        if words.next() != Some(GREETING) {
-            return Err(NotAHandover);
-        }
-        let mut word = || words.next().ok_or(NotAHandover);
-        let handover = Handover {
-            endpoint: word()?.parse().map_err(|_| NotAHandover)?,
-            server_port: word()?.parse().map_err(|_| NotAHandover)?,
-            sent: word()?.parse().map_err(|_| NotAHandover)?,
-            received: word()?.parse().map_err(|_| NotAHandover)?,
+impl FromStr for Call {
+    type Err = NotACall;
+
+    fn from_str(line: &str) -> Result<Call, NotACall> {
+        let words: Vec<&str> = line.strip_suffix('\n').ok_or(NotACall)?.split(' ').collect();
+        let ends = |endpoint, server_port| {
+            Ok(Ends {
+                endpoint: parsed(endpoint)?,
+                server_port: parsed(server_port)?,
+            })
         };
-        words.next().is_none().then_some(handover).ok_or(NotAHandover)
+        match words[..] {
+            [GREETING, "returning", endpoint, port] => ends(endpoint, port).map(Call::IsReturning),
+            [GREETING, "handover", endpoint, port, sent, received, key] => Ok(Call::Handover(Handover {
+                ends: ends(endpoint, port)?,
+                sent: parsed(sent)?,
+                received: parsed(received)?,
+                key: parsed(key)?,
+            })),
+            [GREETING, "rejoin"] => Ok(Call::Rejoin),
+            _ => Err(NotACall),
+        }
     }
 }
 
@@ -81,23 +124,29 @@ mod tests {
             "[::1]:1",
             "[2001:db8:85a3:8d3:1319:8a2e:370:7348]:65535",
         ] {
-            let handover = Handover {
+            let ends = Ends {
                 endpoint: endpoint.parse().expect("an address"),
                 server_port: u16::MAX,
+            };
+            let handover = Handover {
+                ends,
                 sent: u64::MAX,
                 received: u64::MAX,
+                key: u64::MAX,
             };
-            let line = handover.to_string();
-            assert!(line.len() <= LINE_BYTES_MAX, "{line}");
-            assert_eq!(line.parse(), Ok(handover));
+            for call in [Call::IsReturning(ends), Call::Handover(handover), Call::Rejoin] {
+                let line = call.to_string();
+                assert!(line.len() <= LINE_BYTES_MAX, "{line}");
+                assert_eq!(line.parse(), Ok(call));
+            }
         }
     }
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in ".*") {
-            if let Ok(handover) = text.parse::<Handover>() {
-                prop_assert!(handover.to_string().parse() == Ok(handover));
+        fn any_text_is_read_or_refused(text in "(borealis-handover-3 (returning|handover|rejoin))?.*\n?") {
+            if let Ok(call) = text.parse::<Call>() {
+                prop_assert!(call.to_string().parse() == Ok(call));
             }
         }
     }

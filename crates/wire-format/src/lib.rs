@@ -19,6 +19,7 @@ pub mod handover;
 pub mod log;
 pub mod message;
 mod message_codec;
+pub mod reign;
 mod sent_page;
 pub mod versions;
 

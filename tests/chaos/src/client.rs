@@ -21,6 +21,9 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 /// Between two looks whether something is over.
 const POLL: Duration = Duration::from_millis(50);
 
+/// The SQLSTATE by which the database says that a transaction is not there, and never will be.
+const LOST: &str = "40001";
+
 /// A connection to the cluster's endpoint that ends when it is dropped.
 pub(crate) struct Session {
     pub(crate) client: Client,
@@ -170,7 +173,14 @@ impl Teller {
         match deed.ending {
             Ending::Commit => {
                 self.note(number, Outcome::Unknown);
-                session.run("COMMIT").await?;
+                let committed = session.run("COMMIT").await;
+                if committed
+                    .as_ref()
+                    .is_err_and(|error| error.to_string().starts_with(LOST))
+                {
+                    self.note(number, Outcome::Absent);
+                }
+                committed?;
                 self.note(number, Outcome::Acknowledged);
             }
             Ending::RollBack => {

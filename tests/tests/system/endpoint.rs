@@ -110,12 +110,12 @@ fn large_copies_pass_whole() -> Result<()> {
     Ok(())
 }
 
-/// The old writer cannot end its sessions: it is frozen.
+/// The old writer cannot end its sessions: it is frozen. This one cannot move either.
 #[test]
-fn a_failover_cuts_the_clients_of_a_frozen_writer() -> Result<()> {
+fn a_failover_cuts_the_tied_clients_of_a_frozen_writer() -> Result<()> {
     let cluster = Cluster::up("endpoint-cut", &[])?;
     let mut session = Session::begin(&cluster)?;
-    ensure!(session.ask("SELECT 'in'")? == "in", "no session");
+    ensure!(session.ask("LISTEN news; SELECT 'in'")? == "in", "no session");
     let old = cluster.writer()?["name"].as_str().context("its name")?.to_owned();
     cluster.borealis(&["pause", "writer"])?;
     cluster.borealis(&["failover"])?;

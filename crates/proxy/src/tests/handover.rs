@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::io::Interest;
 use tokio::net::UnixStream;
-use wire_format::handover::{Handover, REFUSED, TAKEN};
+use wire_format::handover::{Call, Ends, Handover, NO, YES};
 
 use crate::handover::Handovers;
 
@@ -40,6 +40,8 @@ impl Handing {
             spread: None,
             postmasters: Postmasters::new(self.instances.0.clone()),
             handovers: self.handovers.clone(),
+            borrowers: Arc::default(),
+            asking: Arc::default(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
             line: Default::default(),
@@ -54,12 +56,12 @@ impl Handing {
     async fn ask(&self, handover: Handover) -> (UnixStream, u8, Option<TcpStream>) {
         let mut stream = UnixStream::connect(self.socket()).await.expect("it listens");
         stream
-            .write_all(handover.to_string().as_bytes())
+            .write_all(Call::Handover(handover).to_string().as_bytes())
             .await
             .expect("it reads");
         let receive = || {
             let mut answer = [0];
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
             let mut attached = RecvAncillaryBuffer::new(&mut space);
             let slices = &mut [IoSliceMut::new(&mut answer)];
             recvmsg(&stream, slices, &mut attached, RecvFlags::CMSG_CLOEXEC)?;
@@ -90,8 +92,11 @@ async fn connected(endpoint: &Handing) -> Connected {
     let (client, serving) = client(&endpoint.endpoint(known), true).await;
     let server = accept(&listener, &startup()).await;
     let asking = Handover {
-        endpoint: server.peer_addr().expect("the proxy's end"),
-        server_port: server.local_addr().expect("its own").port(),
+        ends: Ends {
+            endpoint: server.peer_addr().expect("the proxy's end"),
+            server_port: server.local_addr().expect("its own").port(),
+        },
+        key: 1,
         sent: 0,
         received: startup().len() as u64,
     };
@@ -129,7 +134,7 @@ async fn a_backend_gets_its_client_and_the_proxy_lets_go_when_it_ends() {
             at.asking.received += 6;
         }
         let (backend, answer, socket) = endpoint.ask(at.asking).await;
-        assert_eq!(answer, TAKEN);
+        assert_eq!(answer, YES);
         let mut direct = socket.expect("it comes with the answer");
         ends(&mut at.server).await;
         says(&mut direct, b"welcome", &mut at.client).await;
@@ -146,7 +151,7 @@ async fn a_client_is_cut_when_the_writer_is_replaced_though_the_backend_has_it()
     let endpoint = Handing::open("cut").await;
     let mut at = connected(&endpoint).await;
     let (_backend, answer, direct) = endpoint.ask(at.asking).await;
-    assert!(answer == TAKEN && direct.is_some());
+    assert!(answer == YES && direct.is_some());
     let other = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     at.told.send_replace(writer("instance-2", &other));
     ends(&mut at.client).await;
@@ -163,14 +168,14 @@ async fn a_client_with_bytes_on_their_way_stays() {
     at.asking.sent += 9;
     at.asking.received += 6;
     let (_backend, answer, socket) = endpoint.ask(at.asking).await;
-    assert!(answer == REFUSED && socket.is_none());
+    assert!(answer == NO && socket.is_none());
     says(&mut at.server, b"welcome", &mut at.client).await;
     says(&mut at.client, b"query", &mut at.server).await;
     // More than was ever sent: the backend cannot be of this connection.
     at.asking.received += 14;
     at.asking.sent = 1000;
     let (_backend, answer, _) = endpoint.ask(at.asking).await;
-    assert_eq!(answer, REFUSED);
+    assert_eq!(answer, NO);
     says(&mut at.server, b"row", &mut at.client).await;
 }
 
@@ -178,16 +183,19 @@ async fn a_client_with_bytes_on_their_way_stays() {
 async fn who_did_not_come_through_the_endpoint_is_not_given() {
     let endpoint = Handing::open("direct").await;
     let nobody = Handover {
-        endpoint: "127.0.0.1:1".parse().expect("an address"),
-        server_port: 2,
+        ends: Ends {
+            endpoint: "127.0.0.1:1".parse().expect("an address"),
+            server_port: 2,
+        },
+        key: 1,
         sent: 0,
         received: 16,
     };
-    assert_eq!(endpoint.ask(nobody).await.1, REFUSED);
+    assert_eq!(endpoint.ask(nobody).await.1, NO);
     // What nobody understands ends the connection, and nothing else.
     let mut stream = UnixStream::connect(endpoint.socket()).await.expect("it listens");
     stream.write_all(&[b'x'; 1000]).await.expect("it reads");
     let read = stream.read(&mut [0]).await;
     assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
-    assert_eq!(endpoint.ask(nobody).await.1, REFUSED);
+    assert_eq!(endpoint.ask(nobody).await.1, NO);
 }

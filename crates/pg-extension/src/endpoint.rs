@@ -1,0 +1,77 @@
+//! Calls to the endpoint, whose answers may bring files.
+
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use rustix::io::{Errno, retry_on_intr};
+use rustix::net::{
+    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+    SendFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recvmsg, sendmsg, socket_with,
+};
+use wire_format::handover::{Call, YES};
+
+use crate::settings;
+
+/// How long the endpoint may take to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// Makes a call, with these files. `None`: there is no endpoint, or it takes no calls just now.
+pub fn call(call: Call, files: &[BorrowedFd<'_>]) -> io::Result<Option<UnixStream>> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let stream = UnixStream::from(socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?);
+    match connect(&stream, &SocketAddrUnix::new(settings::endpoint_socket())?) {
+        Err(Errno::NOENT | Errno::CONNREFUSED | Errno::AGAIN) => return Ok(None),
+        connected => connected?,
+    }
+    stream.set_nonblocking(false)?;
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut attached = SendAncillaryBuffer::new(&mut space);
+    assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
+    // A new socket takes a line whole.
+    let line = call.to_string();
+    retry_on_intr(|| {
+        sendmsg(
+            &stream,
+            &[IoSlice::new(line.as_bytes())],
+            &mut attached,
+            SendFlags::NOSIGNAL,
+        )
+    })?;
+    Ok(Some(stream))
+}
+
+/// The files that come with the endpoint's answer, if that is yes.
+pub fn answer(stream: &UnixStream) -> io::Result<Option<Vec<OwnedFd>>> {
+    let deadline = Instant::now() + ANSWER_LIMIT;
+    loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        stream.set_read_timeout(Some(left))?;
+        let mut answer = [0];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+        let mut attached = RecvAncillaryBuffer::new(&mut space);
+        let received = recvmsg(
+            stream,
+            &mut [IoSliceMut::new(&mut answer)],
+            &mut attached,
+            RecvFlags::CMSG_CLOEXEC,
+        );
+        match received {
+            // A signal, or the end of the time.
+            Err(Errno::INTR | Errno::AGAIN) => continue,
+            Err(error) => return Err(error.into()),
+            Ok(received) if received.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(_) => {}
+        }
+        let files = attached.drain().filter_map(|message| match message {
+            RecvAncillaryMessage::ScmRights(files) => Some(files),
+            _ => None,
+        });
+        return Ok((answer == [YES]).then(|| files.flatten().collect()));
+    }
+}

@@ -1,0 +1,158 @@
+//! The slate's memory, which the endpoint keeps, and the client's socket.
+
+use std::ffi::c_int;
+use std::io;
+use std::mem::offset_of;
+use std::ops::Range;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::ptr::null_mut;
+use std::sync::atomic::{Ordering, compiler_fence};
+
+use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, RECEIVED_AT, head_at};
+use slate::{Board, Conversation};
+
+/// What is published. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
+/// on the slate even if the process never runs again.
+#[repr(C)]
+struct Head {
+    outlook: [u8; 2],
+    receiving: libc::mmsghdr,
+    sending: libc::mmsghdr,
+    conversation: Conversation,
+}
+
+const _: () = {
+    assert!(size_of::<Head>() <= HEAD_BYTES);
+    assert!(offset_of!(Head, receiving) + offset_of!(libc::mmsghdr, msg_len) == RECEIVED_AT);
+    assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
+};
+
+/// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
+/// [`Conversation`], which is kept as it stands in memory. Another version of the library takes no client up.
+const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
+const VERSION: u32 = 1;
+
+/// See the module. It is mapped for the life of the process.
+pub struct SharedBoard {
+    memory: *mut u8,
+    file: OwnedFd,
+    socket: c_int,
+}
+
+impl SharedBoard {
+    /// Maps the slate of the client that is, or is about to be, on PostgreSQL's `socket`.
+    pub fn map(file: OwnedFd, socket: c_int) -> io::Result<SharedBoard> {
+        if rustix::fs::fstat(&file)?.st_size != FILE_BYTES as i64 {
+            return Err(io::Error::other("its slate has another size"));
+        }
+        let (access, sharing) = (
+            libc::PROT_READ | libc::PROT_WRITE,
+            libc::MAP_SHARED | libc::MAP_NORESERVE,
+        );
+        // SAFETY: a new mapping of a file that has this length, and that nobody cuts.
+        let memory = unsafe { libc::mmap(null_mut(), FILE_BYTES, access, sharing, file.as_raw_fd(), 0) };
+        if memory == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        let board = SharedBoard {
+            memory: memory.cast(),
+            file,
+            socket,
+        };
+        match board.selector() {
+            selector if selector == 0 || selector & !1 == WRITTEN => Ok(board),
+            _ => Err(io::Error::other("its slate is of another version")),
+        }
+    }
+
+    /// What the last backend has left.
+    pub fn left(&self) -> Conversation {
+        if self.selector() == 0 {
+            return Conversation::default();
+        }
+        // SAFETY: a backend of this version has published this head, and is gone.
+        let head = unsafe { &*self.head(self.selector()) };
+        let [received, sent] = [&head.receiving, &head.sending].map(|header| header.msg_len as usize);
+        head.conversation.with_counts(received, sent)
+    }
+
+    pub(super) fn socket(&self) -> c_int {
+        self.socket
+    }
+
+    /// The client's socket and the slate.
+    pub(super) fn files(&self) -> [BorrowedFd<'_>; 2] {
+        // SAFETY: PostgreSQL keeps its socket open to the end of the process.
+        [unsafe { BorrowedFd::borrow_raw(self.socket) }, self.file.as_fd()]
+    }
+
+    fn selector(&self) -> u32 {
+        // SAFETY: the mapping's first word.
+        unsafe { self.memory.cast::<u32>().read_volatile() }
+    }
+
+    fn head(&self, selector: u32) -> *mut Head {
+        self.memory.wrapping_add(head_at(selector as usize & 1)).cast()
+    }
+
+    /// Has `call` move these bytes by one message's header.
+    fn transfer(
+        bytes: &mut [u8],
+        header: *mut libc::mmsghdr,
+        call: impl FnOnce(*mut libc::mmsghdr) -> c_int,
+    ) -> io::Result<usize> {
+        let mut piece = libc::iovec {
+            iov_base: bytes.as_mut_ptr().cast(),
+            iov_len: bytes.len(),
+        };
+        // SAFETY: the header is in the mapping, and zero but for these two fields and its count. `piece` outlives the call.
+        unsafe {
+            ((*header).msg_hdr.msg_iov, (*header).msg_hdr.msg_iovlen) = (&raw mut piece, 1);
+            match call(header) {
+                1 => Ok((*header).msg_len as usize),
+                _ => Err(io::Error::last_os_error()),
+            }
+        }
+    }
+}
+
+impl Board for SharedBoard {
+    fn area(&mut self, area: Area) -> &mut [u8] {
+        let range = area.range();
+        // SAFETY: a part of the mapping that only the client's one backend touches.
+        unsafe { std::slice::from_raw_parts_mut(self.memory.add(range.start), range.len()) }
+    }
+
+    fn publish(&mut self, conversation: &Conversation) {
+        let next = WRITTEN | !self.selector() & 1;
+        let head = self.head(next);
+        // SAFETY: the head that does not count, and the mapping's first word. Others read them once this process is gone, so only
+        // the compiler could change the order.
+        unsafe {
+            (*head).outlook = conversation.outlook().encode();
+            ((*head).receiving.msg_len, (*head).sending.msg_len) = (0, 0);
+            (&raw mut (*head).conversation).write(*conversation);
+            compiler_fence(Ordering::SeqCst);
+            self.memory.cast::<u32>().write_volatile(next);
+            compiler_fence(Ordering::SeqCst);
+        }
+    }
+
+    fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
+        let (head, socket) = (self.head(self.selector()), self.socket);
+        // SAFETY: a field of the published head; one header, as `transfer` has filled it in.
+        unsafe {
+            let receive = |header| libc::recvmmsg(socket, header, 1, libc::MSG_DONTWAIT, null_mut());
+            SharedBoard::transfer(&mut self.area(Area::Inbox)[into], &raw mut (*head).receiving, receive)
+        }
+    }
+
+    fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
+        let (head, socket) = (self.head(self.selector()), self.socket);
+        // SAFETY: as above.
+        unsafe {
+            let send = |header| libc::sendmmsg(socket, header, 1, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
+            SharedBoard::transfer(&mut self.area(Area::Outbox)[from], &raw mut (*head).sending, send)
+        }
+    }
+}

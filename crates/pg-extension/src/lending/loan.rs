@@ -1,0 +1,106 @@
+//! What this process knows of the client that it was lent.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem::ManuallyDrop;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::fs::{Mode, OFlags};
+use slate::{Completion, Resumption, Slate};
+use wire_format::reign::{REIGN_FILE, Reign};
+
+use super::board::SharedBoard;
+
+/// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
+const STATUS_LINE: usize = 8;
+
+pub(super) struct Loan {
+    pub(super) slate: Slate<SharedBoard>,
+    /// Until the backend has caught up with a client that had another one.
+    pub(super) prologue: Option<Prologue>,
+    /// The client is in a transaction block that began on another backend.
+    pub(super) is_doomed: bool,
+    /// How the message's last statement ended, until the client is told.
+    pub(super) completion: Option<Completion>,
+    /// A statement may have changed the session since it was last idle.
+    pub(super) may_have_changed: bool,
+    /// What the slate has as the session's settings, and the size of its list of libraries.
+    pub(super) settings: Vec<u8>,
+    pub(super) libraries_bytes: usize,
+    /// The channels that it may listen on.
+    pub(super) channels: BTreeSet<Vec<u8>>,
+}
+
+/// What a backend does that the client must not see.
+#[derive(Default)]
+pub(super) struct Prologue {
+    /// Known once the session is restored.
+    pub(super) resumption: Option<Resumption>,
+    /// Messages that it reads before the client's.
+    pub(super) input: VecDeque<u8>,
+    /// The last `ParameterStatus` of each name that it has sent meanwhile.
+    pub(super) parameters: Parameters,
+}
+
+/// Bodies of `ParameterStatus`, by name.
+pub(super) type Parameters = BTreeMap<Vec<u8>, Vec<u8>>;
+
+thread_local! {
+    /// Never dropped: PostgreSQL still sends messages while the process ends.
+    static LOAN: RefCell<Option<ManuallyDrop<Loan>>> = const { RefCell::new(None) };
+}
+
+/// An endpoint has the client's socket, too.
+pub(super) static IS_WATCHED: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
+    LOAN.set(Some(ManuallyDrop::new(Loan {
+        slate,
+        prologue: is_returning.then(Prologue::default),
+        is_doomed: false,
+        completion: None,
+        may_have_changed: false,
+        settings: Vec::new(),
+        libraries_bytes: 0,
+        channels: BTreeSet::new(),
+    })));
+}
+
+/// `None` if this process has no such client any more, or never had one; also in a signal handler that has interrupted a step.
+pub(super) fn with<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
+    LOAN.with(|loan| Some(step(loan.try_borrow_mut().ok()?.as_mut()?)))
+}
+
+/// The same while the backend works for its client.
+pub(super) fn in_request<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
+    // SAFETY: a plain variable of this process.
+    let is_ending = unsafe { pgrx::pg_sys::proc_exit_inprogress };
+    with(|loan| (loan.prologue.is_none() && !is_ending).then(|| step(loan)))?
+}
+
+/// The slate stays as it is, and the client hears nothing more from this process.
+pub(super) fn leave() {
+    LOAN.with(|loan| loan.try_borrow_mut().map(|mut loan| *loan = None).unwrap_or_default());
+}
+
+/// Whether this process has a client that an endpoint keeps, and its server was told to stop. Safe in a signal handler.
+pub fn outlives_server() -> bool {
+    let is_stopping = || -> rustix::io::Result<bool> {
+        // The postmaster writes it before it signals any backend (`pmdie`, postmaster.c).
+        let file = rustix::fs::open(c"postmaster.pid", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?;
+        let mut text = [0; 4096];
+        let count = rustix::io::read(file, &mut text)?;
+        Ok(text[..count].split(|byte| *byte == b'\n').nth(STATUS_LINE - 1) == Some(b"stopping"))
+    };
+    IS_WATCHED.load(Ordering::Relaxed) && is_stopping() == Ok(true)
+}
+
+/// That of this server, if it is a writer.
+pub(super) fn reign() -> Option<Reign> {
+    static REIGN: OnceLock<Reign> = OnceLock::new();
+    REIGN.get().copied().or_else(|| {
+        let read = Reign::parse(&std::fs::read_to_string(REIGN_FILE).ok()?)?;
+        Some(*REIGN.get_or_init(|| read))
+    })
+}

@@ -1,0 +1,130 @@
+//! A backend catches up with a client that had another one.
+//!
+//! The client hears nothing of its greeting. It restores the session before its first `ReadyForQuery`, where any error ends the
+//! process: a session is whole, or its client is closed. A transaction block that the client is in is begun anew, and doomed: only
+//! its end gets no error, unless that is a commit.
+
+use std::time::Duration;
+
+use pgrx::pg_sys;
+use slate::{Block, Commit, Completion, Resumption, Session, Topic, Verdict, message};
+
+use super::loan::{self, Parameters};
+use super::{prepared, session, settings};
+use crate::{errors, log_position};
+
+/// How long a reader may take to come as far as the session was.
+const REPLAY_LIMIT: Duration = Duration::from_secs(30);
+
+/// Takes the place of the client for a message of the prologue.
+pub(super) fn overhear(kind: u8, body: &[u8]) {
+    match kind {
+        message::PARAMETER => drop(loan::with(|loan| {
+            let parameters = &mut loan.prologue.as_mut()?.parameters;
+            parameters.insert(message::first_text(body).to_vec(), body.to_vec())
+        })),
+        // The last one of the greeting (`PostgresMain`, postgres.c).
+        message::KEY => restore(),
+        _ => {}
+    }
+}
+
+/// The client gets the error that ends the prologue, behind what was released to it.
+pub(super) fn give_up() {
+    loan::with(|loan| {
+        if loan
+            .prologue
+            .take()
+            .is_some_and(|prologue| prologue.resumption.is_none())
+        {
+            loan.slate.resume(Verdict::Unknown);
+        }
+    });
+}
+
+fn restore() {
+    let conversation = loan::with(|loan| *loan.slate.conversation()).expect("there is a prologue");
+    let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
+    let journal = loan::with(|loan| {
+        loan.prologue.as_mut()?.resumption = Some(loan.slate.resume(verdict));
+        Some(loan.slate.session().journal())
+    });
+    let journal = journal.flatten().expect("there is a prologue");
+    let kept = Session::read(&journal).expect("a session has written it");
+    if kept.get(Topic::Identity, &[]) != Some(&session::identity()) {
+        errors::die(
+            "the session's role or database was replaced".to_owned(),
+            "Connect again.",
+        );
+    }
+    if log_position::replayed().is_some()
+        && !log_position::wait_for(units::Lsn::from_raw(conversation.seen), REPLAY_LIMIT)
+    {
+        errors::die(
+            "no reader has come as far as the session was".to_owned(),
+            "Connect again.",
+        );
+    }
+    let made = kept.get(Topic::Settings, &[]).unwrap_or_default();
+    session::in_own_transaction(|| {
+        kept.get(Topic::Libraries, &[])
+            .into_iter()
+            .for_each(session::load_libraries);
+        settings::restore(made);
+        kept.all(Topic::Statement)
+            .for_each(|(name, statement)| prepared::restore(name, statement));
+    });
+    loan::with(|loan| {
+        loan.settings = made.to_vec();
+        if let Some((prologue, parse)) = loan.prologue.as_mut().zip(kept.get(Topic::Unnamed, &[])) {
+            prologue.input.extend(parse.iter().chain(&message::SYNC));
+        }
+    });
+}
+
+/// Only the reign that follows the commit's knows where that one's transaction ids ended.
+fn verdict_on(commit: Commit) -> Verdict {
+    match loan::reign() {
+        Some(reign) if reign.previous_epoch == commit.epoch && log_position::replayed().is_none() => {
+            // SAFETY: a recent id below the next one has its status.
+            let has_committed = || unsafe { pg_sys::TransactionIdDidCommit((commit.transaction as u32).into()) };
+            match commit.transaction < reign.first_transaction && has_committed() {
+                true => Verdict::Committed,
+                false => Verdict::Lost,
+            }
+        }
+        _ => Verdict::Unknown,
+    }
+}
+
+/// Enters the client's transaction block. Gives what the client waits for, and the parameters as they are now.
+pub(super) fn end_prologue() -> Option<(Resumption, Parameters)> {
+    let resumption = loan::with(|loan| loan.prologue.as_ref()?.resumption)??;
+    // SAFETY: the backend waits for a command, outside of a transaction: this is what `BEGIN`, and an error after it, would do.
+    unsafe {
+        let context = pg_sys::CurrentMemoryContext;
+        if resumption.block != Block::None {
+            pg_sys::StartTransactionCommand();
+            pg_sys::BeginTransactionBlock();
+            pg_sys::CommitTransactionCommand();
+        }
+        if resumption.block == Block::Failed {
+            pg_sys::AbortCurrentTransaction();
+        }
+        pg_sys::CurrentMemoryContext = context;
+    }
+    loan::with(|loan| {
+        loan.is_doomed = resumption.block != Block::None;
+        Some((resumption, loan.prologue.take()?.parameters))
+    })?
+}
+
+/// Has PostgreSQL put the `CommandComplete` that the last backend did not come to.
+pub(super) fn complete(completion: Completion) {
+    let completion = pg_sys::QueryCompletion {
+        commandTag: completion.tag,
+        nprocessed: completion.rows,
+    };
+    // SAFETY: the tag is one of the same server's.
+    unsafe { pg_sys::EndCommand(&raw const completion, pg_sys::CommandDest::DestRemote, false) };
+}

@@ -1,0 +1,160 @@
+//! What the session has is noted on the slate before each `ReadyForQuery`.
+//!
+//! Settings count as they are between transactions: a transaction that is lost takes its own along. They are looked at only after
+//! something that can change them: a utility statement, `set_config`, or a setting of an extension that is not as it was.
+
+use std::cell::Cell;
+use std::sync::OnceLock;
+
+use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
+use slate::{Change, Tie, Topic};
+
+use super::{loan, prepared, settings, ties};
+use crate::{builtin_functions, log_position};
+
+/// The libraries of languages that keep variables for a session.
+const INTERPRETERS: [&[u8]; 3] = [b"plperl", b"plpython", b"pltcl"];
+
+static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
+
+thread_local! {
+    static IS_IN_OWN_TRANSACTION: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(super) fn install() {
+    STOCK_SET_CONFIG.get_or_init(|| builtin_functions::replace([(c"set_config_by_name", set_config)])[0]);
+    ties::install();
+}
+
+/// An error of PostgreSQL's function passes over this frame as it was raised.
+unsafe extern "C-unwind" fn set_config(call: FunctionCallInfo) -> Datum {
+    loan::with(|loan| loan.may_have_changed = true);
+    let stock = STOCK_SET_CONFIG.get().copied().flatten().expect("it was replaced");
+    // SAFETY: PostgreSQL's own function, with its own arguments.
+    unsafe { stock(call) }
+}
+
+/// The role and the database that the client was let in to.
+pub(super) fn identity() -> Vec<u8> {
+    // SAFETY: both are set before a backend greets its client.
+    let both = unsafe { [pg_sys::GetAuthenticatedUserId(), pg_sys::MyDatabaseId] };
+    both.iter().flat_map(|id| id.to_u32().to_le_bytes()).collect()
+}
+
+/// Before `ReadyForQuery`; `is_idle`: it says that there is no transaction.
+pub(super) fn note_ready(is_idle: bool) {
+    // SAFETY: adds up the lengths of a few names.
+    let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+    let seen = log_position::durable().raw();
+    let noted = loan::with(|loan| {
+        loan.slate.note_seen(seen);
+        loan.completion = None;
+        loan.is_doomed &= !is_idle;
+        let has_loaded = std::mem::replace(&mut loan.libraries_bytes, libraries_bytes) != libraries_bytes;
+        let may_have_changed = is_idle && std::mem::take(&mut loan.may_have_changed);
+        (*loan.slate.conversation(), has_loaded, may_have_changed)
+    });
+    let Some((conversation, has_loaded, may_have_changed)) = noted else {
+        return;
+    };
+    if !conversation.has_begun() {
+        let identity = identity();
+        loan::with(|loan| loan.slate.note(Change::Set(Topic::Identity, &[], &identity)));
+    }
+    if has_loaded {
+        note_libraries(libraries_bytes);
+        settings::find_those_of_extensions();
+    }
+    if is_idle && conversation.is_tied(Tie::Lock) && !ties::holds_a_lock() {
+        loan::with(|loan| loan.slate.set_tie(Tie::Lock, false));
+    }
+    if may_have_changed {
+        settle();
+    }
+}
+
+fn settle() {
+    let (made, has_cursor) = (settings::of_session(), ties::has_cursor());
+    let has_temporary = ties::temporary_schema().is_some_and(|schema| in_own_transaction(|| ties::has_objects(schema)));
+    loan::with(|loan| {
+        if made != loan.settings {
+            loan.slate.note(Change::Set(Topic::Settings, &[], &made));
+            loan.settings = made;
+        }
+        loan.slate.set_tie(Tie::Temporary, has_temporary);
+        loan.slate.set_tie(Tie::Cursor, has_cursor);
+        loan.slate.set_tie(Tie::Listen, !loan.channels.is_empty());
+        loan.slate.set_tie(Tie::Unsettled, false);
+    });
+}
+
+/// Before a commit: if it changes the session, the slate is behind until that is idle.
+pub(super) fn note_commit() {
+    let Some(may_have_changed) = loan::in_request(|loan| loan.may_have_changed) else {
+        return;
+    };
+    let is_changing = settings::is_changing_one_of_an_extension()
+        || may_have_changed
+            && (settings::is_changing_any() || ties::has_cursor() || ties::temporary_schema().is_some());
+    if is_changing {
+        loan::with(|loan| {
+            loan.may_have_changed = true;
+            loan.slate.set_tie(Tie::Unsettled, true);
+        });
+    }
+}
+
+/// Before `ParseComplete`.
+pub(super) fn note_parsed() {
+    if let Some(name) = loan::with(|loan| loan.slate.name_parsed().map(<[u8]>::to_vec)).flatten() {
+        prepared::note(&name);
+    }
+}
+
+fn note_libraries(bytes: usize) {
+    let mut paths = vec![0_u8; bytes];
+    // SAFETY: there is as much room as PostgreSQL has asked for.
+    unsafe { pg_sys::SerializeLibraryState(bytes, paths.as_mut_ptr().cast()) };
+    let mut names = paths
+        .split(|byte| *byte == 0)
+        .filter_map(|path| path.rsplit(|byte| *byte == b'/').next());
+    let has_interpreter = names.any(|name| INTERPRETERS.iter().any(|known| name.starts_with(known)));
+    loan::with(|loan| {
+        loan.slate.note(Change::Set(Topic::Libraries, &[], &paths));
+        loan.slate.set_tie(Tie::Interpreter, has_interpreter);
+    });
+}
+
+/// Loads what the last backend had, as a parallel worker does.
+pub(super) fn load_libraries(paths: &[u8]) {
+    // SAFETY: what `SerializeLibraryState` wrote, which is only read.
+    unsafe { pg_sys::RestoreLibraryState(paths.as_ptr().cast_mut().cast()) };
+}
+
+/// Between two of the client's transactions. No request to cancel is meant for this one.
+pub(super) fn in_own_transaction<R>(body: impl FnOnce() -> R) -> R {
+    struct Ending;
+    impl Drop for Ending {
+        fn drop(&mut self) {
+            IS_IN_OWN_TRANSACTION.set(false);
+        }
+    }
+    IS_IN_OWN_TRANSACTION.set(true);
+    let _ending = Ending;
+    // SAFETY: no transaction is under way. After an error PostgreSQL aborts this one, and resets the count.
+    unsafe {
+        let context = pg_sys::CurrentMemoryContext;
+        pg_sys::QueryCancelHoldoffCount += 1;
+        pg_sys::StartTransactionCommand();
+        let result = body();
+        pg_sys::CommitTransactionCommand();
+        pg_sys::QueryCancelHoldoffCount -= 1;
+        pg_sys::CurrentMemoryContext = context;
+        result
+    }
+}
+
+/// Whether the transaction at hand is not the client's.
+pub(super) fn is_in_own_transaction() -> bool {
+    IS_IN_OWN_TRANSACTION.get()
+}

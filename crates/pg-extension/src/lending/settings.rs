@@ -1,0 +1,144 @@
+//! The settings that a session has made, as fields on the slate: a name, a value, and by which right it was set.
+//!
+//! Those of the startup message come again with it. All others are the next server's own.
+//!
+//! Source: guc.c (`RestoreGUCState`, `push_old_value`) of PostgreSQL 15.
+
+use std::cell::RefCell;
+use std::ffi::{CStr, CString};
+use std::mem::ManuallyDrop;
+
+use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
+use slate::fields;
+
+/// These end with their transaction, or have no value to read.
+const PASSING: [&CStr; 4] = [
+    c"transaction_isolation",
+    c"transaction_read_only",
+    c"transaction_deferrable",
+    c"seed",
+];
+/// These follow all others, in this order: the first resets the second, and either takes rights away.
+const LAST: [&CStr; 2] = [c"session_authorization", c"role"];
+
+thread_local! {
+    /// Those that a session may set. Their libraries define them, and never take them back.
+    static OF_EXTENSIONS: RefCell<ManuallyDrop<Vec<&'static config_generic>>> =
+        const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+}
+
+/// Valid until a setting is defined or changed.
+fn all() -> impl Iterator<Item = &'static config_generic> {
+    // SAFETY: PostgreSQL's list has this many entries, each of which begins with the common part.
+    unsafe {
+        let all = std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize);
+        all.iter().map(|setting| &**setting)
+    }
+}
+
+fn name_of(setting: &config_generic) -> &CStr {
+    // SAFETY: it lives as long as the setting.
+    unsafe { CStr::from_ptr(setting.name) }
+}
+
+/// One that only a session has named. It stays, empty, after `SET LOCAL` and `RESET`.
+fn is_placeholder(setting: &config_generic) -> bool {
+    setting.flags & pg_sys::GUC_CUSTOM_PLACEHOLDER as i32 != 0
+}
+
+/// Whether the transaction at hand has set it for the session.
+fn is_changing(setting: *const config_generic) -> bool {
+    // SAFETY: a setting of PostgreSQL's, whose stack lives as long as the transaction.
+    unsafe {
+        let lasts =
+            |entry: &pg_sys::GucStack| matches!(entry.state, GucStackState::GUC_SET | GucStackState::GUC_SET_LOCAL);
+        (*setting).stack.as_ref().is_some_and(lasts) && !PASSING.contains(&name_of(&*setting))
+    }
+}
+
+pub(super) fn is_changing_any() -> bool {
+    all().any(|setting| is_changing(setting))
+}
+
+/// A function of an extension may set one without any statement.
+pub(super) fn is_changing_one_of_an_extension() -> bool {
+    OF_EXTENSIONS.with_borrow(|settings| settings.iter().any(|setting| is_changing(*setting)))
+}
+
+/// After a library was loaded.
+pub(super) fn find_those_of_extensions() {
+    let found = all().filter(|setting| {
+        setting.group == pg_sys::config_group::CUSTOM_OPTIONS
+            && GucContext::PGC_SUSET <= setting.context
+            && !is_placeholder(setting)
+    });
+    OF_EXTENSIONS.with_borrow_mut(|settings| **settings = found.collect());
+}
+
+/// Outside of a transaction.
+pub(super) fn of_session() -> Vec<u8> {
+    let is_made = |setting: &config_generic| setting.source == GucSource::PGC_S_SESSION;
+    let mut made: Vec<_> = all()
+        .filter(|setting| (is_made(setting) || is_placeholder(setting)) && !PASSING.contains(&name_of(setting)))
+        .collect();
+    made.sort_by_key(|setting| LAST.iter().position(|last| *last == name_of(setting)));
+    let mut bytes = Vec::new();
+    for setting in made {
+        let value = if is_made(setting) {
+            value_of(setting)
+        } else {
+            Vec::new()
+        };
+        let right = [setting.scontext, setting.srole.to_u32()].map(u32::to_le_bytes);
+        fields::put(&mut bytes, name_of(setting).to_bytes_with_nul());
+        fields::put(&mut bytes, &value);
+        fields::put(&mut bytes, right.as_flattened());
+    }
+    bytes
+}
+
+/// As a text with its zero.
+fn value_of(setting: *const config_generic) -> Vec<u8> {
+    // SAFETY: the type says what follows the common part. PostgreSQL's text is copied before it writes another.
+    unsafe {
+        if (*setting).vartype == config_type::PGC_REAL {
+            // PostgreSQL would show six digits.
+            let value = *(*setting.cast::<pg_sys::config_real>()).variable;
+            return CString::new(format!("{value:e}"))
+                .unwrap_or_default()
+                .into_bytes_with_nul();
+        }
+        let value = pg_sys::GetConfigOption((*setting).name, false, false);
+        if value.is_null() { c"" } else { CStr::from_ptr(value) }
+            .to_bytes_with_nul()
+            .to_vec()
+    }
+}
+
+/// In a transaction. PostgreSQL checks each value, and the right to a role, anew.
+pub(super) fn restore(mut made: &[u8]) {
+    while let Some([name, value, right]) = fields::take(&mut made) {
+        let [context, role] = [0, 1].map(|at| u32::from_le_bytes(right.as_chunks().0[at]));
+        // A placeholder without a value is only to exist, and a library may have taken its name since.
+        let (value, context, level) = match value {
+            [] => (std::ptr::null(), GucContext::PGC_USERSET, pg_sys::DEBUG1),
+            value => (value.as_ptr().cast(), context, pg_sys::PGERROR),
+        };
+        let (source, action) = (GucSource::PGC_S_SESSION, GucAction::GUC_ACTION_SET);
+        // SAFETY: texts that `of_session` wrote with their zeros; PostgreSQL copies them.
+        unsafe {
+            let name = name.as_ptr().cast();
+            pg_sys::set_config_option_ext(
+                name,
+                value,
+                context,
+                source,
+                role.into(),
+                action,
+                true,
+                level as i32,
+                false,
+            );
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! What a lent client's statements and commits leave on the slate.
+//!
+//! Source: postgres.c (`exec_simple_query`, `exec_execute_message`), pquery.c (`ProcessQuery`, `PortalRun`) of PostgreSQL 15.
+
+use std::ffi::{CStr, c_char, c_int, c_void};
+
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{
+    self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
+};
+use pgrx::{PgSqlErrorCode, pg_guard};
+use slate::{Change, Completion, Rest, Tie, Topic};
+
+use super::{loan, prepared, session};
+use crate::errors;
+
+static mut PREVIOUS_START: pg_sys::ExecutorStart_hook_type = None;
+static mut PREVIOUS_END: pg_sys::ExecutorEnd_hook_type = None;
+
+// Without the guard of the binding: an error of the statement passes over our frames as PostgreSQL raised it.
+unsafe extern "C-unwind" {
+    fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
+    fn standard_ExecutorEnd(query: *mut QueryDesc);
+}
+
+pub(super) fn install() {
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread; the library is never unloaded.
+    unsafe {
+        (PREVIOUS_START, PREVIOUS_END) = (pg_sys::ExecutorStart_hook, pg_sys::ExecutorEnd_hook);
+        pg_sys::ExecutorStart_hook = Some(start_executor);
+        pg_sys::ExecutorEnd_hook = Some(end_executor);
+        pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut());
+    }
+}
+
+/// The client gets the slate's own words for it.
+fn refuse_doomed() -> ! {
+    let text = "the transaction began on a server that has ended".to_owned();
+    errors::raise(PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE, text, "")
+}
+
+fn before_execution() {
+    let is_doomed = loan::in_request(|loan| {
+        loan.slate.note_execution();
+        loan.is_doomed
+    });
+    if is_doomed == Some(true) {
+        refuse_doomed();
+    }
+}
+
+unsafe extern "C-unwind" fn start_executor(query: *mut QueryDesc, flags: c_int) {
+    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_START` was set in `install`.
+    unsafe {
+        guarded(before_execution);
+        PREVIOUS_START.unwrap_or(standard_ExecutorStart)(query, flags);
+    }
+}
+
+unsafe extern "C-unwind" fn end_executor(query: *mut QueryDesc) {
+    // SAFETY: as above. The query has its plan and its state until the call below.
+    unsafe {
+        let tag = match (*query).operation {
+            CmdType::CMD_INSERT => CommandTag::CMDTAG_INSERT,
+            CmdType::CMD_UPDATE => CommandTag::CMDTAG_UPDATE,
+            CmdType::CMD_DELETE => CommandTag::CMDTAG_DELETE,
+            CmdType::CMD_MERGE => CommandTag::CMDTAG_MERGE,
+            _ => CommandTag::CMDTAG_SELECT,
+        };
+        let (planned, text) = ((*query).plannedstmt, (*query).sourceText);
+        if text == pg_sys::debug_query_string && (*planned).canSetTag && is_last(planned, text) {
+            let rows = (*(*query).estate).es_processed;
+            loan::in_request(|loan| loan.completion = Some(Completion { tag, rows }));
+        }
+        PREVIOUS_END.unwrap_or(standard_ExecutorEnd)(query);
+    }
+}
+
+/// Whether no other statement follows in the text. A commit after it is then all that is left to do.
+///
+/// # Safety
+/// The statement must be PostgreSQL's, with its text.
+unsafe fn is_last(statement: *const PlannedStmt, text: *const c_char) -> bool {
+    // SAFETY: see above. A length of 0 means the rest of the text; a statement of a rule has no location.
+    unsafe {
+        let (location, length) = ((*statement).stmt_location, (*statement).stmt_len);
+        let rest = (0..).map(|at| *text.offset((location + length) as isize + at) as u8);
+        let is_blank = |byte: u8| byte == b';' || byte.is_ascii_whitespace();
+        0 <= location && (length == 0 || rest.take_while(|byte| *byte != 0).all(is_blank))
+    }
+}
+
+/// What is noted once a utility statement has succeeded. A rollback may free its own tree, so that is looked at before.
+#[derive(Clone, Copy)]
+pub struct Utility {
+    effect: Effect,
+    /// Its kind, if it is the last statement of the client's message.
+    last_tag: Option<CommandTag::Type>,
+}
+
+/// A name that is absent stands for all.
+#[derive(Clone, Copy)]
+enum Effect {
+    None,
+    Prepare(&'static [u8]),
+    Deallocate(Option<&'static [u8]>),
+    Listen(&'static [u8]),
+    Unlisten(Option<&'static [u8]>),
+    DiscardAll,
+}
+
+impl Utility {
+    /// Before PostgreSQL executes it; `None` if the client is not lent.
+    ///
+    /// # Safety
+    /// The arguments must be those of PostgreSQL's call, and the result must not outlive that.
+    pub unsafe fn begin(planned: *const PlannedStmt, text: *const c_char, is_at_top: bool) -> Option<Utility> {
+        loan::in_request(|_| ())?;
+        // SAFETY: see above; each cast follows the node's tag.
+        unsafe {
+            let statement = (*planned).utilityStmt;
+            if (*statement).type_ == NodeTag::T_TransactionStmt {
+                before_transaction_statement(*statement.cast());
+            } else {
+                before_execution();
+                loan::with(|loan| loan.may_have_changed = true);
+            }
+            let name = |name: *mut c_char| (!name.is_null()).then(|| CStr::from_ptr(name).to_bytes());
+            let effect = match (*statement).type_ {
+                NodeTag::T_PrepareStmt => Effect::Prepare(name((*statement.cast::<pg_sys::PrepareStmt>()).name)?),
+                NodeTag::T_DeallocateStmt => {
+                    Effect::Deallocate(name((*statement.cast::<pg_sys::DeallocateStmt>()).name))
+                }
+                NodeTag::T_ListenStmt => Effect::Listen(name((*statement.cast::<pg_sys::ListenStmt>()).conditionname)?),
+                // Anywhere else a rollback could take it back.
+                NodeTag::T_UnlistenStmt if is_at_top && !pg_sys::IsTransactionBlock() => {
+                    Effect::Unlisten(name((*statement.cast::<pg_sys::UnlistenStmt>()).conditionname))
+                }
+                NodeTag::T_DiscardStmt
+                    if (*statement.cast::<pg_sys::DiscardStmt>()).target == DiscardMode::DISCARD_ALL =>
+                {
+                    Effect::DiscardAll
+                }
+                _ => Effect::None,
+            };
+            let last_tag = (is_at_top && is_last(planned, text)).then(|| pg_sys::CreateCommandTag(statement));
+            Some(Utility { effect, last_tag })
+        }
+    }
+
+    /// After PostgreSQL has executed it, and has perhaps said more in `completion`.
+    pub fn end(self, completion: Option<&pg_sys::QueryCompletion>) {
+        match self.effect {
+            Effect::None => {}
+            Effect::Prepare(name) => prepared::note(name),
+            Effect::Deallocate(name) => deallocate(name),
+            Effect::Listen(channel) => listen(channel),
+            Effect::Unlisten(channel) => unlisten(channel),
+            Effect::DiscardAll => {
+                deallocate(None);
+                unlisten(None);
+            }
+        }
+        if let Some((own_tag, completion)) = self.last_tag.zip(completion) {
+            let is_said = completion.commandTag != CommandTag::CMDTAG_UNKNOWN;
+            let (tag, rows) = (
+                if is_said { completion.commandTag } else { own_tag },
+                completion.nprocessed,
+            );
+            loan::with(|loan| loan.completion = Some(Completion { tag, rows }));
+        }
+    }
+}
+
+fn before_transaction_statement(statement: pg_sys::TransactionStmt) {
+    match statement.kind {
+        // Another backend may do these two again.
+        Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START => drop(loan::with(|loan| loan.slate.note_block(true))),
+        Kind::TRANS_STMT_ROLLBACK => drop(loan::with(|loan| {
+            loan.slate.note_block(statement.chain);
+            // A chained transaction would lack the modes of the lost one.
+            loan.is_doomed &= statement.chain;
+        })),
+        Kind::TRANS_STMT_COMMIT | Kind::TRANS_STMT_PREPARE => {
+            if loan::with(|loan| loan.is_doomed) == Some(true) {
+                // SAFETY: in a transaction block. The error that follows then ends it, as that of any commit does.
+                unsafe { pg_sys::UserAbortTransactionBlock(false) };
+            }
+            loan::with(|loan| loan.slate.note_block(statement.chain && !loan.is_doomed));
+            before_execution();
+        }
+        Kind::TRANS_STMT_COMMIT_PREPARED | Kind::TRANS_STMT_ROLLBACK_PREPARED => {
+            before_execution();
+            loan::with(|loan| loan.slate.note_lasting());
+        }
+        _ => before_execution(),
+    }
+}
+
+fn deallocate(name: Option<&[u8]>) {
+    loan::with(|loan| match name {
+        Some(name) => loan.slate.forget_statement(name),
+        None => loan.slate.note(Change::Clear(Topic::Statement)),
+    });
+}
+
+fn listen(channel: &[u8]) {
+    loan::with(|loan| {
+        loan.channels.insert(channel.to_vec());
+        loan.slate.set_tie(Tie::Listen, true);
+    });
+}
+
+fn unlisten(channel: Option<&[u8]>) {
+    loan::with(|loan| match channel {
+        Some(channel) => drop(loan.channels.remove(channel)),
+        None => loan.channels.clear(),
+    });
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+    let is_commit = matches!(
+        event,
+        XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
+    );
+    if is_commit && !session::is_in_own_transaction() {
+        before_commit(event);
+    }
+}
+
+fn before_commit(event: XactEvent::Type) {
+    let Some((is_doomed, completion)) = loan::in_request(|loan| (loan.is_doomed, loan.completion.take())) else {
+        return;
+    };
+    if is_doomed {
+        refuse_doomed();
+    }
+    session::note_commit();
+    // SAFETY: looks at this process's own state.
+    let transaction = unsafe { pg_sys::GetTopFullTransactionIdIfAny() }.value;
+    let has_written = transaction != 0;
+    let reign = has_written
+        .then(loan::reign)
+        .flatten()
+        .filter(|_| event == XactEvent::XACT_EVENT_PRE_COMMIT);
+    loan::with(|loan| match reign {
+        Some(reign) => {
+            let rest = completion.map_or(Rest::Unknown, Rest::Completion);
+            let rest = if loan.slate.is_at_sync() { Rest::Nothing } else { rest };
+            loan.slate.note_commit(reign.epoch, transaction, rest);
+        }
+        None if has_written || event == XactEvent::XACT_EVENT_PRE_PREPARE => loan.slate.note_lasting(),
+        None => {}
+    });
+}

@@ -1,0 +1,236 @@
+//! PostgreSQL's way to a client that was lent: through the slate.
+//!
+//! What it sends goes through a table of functions, which is replaced. What it reads has none, so the server's address of `recv` is.
+//!
+//! Source: pqcomm.c (`internal_flush`, `pq_recvbuf`), be-secure.c (`secure_read`, `secure_write`) of PostgreSQL 15.
+
+use std::ffi::{c_char, c_int, c_void};
+use std::io::{self, Read};
+use std::sync::atomic::{AtomicI32, Ordering};
+
+use pgrx::pg_sys;
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use slate::{Answer, Loss, Topic, message};
+
+use super::{loan, resumption, session, watch};
+use crate::last_words::{self, METHODS, Methods};
+use crate::{drain, memory_access, self_check};
+
+/// What the functions answer when the client is gone.
+const EOF: c_int = -1;
+/// `FeBeWaitSetSocketPos` (libpq.h).
+const SOCKET_EVENT: c_int = 0;
+/// `WAIT_EVENT_CLIENT_WRITE`.
+const CLIENT_WRITE: u32 = pg_sys::PG_WAIT_CLIENT + 1;
+
+unsafe extern "C" {
+    static FeBeWaitSet: *mut pg_sys::WaitEventSet;
+    /// 0 unless the postmaster is ending all processes at once.
+    safe fn GetQuitSignalReason() -> c_int;
+}
+
+/// The client's; no file has this number in other processes.
+static SOCKET: AtomicI32 = AtomicI32::new(-1);
+
+/// Only a walsender sends without waiting, and no walsender's client is lent.
+static OURS: Methods = Methods {
+    comm_reset,
+    flush,
+    flush_if_writable: flush,
+    is_send_pending,
+    putmessage,
+    putmessage_noblock,
+};
+
+pub(super) fn install() {
+    let slot = self_check::find_import("recv", libc::recv as *const () as usize);
+    memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
+    // SAFETY: the slot has the address of a function of this type, is writable, and this is the postmaster with its one thread.
+    unsafe { *slot = recv as *const () as usize };
+    memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
+}
+
+pub(super) fn begin(socket: c_int) {
+    SOCKET.store(socket, Ordering::Relaxed);
+    // SAFETY: plain variables of this process. The last word of an authentication waits in PostgreSQL's own buffer; if the client
+    // is gone, the next message finds that out.
+    unsafe {
+        pg_sys::ffi::pg_guard_ffi_boundary(|| ((*METHODS).flush)());
+        METHODS = &raw const OURS;
+    }
+}
+
+/// The signal to end at once is on its way, whose handler would tell the client that its connection ends.
+fn end_if_told() {
+    if GetQuitSignalReason() != 0 {
+        // SAFETY: as that handler does (`quickdie`, postgres.c).
+        unsafe { libc::_exit(2) };
+    }
+}
+
+unsafe extern "C-unwind" fn recv(socket: c_int, into: *mut c_void, bytes: usize, flags: c_int) -> isize {
+    // SAFETY: PostgreSQL's own arguments; it reads its client into an empty buffer of 8 KiB.
+    unsafe {
+        if socket != SOCKET.load(Ordering::Relaxed) {
+            return libc::recv(socket, into, bytes, flags);
+        }
+        let into = std::slice::from_raw_parts_mut(into.cast(), bytes);
+        match guarded(|| read(into).map_err(|error| error.raw_os_error())) {
+            Ok(count) => count as isize,
+            Err(number) => {
+                *libc::__errno_location() = number.unwrap_or(libc::EIO);
+                -1
+            }
+        }
+    }
+}
+
+fn read(into: &mut [u8]) -> io::Result<usize> {
+    match loan::with(|loan| Some(loan.prologue.as_mut()?.input.read(into))).flatten() {
+        Some(Ok(0)) => end_prologue(),
+        Some(read) => return read,
+        None => {}
+    }
+    watch::look();
+    if loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true) {
+        drain::hold_before_read();
+    }
+    loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0))
+}
+
+/// Tells the client what it waits for, and each parameter that is not what it was last told.
+fn end_prologue() {
+    let Some((resumption, mut parameters)) = resumption::end_prologue() else {
+        return;
+    };
+    match resumption.answer {
+        Answer::Nothing => {}
+        Answer::Completion(completion) => resumption::complete(completion),
+        Answer::Error(loss) => drop(write(message::ERROR, &loss.error())),
+    }
+    loan::with(|loan| {
+        let session = loan.slate.session();
+        parameters.retain(|name, body| session.get(Topic::Parameter, name) != Some(body));
+    });
+    for body in parameters.values() {
+        write(message::PARAMETER, body);
+    }
+    send();
+}
+
+unsafe extern "C-unwind" fn comm_reset() {}
+
+unsafe extern "C-unwind" fn is_send_pending() -> bool {
+    loan::with(|loan| loan.slate.has_unsent()) == Some(true)
+}
+
+unsafe extern "C-unwind" fn flush() -> c_int {
+    end_if_told();
+    // SAFETY: called from PostgreSQL.
+    unsafe {
+        guarded(
+            || match loan::with(|loan| loan.prologue.is_none() && loan.slate.has_unsent()) {
+                Some(true) => send(),
+                _ => 0,
+            },
+        )
+    }
+}
+
+unsafe extern "C-unwind" fn putmessage(kind: c_char, body: *const c_char, bytes: usize) -> c_int {
+    end_if_told();
+    // SAFETY: called from PostgreSQL, which gives null only for an empty body.
+    unsafe {
+        let body = if bytes == 0 {
+            &[]
+        } else {
+            std::slice::from_raw_parts(body.cast(), bytes)
+        };
+        guarded(|| put(kind as u8, body))
+    }
+}
+
+unsafe extern "C-unwind" fn putmessage_noblock(kind: c_char, body: *const c_char, bytes: usize) {
+    // SAFETY: as there.
+    unsafe { putmessage(kind, body, bytes) };
+}
+
+fn put(kind: u8, body: &[u8]) -> c_int {
+    let Some((in_prologue, is_doomed)) = loan::with(|loan| (loan.prologue.is_some(), loan.is_doomed)) else {
+        return 0;
+    };
+    match kind {
+        message::ERROR if message::is_fatal(body) => {
+            if loan::outlives_server() {
+                loan::leave();
+            } else if in_prologue {
+                resumption::give_up();
+            }
+        }
+        _ if in_prologue => {
+            resumption::overhear(kind, body);
+            return 0;
+        }
+        // Whatever the statement lacks here, the reason is the same.
+        message::ERROR if is_doomed => return write(kind, &Loss::Transaction.error()),
+        message::COMPLETE => drop(loan::with(|loan| loan.completion = None)),
+        message::READY => session::note_ready(body == b"I"),
+        message::PARSED => session::note_parsed(),
+        _ => {}
+    }
+    write(kind, body)
+}
+
+fn write(kind: u8, body: &[u8]) -> c_int {
+    let mut at = 0;
+    while loan::with(|loan| loan.slate.put(kind, body, &mut at)) == Some(false) {
+        if send() == EOF {
+            return EOF;
+        }
+    }
+    0
+}
+
+/// Returns when the client's socket has taken all that was put.
+fn send() -> c_int {
+    last_words::look();
+    loan::with(|loan| loan.slate.release());
+    while let Some(Err(error)) = loan::with(|loan| loan.slate.send()) {
+        if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
+            lose_client(&error);
+            return EOF;
+        }
+        wait_for_room();
+    }
+    0
+}
+
+fn wait_for_room() {
+    // SAFETY: as `secure_write` waits. A postmaster that is dead ends the wait, and then this process.
+    unsafe {
+        let mut event: pg_sys::WaitEvent = std::mem::zeroed();
+        pg_sys::ModifyWaitEvent(
+            FeBeWaitSet,
+            SOCKET_EVENT,
+            pg_sys::WL_SOCKET_WRITEABLE,
+            std::ptr::null_mut(),
+        );
+        pg_sys::WaitEventSetWait(FeBeWaitSet, -1, &raw mut event, 1, CLIENT_WRITE);
+        if event.events & pg_sys::WL_POSTMASTER_DEATH != 0 {
+            last_words::look();
+        }
+        if event.events & pg_sys::WL_LATCH_SET != 0 {
+            pg_sys::ResetLatch(pg_sys::MyLatch);
+            pg_sys::ProcessClientWriteInterrupt(true);
+        }
+    }
+}
+
+/// The next check for interrupts ends the backend.
+fn lose_client(error: &io::Error) {
+    loan::with(|loan| loan.slate.give_up());
+    loan::leave();
+    // SAFETY: plain variables of this process.
+    unsafe { (pg_sys::ClientConnectionLost, pg_sys::InterruptPending) = (1, 1) };
+    pgrx::log!("could not send data to client: {error}");
+}

@@ -1,0 +1,101 @@
+//! A client outlives its backend only while an endpoint has its socket, too. When the endpoint ends, the backend gives the next one
+//! socket and slate, as soon as it waits for its client.
+
+use std::cell::RefCell;
+use std::ffi::c_int;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use pgrx::pg_sys;
+use rustix::io::Errno;
+use rustix::net::RecvFlags;
+use wire_format::handover::Call;
+
+use super::loan::{self, IS_WATCHED};
+use crate::endpoint;
+
+/// Between two calls to an endpoint that is away.
+const CALL_PAUSE_MS: c_int = 200;
+/// `USER_TIMEOUT` (timeout.h).
+const ANY_TIMEOUT: c_int = 12;
+
+// Without the guard of the binding, which is not for signal handlers; none raises an error but for a lack of timeouts.
+unsafe extern "C-unwind" {
+    fn SetLatch(latch: *mut pg_sys::Latch);
+    fn RegisterTimeout(timeout: c_int, handler: extern "C" fn()) -> c_int;
+    fn enable_timeout_after(timeout: c_int, delay_ms: c_int);
+    fn get_timeout_active(timeout: c_int) -> bool;
+}
+
+thread_local! {
+    /// Open as long as this process lives.
+    static ENDPOINT: RefCell<ManuallyDrop<Option<UnixStream>>> = const { RefCell::new(ManuallyDrop::new(None)) };
+}
+
+/// Something has happened to the connection, or there is none.
+static IS_DUE: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn begin(endpoint: UnixStream) {
+    // SAFETY: PostgreSQL has no use for this signal.
+    unsafe { pg_sys::pqsignal(libc::SIGIO, Some(on_signal)) };
+    keep(endpoint);
+}
+
+fn keep(endpoint: UnixStream) {
+    // SAFETY: an open socket. If the kernel refuses, the endpoint's end goes unnoticed, and the client ends with this backend.
+    unsafe {
+        libc::fcntl(endpoint.as_raw_fd(), libc::F_SETOWN, libc::getpid());
+        libc::fcntl(endpoint.as_raw_fd(), libc::F_SETFL, libc::O_ASYNC | libc::O_NONBLOCK);
+    }
+    ENDPOINT.with_borrow_mut(|kept| **kept = Some(endpoint));
+    IS_WATCHED.store(true, Ordering::Relaxed);
+    // It may have ended before the kernel was asked to tell.
+    IS_DUE.store(true, Ordering::Relaxed);
+}
+
+unsafe extern "C-unwind" fn on_signal(_number: c_int) {
+    IS_DUE.store(true, Ordering::Relaxed);
+    // SAFETY: what PostgreSQL's own handlers do; `errno` is put back.
+    unsafe {
+        let errno = *libc::__errno_location();
+        SetLatch(pg_sys::MyLatch);
+        *libc::__errno_location() = errno;
+    }
+}
+
+/// PostgreSQL sets the latch after any timeout, and that is all it takes.
+extern "C" fn on_timeout() {}
+
+/// Before the backend reads from its client.
+pub(super) fn look() {
+    static TIMEOUT: OnceLock<c_int> = OnceLock::new();
+    if !IS_DUE.load(Ordering::Relaxed) {
+        return;
+    }
+    IS_DUE.store(false, Ordering::SeqCst);
+    let is_open = |endpoint: &UnixStream| rustix::net::recv(endpoint, &mut [0], RecvFlags::PEEK) == Err(Errno::AGAIN);
+    if ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(is_open)) {
+        return;
+    }
+    ENDPOINT.with_borrow_mut(|endpoint| **endpoint = None);
+    IS_WATCHED.store(false, Ordering::Relaxed);
+    IS_DUE.store(true, Ordering::Relaxed);
+    // SAFETY: in a backend, whose timeouts are set up.
+    unsafe {
+        let timeout = *TIMEOUT.get_or_init(|| RegisterTimeout(ANY_TIMEOUT, on_timeout));
+        if get_timeout_active(timeout) {
+            return;
+        }
+        enable_timeout_after(timeout, CALL_PAUSE_MS);
+    }
+    // An endpoint that cannot take the client yet closes the connection, so no answer is waited for.
+    let called: Option<io::Result<_>> = loan::with(|loan| endpoint::call(Call::Rejoin, &loan.slate.board().files()));
+    match called.transpose().map(Option::flatten) {
+        Ok(endpoint) => endpoint.into_iter().for_each(keep),
+        Err(error) => pgrx::debug1!("borealis: no endpoint watches this client: {error}"),
+    }
+}

@@ -1,0 +1,186 @@
+//! How far a client and its backend are: the small value that the backend publishes after each step.
+
+use crate::layout::{Area, BOX_BYTES};
+use crate::message::HEAD_BYTES;
+use crate::outlook::{Outlook, Tie};
+
+/// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
+const ATTEMPTS_MAX: u8 = 5;
+
+/// Whether the session is in a transaction block.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Block {
+    /// It is not.
+    #[default]
+    None,
+    /// It is.
+    Open,
+    /// It is in one that has failed.
+    Failed,
+}
+
+/// What `CommandComplete` says, in the server's own numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Completion {
+    /// The kind of statement.
+    pub tag: u32,
+    /// How many rows.
+    pub rows: u64,
+}
+
+/// What the answer to the message at hand still lacks when its commit begins, apart from `ReadyForQuery`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rest {
+    /// Nothing.
+    Nothing,
+    /// This alone.
+    Completion(Completion),
+    /// More is to be done.
+    Unknown,
+}
+
+/// A commit whose answer the client does not have yet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Commit {
+    /// The reign in which it began.
+    pub epoch: u64,
+    /// Its transaction, which is unique in that reign only.
+    pub transaction: u64,
+    /// Whether a later backend has found it in the volume. Its own cannot tell: a wait for the quorum also ends with the server.
+    pub has_come_through: bool,
+    /// What the client is to get if it came through.
+    pub rest: Rest,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Phase {
+    /// Until the first `ReadyForQuery`.
+    #[default]
+    Greeting,
+    Open,
+    Over,
+}
+
+/// The client's messages since the last `ReadyForQuery`. The backend gets one at a time, so no second request is ever under way.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Request {
+    /// Where it begins in the inbox, while nothing was executed or answered: another backend may read it again.
+    pub(crate) repeatable_from: Option<usize>,
+    /// The message that asks for `ReadyForQuery` has begun.
+    pub(crate) awaits_ready: bool,
+    /// The backend reads the data of a `COPY`, and passes over `Sync`.
+    pub(crate) is_copying: bool,
+    /// The client has its error.
+    pub(crate) has_failed: bool,
+    /// A failure of the statement at hand would leave the session in a transaction block.
+    pub(crate) leaves_block: bool,
+    pub(crate) commit: Option<Commit>,
+    /// Something before that may have been committed.
+    pub(crate) has_committed: bool,
+}
+
+/// Bytes of the outbox, or of the journal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Written {
+    /// These are the client's, whatever happens.
+    pub(crate) released: usize,
+    /// These only if the commit at hand comes through.
+    pub(crate) written: usize,
+}
+
+/// See the module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Conversation {
+    pub(crate) phase: Phase,
+    /// Bytes of the inbox that the backend has got, and that the client has sent.
+    pub(crate) handed: usize,
+    pub(crate) received: usize,
+    /// Bytes that the backend lacks of the message at hand.
+    pub(crate) unhanded: usize,
+    pub(crate) sent: usize,
+    pub(crate) outbox: Written,
+    pub(crate) journal: Written,
+    pub(crate) is_second_journal: bool,
+    /// As the last `ReadyForQuery` said.
+    pub(crate) block: Block,
+    pub(crate) request: Option<Request>,
+    /// A bit for each [`Tie`].
+    pub(crate) ties: u8,
+    pub(crate) attempts: u8,
+    /// The session may have seen the log up to here. No reader that has less goes on with it.
+    pub seen: u64,
+}
+
+impl Conversation {
+    /// Adds what the kernel has counted since this was published.
+    pub fn with_counts(mut self, received: usize, sent: usize) -> Conversation {
+        self.received += received;
+        self.sent += sent;
+        self
+    }
+
+    /// What becomes of the client if its backend ends now.
+    pub fn outlook(&self) -> Outlook {
+        let has_all = self.sent == self.outbox.released && !self.is_tied(Tie::LongMessage);
+        if self.phase != Phase::Open || ATTEMPTS_MAX <= self.attempts {
+            Outlook::Over
+        } else if let Some(&tie) = Tie::ALL.get(self.ties.trailing_zeros() as usize) {
+            Outlook::Tied { tie, has_all }
+        } else if has_all && self.request.is_none() && !self.has_input() {
+            Outlook::Idle
+        } else {
+            Outlook::Waiting { has_all }
+        }
+    }
+
+    /// Whether the client has had its first `ReadyForQuery`, or has left.
+    pub fn has_begun(&self) -> bool {
+        self.phase != Phase::Greeting
+    }
+
+    /// Whether no request and no transaction is under way.
+    pub fn is_between_transactions(&self) -> bool {
+        self.request.is_none() && self.block == Block::None
+    }
+
+    /// The commit that the client waits for.
+    pub fn commit(&self) -> Option<Commit> {
+        self.request?.commit
+    }
+
+    /// Whether the session holds this.
+    pub fn is_tied(&self, tie: Tie) -> bool {
+        self.ties & 1 << tie as u8 != 0
+    }
+
+    pub(crate) fn set_tie(&mut self, tie: Tie, holds: bool) {
+        self.ties = self.ties & !(1 << tie as u8) | u8::from(holds) << tie as u8;
+    }
+
+    /// Whether the inbox has anything to hand on. A message begins only when its length is known.
+    pub(crate) fn has_input(&self) -> bool {
+        let wanted = if self.unhanded == 0 { HEAD_BYTES } else { 1 };
+        self.handed + wanted <= self.received
+    }
+
+    /// The first byte of the inbox that another backend would read.
+    pub(crate) fn needed_from(&self) -> usize {
+        let repeatable_from = self.request.and_then(|request| request.repeatable_from);
+        repeatable_from.unwrap_or(self.handed)
+    }
+
+    pub(crate) fn journal_area(&self) -> Area {
+        Area::Journal(self.is_second_journal)
+    }
+
+    pub(crate) fn check(&self) {
+        assert!(self.needed_from() <= self.handed);
+        assert!(self.handed <= self.received);
+        assert!(self.received <= BOX_BYTES);
+        assert!(self.sent <= self.outbox.released);
+        assert!(self.outbox.released <= self.outbox.written);
+        assert!(self.outbox.written <= BOX_BYTES);
+        assert!(self.journal.released <= self.journal.written);
+        assert!(self.journal.written <= self.journal_area().range().len());
+    }
+}

@@ -1,0 +1,27 @@
+//! What a client's session is, written where it outlives the backend.
+//!
+//! The endpoint lends a client's socket to a backend, together with a file in memory: the slate. All bytes between the two pass
+//! through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone, the
+//! next one goes on from the slate.
+//!
+//! Invariants:
+//! - A backend may be killed at any instruction. What it published last, with the kernel's counts, is true then.
+//! - No byte of the client is lost or read twice, and no byte to it is sent twice or left out of a message.
+//! - A client whose request was cut off sees what it would see had the running statement failed, or the answer to a commit that
+//!   came through.
+
+mod conversation;
+pub mod fields;
+pub mod layout;
+pub mod message;
+mod outlook;
+mod session;
+mod slate;
+
+pub use conversation::{Block, Commit, Completion, Conversation, Rest};
+pub use outlook::{Outlook, Tie};
+pub use session::{Change, Session, Topic};
+pub use slate::{Answer, Board, Loss, Resumption, Slate, Verdict};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,159 @@
+//! A backend's steps on its client's slate.
+//!
+//! Invariant: no byte is written over that the published [`Conversation`] still needs.
+
+mod input;
+mod journal;
+mod output;
+mod resumption;
+
+use std::io;
+use std::ops::Range;
+
+pub use resumption::{Answer, Loss, Resumption, Verdict};
+
+use crate::conversation::{Commit, Conversation, Phase, Request, Rest};
+use crate::layout::Area;
+use crate::message::request;
+use crate::outlook::Tie;
+
+/// The slate's memory and the client's socket, as a backend has them.
+///
+/// The kernel counts each transfer on the slate in the same call, so that no death comes between the two. It counts from the last
+/// [`Board::publish`] on, which precedes each transfer.
+pub trait Board {
+    /// The bytes of an area.
+    fn area(&mut self, area: Area) -> &mut [u8];
+    /// Makes this the conversation that counts, in one step.
+    fn publish(&mut self, conversation: &Conversation);
+    /// Fills a part of the inbox from the socket, without waiting. 0: the client has closed it.
+    fn receive(&mut self, into: Range<usize>) -> io::Result<usize>;
+    /// Sends a part of the outbox, or its beginning, without waiting.
+    fn send(&mut self, from: Range<usize>) -> io::Result<usize>;
+}
+
+/// What a backend that has taken a client up does with the rest of a request that was cut off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Catching {
+    /// The client has sent its `Sync` or `Query`: the backend gets a `Sync`, which it answers.
+    OwesSync,
+    /// The client's messages are discarded up to its `Sync`, as after any error.
+    UntilSync,
+}
+
+/// See the module.
+pub struct Slate<B> {
+    board: B,
+    conversation: Conversation,
+    catching: Option<Catching>,
+    /// The backend does not get the message at hand.
+    is_discarding: bool,
+    /// The kind of the message at hand; of a `Parse` or `Close`, all of it as far as a box would take it.
+    message: Vec<u8>,
+    /// The `Parse` of the statement without a name, if the journal does not have it yet; empty: there is none any more.
+    unnamed: Option<Vec<u8>>,
+    has_unnamed: bool,
+    /// The outbox ends amid a message.
+    is_amid_message: bool,
+    /// The journal's size when it was last written anew.
+    session_bytes: usize,
+}
+
+impl<B: Board> Slate<B> {
+    /// Goes on from what the last backend has left; a new slate has the default.
+    pub fn take_up(board: B, left: Conversation) -> Slate<B> {
+        let mut slate = Slate {
+            board,
+            conversation: left,
+            catching: None,
+            is_discarding: left.unhanded != 0,
+            message: Vec::new(),
+            unnamed: None,
+            has_unnamed: left.has_begun(),
+            is_amid_message: false,
+            session_bytes: 0,
+        };
+        slate.conversation.attempts += 1;
+        slate.publish();
+        slate
+    }
+
+    /// How far it is.
+    pub fn conversation(&self) -> &Conversation {
+        &self.conversation
+    }
+
+    /// Its memory and socket.
+    pub fn board(&self) -> &B {
+        &self.board
+    }
+
+    /// Whether the message at hand is a `Sync`, which commits when all else is answered.
+    pub fn is_at_sync(&self) -> bool {
+        self.message.first() == Some(&request::SYNC)
+    }
+
+    /// The session holds this, or no longer. That counts from the next step on.
+    pub fn set_tie(&mut self, tie: Tie, holds: bool) {
+        self.conversation.set_tie(tie, holds);
+    }
+
+    /// The session may have seen the log up to here.
+    pub fn note_seen(&mut self, lsn: u64) {
+        self.conversation.seen = self.conversation.seen.max(lsn);
+    }
+
+    /// A statement is about to be executed: no backend does that a second time.
+    pub fn note_execution(&mut self) {
+        if self
+            .conversation
+            .request
+            .is_some_and(|request| request.repeatable_from.is_some())
+        {
+            self.change_request(|request| request.repeatable_from = None);
+        }
+    }
+
+    /// The statement at hand begins a transaction block, or ends one.
+    pub fn note_block(&mut self, is_in_block: bool) {
+        self.change_request(|request| request.leaves_block = is_in_block);
+    }
+
+    /// This transaction is about to commit. The outbox has nothing but whole messages of its answer.
+    pub fn note_commit(&mut self, epoch: u64, transaction: u64, rest: Rest) {
+        self.note_unnamed();
+        self.change_request(|request| {
+            request.repeatable_from = None;
+            request.has_committed |= request.commit.is_some();
+            request.commit = Some(Commit {
+                epoch,
+                transaction,
+                has_come_through: false,
+                rest,
+            });
+        });
+    }
+
+    /// Something is about to last of which no later backend can find out whether it did.
+    pub fn note_lasting(&mut self) {
+        self.change_request(|request| (request.commit, request.has_committed) = (None, true));
+    }
+
+    /// The session is over: the endpoint closes the client.
+    pub fn end(&mut self) {
+        self.conversation.phase = Phase::Over;
+        self.publish();
+    }
+
+    fn change_request(&mut self, change: impl FnOnce(&mut Request)) {
+        if let Some(request) = &mut self.conversation.request {
+            change(request);
+            self.publish();
+        }
+    }
+
+    fn publish(&mut self) {
+        self.conversation.check();
+        self.board.publish(&self.conversation);
+    }
+}

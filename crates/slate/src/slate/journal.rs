@@ -1,0 +1,89 @@
+//! The session's journal. A change counts once the answer that tells of it is released.
+
+use super::{Board, Slate};
+use crate::layout::{BOX_BYTES, SESSION_BYTES_MAX};
+use crate::outlook::Tie;
+use crate::session::{Change, Session, Topic};
+
+/// A shorter journal is not worth writing anew.
+const SLACK_BYTES: usize = 4 << 10;
+/// PostgreSQL tells prepared statements apart by so many bytes of their names (`NAMEDATALEN`).
+const NAME_BYTES_MAX: usize = 63;
+
+fn significant(name: &[u8]) -> &[u8] {
+    &name[..name.len().min(NAME_BYTES_MAX)]
+}
+
+impl<B: Board> Slate<B> {
+    /// Notes a change of the session. One that is too large stays with its backend for good.
+    pub fn note(&mut self, change: Change<'_>) {
+        let mut entry = Vec::new();
+        change.encode(&mut entry);
+        let conversation = &mut self.conversation;
+        let room = &mut self.board.area(conversation.journal_area())[conversation.journal.written..];
+        match room.get_mut(..entry.len()).filter(|_| !conversation.is_tied(Tie::Size)) {
+            Some(room) => {
+                room.copy_from_slice(&entry);
+                conversation.journal.written += entry.len();
+            }
+            None => conversation.set_tie(Tie::Size, true),
+        }
+    }
+
+    /// The session has prepared a statement of this name.
+    pub fn keep_statement(&mut self, name: &[u8], statement: &[u8]) {
+        self.note(Change::Set(Topic::Statement, significant(name), statement));
+    }
+
+    /// It has none of this name any more.
+    pub fn forget_statement(&mut self, name: &[u8]) {
+        self.note(Change::Remove(Topic::Statement, significant(name)));
+    }
+
+    /// What the session has.
+    pub fn session(&mut self) -> Session<'_> {
+        let journal = &self.board.area(self.conversation.journal_area())[..self.conversation.journal.written];
+        Session::read(journal).expect("only `note` writes the journal")
+    }
+
+    /// The `Parse` at hand has made the statement without a name. A `Bind` of one that is too long fails on the next backend.
+    pub(super) fn keep_unnamed(&mut self) {
+        match self.kept_message() {
+            parse if parse.len() < BOX_BYTES => (self.unnamed, self.has_unnamed) = (Some(parse.to_vec()), true),
+            _ => self.drop_unnamed(),
+        }
+    }
+
+    pub(super) fn drop_unnamed(&mut self) {
+        if std::mem::take(&mut self.has_unnamed) {
+            self.unnamed = Some(Vec::new());
+        }
+    }
+
+    /// Of many statements without a name in a row, the journal gets the last.
+    pub(super) fn note_unnamed(&mut self) {
+        match self.unnamed.take().as_deref() {
+            None => {}
+            Some([]) => self.note(Change::Clear(Topic::Unnamed)),
+            Some(parse) => self.note(Change::Set(Topic::Unnamed, &[], parse)),
+        }
+    }
+
+    /// The caller publishes the conversation before it changes anything else.
+    pub(super) fn release_journal(&mut self) {
+        self.note_unnamed();
+        if 2 * self.session_bytes + SLACK_BYTES < self.conversation.journal.written {
+            let journal = self.session().journal();
+            self.session_bytes = journal.len();
+            let conversation = &mut self.conversation;
+            conversation.is_second_journal ^= true;
+            conversation.journal.written = journal.len();
+            self.board.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
+            conversation.set_tie(
+                Tie::Size,
+                conversation.is_tied(Tie::Size) || SESSION_BYTES_MAX < journal.len(),
+            );
+        }
+        self.conversation.journal.released = self.conversation.journal.written;
+    }
+}

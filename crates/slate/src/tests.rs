@@ -1,0 +1,475 @@
+//! A small server on a slate, killed before and after each of its steps, and a client that sends all its requests at once.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
+use proptest::prelude::*;
+
+use crate::layout::{self, Area, BOX_BYTES, FILE_BYTES, HEADS_BYTES, RECEIVED_AT, SESSION_BYTES_MAX};
+use crate::*;
+
+/// What outlives a backend.
+struct World {
+    memory: Vec<u8>,
+    published: Conversation,
+    counts: (usize, usize),
+    from_client: VecDeque<u8>,
+    to_client: Vec<u8>,
+    /// Bytes that the socket takes or gives at once.
+    piece_bytes: usize,
+    /// Steps until the backend is killed.
+    steps_left: usize,
+}
+
+struct Killed;
+
+impl World {
+    fn new(from_client: Vec<u8>, piece_bytes: usize) -> World {
+        World {
+            memory: vec![0; FILE_BYTES],
+            published: Conversation::default(),
+            counts: (0, 0),
+            from_client: from_client.into(),
+            to_client: Vec::new(),
+            piece_bytes,
+            steps_left: usize::MAX,
+        }
+    }
+
+    fn step(&mut self) {
+        self.steps_left = self
+            .steps_left
+            .checked_sub(1)
+            .unwrap_or_else(|| resume_unwind(Box::new(Killed)));
+    }
+
+    fn left(&self) -> Conversation {
+        self.published.with_counts(self.counts.0, self.counts.1)
+    }
+
+    /// A backend that has greeted its client.
+    fn greet(&mut self) -> Slate<&mut World> {
+        let mut slate = Slate::take_up(self, Conversation::default());
+        say(&mut slate, message::READY, b"I");
+        flush(&mut slate);
+        slate
+    }
+
+    fn take_up(&mut self) -> Slate<&mut World> {
+        let left = self.left();
+        Slate::take_up(self, left)
+    }
+}
+
+impl Board for &mut World {
+    fn area(&mut self, area: Area) -> &mut [u8] {
+        &mut self.memory[area.range()]
+    }
+
+    fn publish(&mut self, conversation: &Conversation) {
+        self.step();
+        (self.published, self.counts) = (*conversation, (0, 0));
+        self.step();
+    }
+
+    fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
+        assert_eq!((self.counts.0, self.published.received), (0, into.start));
+        let count = into.len().min(self.piece_bytes).min(self.from_client.len());
+        if count == 0 {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        let bytes: Vec<u8> = self.from_client.drain(..count).collect();
+        self.area(Area::Inbox)[into][..count].copy_from_slice(&bytes);
+        self.counts.0 = count;
+        self.step();
+        Ok(count)
+    }
+
+    fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
+        assert_eq!((self.counts.1, self.published.sent), (0, from.start));
+        assert!(from.end <= self.published.outbox.released);
+        let count = from.len().min(self.piece_bytes);
+        let bytes = self.area(Area::Outbox)[from][..count].to_vec();
+        self.to_client.extend(bytes);
+        self.counts.1 = count;
+        self.step();
+        Ok(count)
+    }
+}
+
+fn whole(kind: u8, body: &[u8]) -> Vec<u8> {
+    [&message::head(kind, body.len())[..], body].concat()
+}
+
+fn flush(slate: &mut Slate<&mut World>) {
+    slate.release();
+    slate.send().expect("this socket never makes a sender wait");
+}
+
+fn say(slate: &mut Slate<&mut World>, kind: u8, body: &[u8]) {
+    let mut at = 0;
+    while !slate.put(kind, body, &mut at) {
+        flush(slate);
+    }
+}
+
+/// The next message, if the client has sent it.
+fn hear(slate: &mut Slate<&mut World>) -> Option<(u8, Vec<u8>)> {
+    let (mut heard, mut buffer) = (Vec::new(), [0; 8192]);
+    loop {
+        let count = slate.read(&mut buffer).ok()?;
+        heard.extend_from_slice(&buffer[..count]);
+        if let [kind, a, b, c, d, body @ ..] = &heard[..] {
+            let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize - 4;
+            assert!(body.len() <= length, "one message at a time");
+            if body.len() == length {
+                return Some((*kind, body.to_vec()));
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Statement {
+    Begin,
+    Commit,
+    Write,
+    Read,
+}
+
+const STATEMENTS: [Statement; 4] = [Statement::Begin, Statement::Commit, Statement::Write, Statement::Read];
+const DONE: Completion = Completion { tag: 1, rows: 1 };
+
+/// A request of the client, by its number.
+#[derive(Clone, Copy, Debug)]
+struct Asked {
+    statement: Statement,
+    is_extended: bool,
+    /// Of its text, and of each of the rows that it reads.
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Volume {
+    executed: BTreeSet<u8>,
+    rows: BTreeSet<u8>,
+    commits: BTreeSet<u64>,
+    transactions_count: u64,
+}
+
+/// As PostgreSQL and the library treat transaction blocks.
+struct Server<'a> {
+    slate: Slate<&'a mut World>,
+    volume: &'a mut Volume,
+    block: Block,
+    is_doomed: bool,
+    written: Vec<u8>,
+}
+
+impl Server<'_> {
+    fn run(world: &mut World, volume: &mut Volume, knows: bool) {
+        let verdict = match world.left().commit() {
+            _ if !knows => Verdict::Unknown,
+            Some(commit) if volume.commits.contains(&commit.transaction) => Verdict::Committed,
+            _ => Verdict::Lost,
+        };
+        let mut slate = world.take_up();
+        let Resumption { block, answer } = slate.resume(verdict);
+        match answer {
+            Answer::Nothing => {}
+            Answer::Completion(completion) => {
+                assert_eq!(completion, DONE);
+                say(&mut slate, message::COMPLETE, b"done");
+            }
+            Answer::Error(loss) => say(&mut slate, message::ERROR, &loss.error()),
+        }
+        flush(&mut slate);
+        let mut server = Server {
+            slate,
+            volume,
+            block,
+            is_doomed: block != Block::None,
+            written: Vec::new(),
+        };
+        while let Some((kind, body)) = hear(&mut server.slate) {
+            if kind != b'S' {
+                server.execute(body[0], STATEMENTS[usize::from(body[1])], body.len(), kind == b'Q');
+            } else if server.block == Block::None {
+                server.commit(Rest::Nothing);
+            }
+            if kind != b'E' {
+                say(
+                    &mut server.slate,
+                    message::READY,
+                    [b"I", b"T", b"E"][server.block as usize],
+                );
+                flush(&mut server.slate);
+            }
+        }
+    }
+
+    fn execute(&mut self, number: u8, statement: Statement, bytes: usize, is_query: bool) {
+        if statement == Statement::Begin && self.block != Block::Failed {
+            self.slate.note_block(true);
+            self.block = Block::Open;
+            return say(&mut self.slate, message::COMPLETE, b"done");
+        }
+        if statement == Statement::Commit {
+            self.slate.note_block(false);
+            self.block = Block::None;
+        }
+        self.slate.note_execution();
+        assert!(self.volume.executed.insert(number), "{number} is executed twice");
+        if self.is_doomed {
+            self.is_doomed = self.block != Block::None;
+            self.block = if self.is_doomed { Block::Failed } else { Block::None };
+            say(&mut self.slate, message::ERROR, &Loss::Transaction.error());
+            return flush(&mut self.slate);
+        }
+        match statement {
+            Statement::Write => self.written.push(number),
+            Statement::Read => (0..3).for_each(|_| say(&mut self.slate, b'D', &vec![number; bytes])),
+            Statement::Begin | Statement::Commit => {}
+        }
+        if self.block == Block::None && (is_query || statement == Statement::Commit) {
+            self.commit(Rest::Completion(DONE));
+        }
+        say(&mut self.slate, message::COMPLETE, b"done");
+    }
+
+    fn commit(&mut self, rest: Rest) {
+        if !self.written.is_empty() {
+            self.volume.transactions_count += 1;
+            self.slate.note_commit(1, self.volume.transactions_count, rest);
+            self.volume.commits.insert(self.volume.transactions_count);
+            self.volume.rows.extend(self.written.drain(..));
+        }
+    }
+}
+
+/// The kinds and bodies of these whole messages.
+fn messages(mut bytes: &[u8]) -> Vec<(u8, &[u8])> {
+    let mut all = Vec::new();
+    while let [kind, a, b, c, d, rest @ ..] = bytes {
+        let (body, rest) = rest.split_at(u32::from_be_bytes([*a, *b, *c, *d]) as usize - 4);
+        all.push((*kind, body));
+        bytes = rest;
+    }
+    assert!(bytes.is_empty());
+    all
+}
+
+/// What the client may conclude from its answers has to be so in the volume.
+fn check(asked: &[Asked], to_client: &[u8], volume: &Volume, knows: bool) {
+    let heard = messages(to_client);
+    let answers: Vec<_> = heard
+        .split_inclusive(|(kind, _)| *kind == message::READY)
+        .skip(1)
+        .collect();
+    assert_eq!(answers.len(), asked.len(), "each request has one answer");
+    let (mut is_in_block, mut written) = (false, Vec::new());
+    for ((number, asked), answer) in (0..).zip(asked).zip(answers) {
+        let errors: Vec<_> = answer.iter().filter(|(kind, _)| *kind == message::ERROR).collect();
+        let count = |wanted| answer.iter().filter(|(kind, _)| *kind == wanted).count();
+        assert!(errors.len() <= 1 && count(message::COMPLETE) <= 1);
+        assert!(!errors.is_empty() || count(message::COMPLETE) == 1);
+        assert!(!errors.is_empty() || asked.statement != Statement::Read || count(b'D') == 3);
+        assert!(
+            answer
+                .iter()
+                .all(|(kind, body)| *kind != b'D' || body.iter().all(|byte| *byte == number))
+        );
+        match asked.statement {
+            Statement::Begin => is_in_block = true,
+            Statement::Commit => is_in_block = false,
+            Statement::Write => written.push(number),
+            Statement::Read => {}
+        }
+        let status = answer.last().expect("it ends with one").1;
+        assert_eq!(
+            status != b"I",
+            is_in_block,
+            "a block ends only where its client ends it: {number}"
+        );
+        if is_in_block {
+            continue;
+        }
+        let there = written.iter().filter(|row| volume.rows.contains(row)).count();
+        match errors.first() {
+            None => assert_eq!(there, written.len(), "acknowledged: {number}"),
+            Some((_, error)) if *error == Loss::Transaction.error() => assert_eq!(there, 0, "called lost: {number}"),
+            Some(_) => assert!(
+                !knows && [0, written.len()].contains(&there),
+                "called unknown: {number}"
+            ),
+        }
+        written.clear();
+    }
+}
+
+fn asked() -> impl Strategy<Value = Asked> {
+    let bytes = prop_oneof![2..40_usize, 3000..9000_usize];
+    (0..STATEMENTS.len(), any::<bool>(), bytes).prop_map(|(at, is_extended, bytes)| Asked {
+        statement: STATEMENTS[at],
+        is_extended,
+        bytes,
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2000))]
+
+    #[test]
+    fn whenever_backends_die_the_client_hears_whole_messages_and_the_truth(
+        asked in prop::collection::vec(asked(), 1..40),
+        lives in prop::collection::vec(0..150_usize, 1..4),
+        piece_bytes in prop_oneof![Just(usize::MAX), 1000..5000_usize],
+        knows: bool,
+    ) {
+        let mut from_client = Vec::new();
+        for (number, asked) in (0..).zip(&asked) {
+            let mut text = vec![number, asked.statement as u8];
+            text.resize(asked.bytes, 0);
+            from_client.extend(whole(if asked.is_extended { b'E' } else { b'Q' }, &text));
+            from_client.extend(message::SYNC.iter().filter(|_| asked.is_extended));
+        }
+        let (mut world, mut volume) = (World::new(from_client, piece_bytes), Volume::default());
+        world.greet();
+        for life in lives.into_iter().chain([usize::MAX]) {
+            world.steps_left = life;
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| Server::run(&mut world, &mut volume, knows))) {
+                prop_assert!(panic.is::<Killed>());
+            }
+            prop_assert!(world.left().outlook().can_move());
+        }
+        prop_assert_eq!(world.left().outlook(), Outlook::Idle);
+        check(&asked, &world.to_client, &volume, knows);
+    }
+
+    #[test]
+    fn any_bytes_are_a_journal_or_refused(bytes in prop::collection::vec(prop_oneof![0..3_u8, any::<u8>()], 0..64)) {
+        if let Some(session) = Session::read(&bytes) {
+            let journal = session.journal();
+            prop_assert_eq!(Session::read(&journal), Some(session));
+        }
+    }
+
+    #[test]
+    fn any_bytes_of_a_client_are_handed_on_as_they_came(bytes in prop::collection::vec(prop_oneof![0..9_u8, any::<u8>()], 0..200)) {
+        let mut world = World::new(bytes.clone(), 7);
+        let (mut slate, mut heard, mut buffer) = (world.greet(), Vec::new(), [0; 16]);
+        while let Ok(count) = slate.read(&mut buffer) {
+            heard.extend_from_slice(&buffer[..count]);
+        }
+        prop_assert!(bytes.starts_with(&heard) && bytes.len() < heard.len() + message::HEAD_BYTES);
+    }
+}
+
+#[test]
+fn a_change_of_the_session_counts_once_its_answer_is_released() {
+    let parse = |name: &str| whole(b'P', format!("{name}\0SELECT 1\0\0\0").as_bytes());
+    let sent = [
+        parse("kept"),
+        parse(""),
+        whole(b'H', b""),
+        whole(b'C', b"Skept\0"),
+        parse("lost"),
+    ];
+    let mut world = World::new(sent.concat(), 3);
+    let mut slate = world.greet();
+    while let Some((kind, _)) = hear(&mut slate) {
+        if let Some(name) = slate.name_parsed().map(<[u8]>::to_vec) {
+            slate.keep_statement(&name, b"as the backend has it");
+        }
+        match kind {
+            b'P' => say(&mut slate, message::PARSED, b""),
+            b'C' => say(&mut slate, message::CLOSED, b""),
+            _ => flush(&mut slate),
+        }
+    }
+    let names = |slate: &mut Slate<&mut World>| -> Vec<Vec<u8>> {
+        slate
+            .session()
+            .all(Topic::Statement)
+            .map(|(name, _)| name.to_vec())
+            .collect()
+    };
+    assert_eq!(names(&mut slate), [b"lost"]);
+    assert_eq!(slate.session().get(Topic::Unnamed, &[]), Some(&parse("")[..]));
+    let mut slate = world.take_up();
+    assert_eq!(slate.resume(Verdict::Unknown).answer, Answer::Error(Loss::Transaction));
+    assert_eq!(names(&mut slate), [b"kept"]);
+    assert_eq!(
+        slate.session().get(Topic::Unnamed, &[]),
+        None,
+        "the request may have replaced it"
+    );
+}
+
+#[test]
+fn a_journal_grows_with_the_session_and_not_with_its_age() {
+    let mut world = World::new(Vec::new(), usize::MAX);
+    let mut slate = world.greet();
+    let mut answer = |name: u32, bytes: usize, is_closed: bool| {
+        slate.keep_statement(&name.to_le_bytes(), &vec![1; bytes]);
+        if is_closed {
+            slate.forget_statement(&name.to_le_bytes());
+        }
+        say(&mut slate, message::READY, b"I");
+        flush(&mut slate);
+        *slate.conversation()
+    };
+    for name in 0..10_000 {
+        assert!(answer(name, 100, name % 100 != 0).journal.written < 32 << 10);
+    }
+    assert_eq!(answer(1, SESSION_BYTES_MAX / 2, false).outlook(), Outlook::Idle);
+    assert!(answer(2, SESSION_BYTES_MAX, false).is_tied(Tie::Size));
+}
+
+#[test]
+fn a_client_amid_a_long_message_cannot_move_and_is_told_nothing() {
+    let mut world = World::new(whole(b'Q', b"?"), usize::MAX);
+    let (mut slate, row, mut at) = (world.greet(), vec![7; 2 * BOX_BYTES], 0);
+    hear(&mut slate);
+    while !slate.put(b'D', &row, &mut at) {
+        flush(&mut slate);
+        let outlook = slate.conversation().outlook();
+        assert!(!outlook.can_move() && !outlook.may_be_told());
+    }
+    flush(&mut slate);
+    assert_eq!(slate.conversation().outlook(), Outlook::Waiting { has_all: true });
+    assert_eq!(messages(&world.to_client)[1], (b'D', &row[..]));
+}
+
+#[test]
+fn a_request_that_ends_each_backend_is_given_up() {
+    let mut world = World::new(whole(b'Q', b"?"), usize::MAX);
+    hear(&mut world.greet());
+    let mut attempts = 0;
+    while world.left().outlook().can_move() {
+        let mut slate = world.take_up();
+        slate.resume(Verdict::Unknown);
+        assert_eq!(hear(&mut slate), Some((b'Q', b"?".to_vec())));
+        attempts += 1;
+    }
+    assert_eq!(attempts, 5);
+}
+
+#[test]
+fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
+    let mut heads = [0; HEADS_BYTES];
+    assert_eq!(layout::outlook(&heads), Outlook::Over);
+    heads[0] = 1;
+    for outlook in Tie::ALL
+        .map(|tie| Outlook::Tied { tie, has_all: true })
+        .into_iter()
+        .chain([Outlook::Idle])
+    {
+        heads[layout::head_at(1)..][..2].copy_from_slice(&outlook.encode());
+        assert_eq!(layout::outlook(&heads), outlook);
+    }
+    heads[layout::head_at(1) + RECEIVED_AT] = 9;
+    assert_eq!(layout::outlook(&heads), Outlook::Waiting { has_all: true });
+}

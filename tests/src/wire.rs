@@ -1,0 +1,177 @@
+//! A client that speaks PostgreSQL's protocol message by message, and shows every one that it gets.
+
+use std::io::{ErrorKind, Read, Write};
+use std::net::TcpStream;
+
+use anyhow::{Context, Result, bail};
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use tokio_postgres::Config;
+
+use crate::SOON;
+
+const PROTOCOL: u32 = 3 << 16;
+const CANCEL_REQUEST: u32 = 80_877_102;
+
+/// One connection.
+pub struct Wire {
+    stream: TcpStream,
+    key: Vec<u8>,
+}
+
+/// A whole message.
+pub fn message(kind: u8, body: &[u8]) -> Vec<u8> {
+    [&[kind], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
+}
+
+/// A `Query`.
+pub fn query(text: &str) -> Vec<u8> {
+    message(b'Q', format!("{text}\0").as_bytes())
+}
+
+/// A `Parse` without types.
+pub fn parse(name: &str, text: &str) -> Vec<u8> {
+    message(b'P', format!("{name}\0{text}\0\0\0").as_bytes())
+}
+
+/// `Bind` without parameters, and `Execute`.
+pub fn execute(name: &str) -> Vec<u8> {
+    [
+        message(b'B', format!("\0{name}\0\0\0\0\0\0\0").as_bytes()),
+        message(b'E', &[0; 5]),
+    ]
+    .concat()
+}
+
+/// A `Sync`.
+pub fn sync() -> Vec<u8> {
+    message(b'S', &[])
+}
+
+fn first_message(code: u32, body: &[u8]) -> Vec<u8> {
+    [&(body.len() as u32 + 8).to_be_bytes()[..], &code.to_be_bytes(), body].concat()
+}
+
+impl Wire {
+    /// Connects, and sends a startup message with these further bytes.
+    pub fn knock(url: &str, options: &[u8]) -> Result<Wire> {
+        let config: Config = url.parse()?;
+        let stream = TcpStream::connect(("127.0.0.1", config.get_ports()[0]))?;
+        stream.set_read_timeout(Some(SOON))?;
+        let (user, database) = config.get_user().zip(config.get_dbname()).context("a URL names both")?;
+        let body = [
+            format!("user\0{user}\0database\0{database}\0").as_bytes(),
+            options,
+            &[0],
+        ]
+        .concat();
+        let mut wire = Wire {
+            stream,
+            key: Vec::new(),
+        };
+        wire.send(&first_message(PROTOCOL, &body))?;
+        Ok(wire)
+    }
+
+    /// Connects, and logs in with the URL's password.
+    pub fn open(url: &str) -> Result<Wire> {
+        let mut wire = Wire::knock(url, b"application_name\0wire\0")?;
+        let config: Config = url.parse()?;
+        let mut scram = ScramSha256::new(config.get_password().unwrap_or_default(), ChannelBinding::unsupported());
+        loop {
+            match wire.read()?.context("the server has closed the connection")? {
+                (b'R', body) if body[3] == 10 => {
+                    let length = (scram.message().len() as u32).to_be_bytes();
+                    wire.send(&message(
+                        b'p',
+                        &[SCRAM_SHA_256.as_bytes(), &[0], &length, scram.message()].concat(),
+                    ))?;
+                }
+                (b'R', body) if body[3] == 11 => {
+                    scram.update(&body[4..])?;
+                    wire.send(&message(b'p', scram.message()))?;
+                }
+                (b'K', key) => wire.key = key,
+                (b'E', body) => bail!("{}", String::from_utf8_lossy(&body)),
+                (b'Z', _) => return Ok(wire),
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends any bytes.
+    pub fn send(&mut self, bytes: &[u8]) -> Result<()> {
+        Ok(self.stream.write_all(bytes)?)
+    }
+
+    fn read(&mut self) -> Result<Option<(u8, Vec<u8>)>> {
+        let mut head = [0; 5];
+        match self.stream.read_exact(&mut head) {
+            Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
+                return Ok(None);
+            }
+            read => read?,
+        }
+        let [kind, length @ ..] = head;
+        let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
+        self.stream.read_exact(&mut body).context("half a message")?;
+        Ok(Some((kind, body)))
+    }
+
+    /// The next message as its letter, with what tells it from others; `closed` at the end of the connection.
+    pub fn hear(&mut self) -> Result<String> {
+        let Some((kind, body)) = self.read()? else {
+            return Ok("closed".to_owned());
+        };
+        let text = String::from_utf8_lossy(&body);
+        let field = |letter| {
+            text.split('\0')
+                .find_map(|field| field.strip_prefix(letter))
+                .unwrap_or_default()
+        };
+        let said = match kind {
+            b'C' | b'Z' | b'S' => text.trim_end_matches('\0').replace('\0', "="),
+            // The first column.
+            b'D' => String::from_utf8_lossy(&body[6..]).into_owned(),
+            b'E' if field('V') == "FATAL" => format!("{} {}", field('C'), field('M')),
+            b'E' | b'N' => field('C').to_owned(),
+            _ => return Ok(char::from(kind).to_string()),
+        };
+        Ok(format!("{} {said}", char::from(kind)))
+    }
+
+    /// All messages up to `ReadyForQuery` or the end, with commas between them.
+    pub fn answer(&mut self) -> Result<String> {
+        let mut heard = vec![self.hear()?];
+        while heard
+            .last()
+            .is_some_and(|last| !last.starts_with("Z ") && last != "closed")
+        {
+            heard.push(self.hear()?);
+        }
+        Ok(heard.join(", "))
+    }
+
+    /// The answer to these messages and a `Sync`.
+    pub fn ask(&mut self, messages: &[Vec<u8>]) -> Result<String> {
+        self.send(&[messages.concat(), sync()].concat())?;
+        self.answer()
+    }
+
+    /// The answer to a `Query`.
+    pub fn sql(&mut self, text: &str) -> Result<String> {
+        self.send(&query(text))?;
+        self.answer()
+    }
+
+    /// The pid that the server gave with its greeting.
+    pub fn first_pid(&self) -> u32 {
+        u32::from_be_bytes(*self.key.first_chunk().expect("a greeting has a key"))
+    }
+
+    /// Asks to cancel the query at hand, with the key of the greeting.
+    pub fn cancel(&self) -> Result<()> {
+        let mut stream = TcpStream::connect(self.stream.peer_addr()?)?;
+        stream.write_all(&first_message(CANCEL_REQUEST, &self.key))?;
+        Ok(stream.read_to_end(&mut Vec::new()).map(drop)?)
+    }
+}
