@@ -17,8 +17,8 @@ use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
 use crate::memory::Room;
 
 /// A process that was killed just now may still have the memory.
-const ATTEMPTS_MAX: u32 = 20;
-const PAUSE: Duration = Duration::from_millis(5);
+const ATTEMPTS_MAX: u32 = 100;
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// The memory, and what is to be noted in it.
 pub(crate) struct Cache {

@@ -41,6 +41,8 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 pub(crate) const KEPT_BYTES_MAX: usize = 32 << 20;
 /// Log that becomes durable within this time of a send goes with the next one: each send wakes three processes of a reader.
 const GATHERING: Duration = Duration::from_millis(1);
+/// The same while those wake-ups take the processor from the writer.
+const CROWDED_GATHERING: Duration = Duration::from_millis(5);
 /// Bytes sent at once, about.
 const SEND_BYTES: usize = 1 << 20;
 /// A reader may call again before the end of its last connection is noticed.
@@ -413,7 +415,8 @@ impl Shared {
             if told.log < through {
                 continue;
             }
-            sleep(GATHERING).await;
+            let is_crowded = self.topology.is_host_crowded();
+            sleep(if is_crowded { CROWDED_GATHERING } else { GATHERING }).await;
             tokio::select! {
                 // A directive goes before the log of the statements behind it.
                 biased;

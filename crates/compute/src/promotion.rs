@@ -19,6 +19,8 @@ pub(crate) async fn promote<D: Database>(
     standby: &D::Standby,
     before: &PageSource,
 ) -> Result<(Held, <D::Standby as Standby>::Promotion), Ended> {
+    // A new writer has the settings of today. The server reads them while the volume is opened.
+    standby.reload()?;
     let (mut held, promotion) = process
         .hold(async |end: VolumeEnd<'_>| standby.first_flush(end.opened))
         .await?;
@@ -27,8 +29,6 @@ pub(crate) async fn promote<D: Database>(
         standby
             .promote(&promotion, held.catalog.clone(), held.source.clone())
             .await?;
-        // A new writer has the settings of today.
-        standby.reload()?;
         // Such reads need the subscription, which ends with this function.
         while !before.is_idle() {
             sleep(Duration::from_millis(1)).await;

@@ -11,6 +11,9 @@ use wire_format::feed::{Directive, Participant};
 const DIRECTIVES_MAX: usize = 16;
 /// The use of the processor is the average over at least this long.
 const PROCESSOR_WINDOW: Duration = Duration::from_secs(1);
+/// A process that waits for a processor so many thousandths of its time is on a crowded host. At half of the most transactions a
+/// writer waits some 200, at the most 450.
+const CROWDED_PERMILLE: u32 = 300;
 
 /// Shared by the page broker, which asks, and the feed or the subscription, which tells.
 pub struct Topology {
@@ -18,8 +21,17 @@ pub struct Topology {
     /// The writer first.
     pub(crate) participants: RefCell<Vec<Participant>>,
     pub(crate) directives: broadcast::Sender<Directive>,
-    /// When the window began, the processor time until then, and the thousandths used in the window before.
-    processor: Cell<(Instant, Duration, u32)>,
+    processor: Cell<ProcessorUse>,
+}
+
+/// What the kernel counts of this process's main thread: for how long it has run, and has waited for a processor.
+#[derive(Clone, Copy)]
+struct ProcessorUse {
+    /// When the window began, and both times until then.
+    since: Instant,
+    before: [Duration; 2],
+    /// Their thousandths of the last window.
+    permille: [u32; 2],
 }
 
 impl Topology {
@@ -29,7 +41,11 @@ impl Topology {
             own_name: own_name.to_owned(),
             participants: RefCell::default(),
             directives: broadcast::Sender::new(DIRECTIVES_MAX),
-            processor: Cell::new((Instant::now(), Duration::ZERO, 0)),
+            processor: Cell::new(ProcessorUse {
+                since: Instant::now(),
+                before: [Duration::ZERO; 2],
+                permille: [0; 2],
+            }),
         }
     }
 
@@ -40,15 +56,28 @@ impl Topology {
 
     /// How busy this process was lately; 0 where the kernel does not count it.
     pub(crate) fn processor_permille(&self) -> u32 {
-        let (since, before, _) = self.processor.get();
+        self.processor_use()[0]
+    }
+
+    /// Whether the host lately had more work than processors.
+    pub(crate) fn is_host_crowded(&self) -> bool {
+        CROWDED_PERMILLE <= self.processor_use()[1]
+    }
+
+    fn processor_use(&self) -> [u32; 2] {
+        let ProcessorUse { since, before, .. } = self.processor.get();
         if PROCESSOR_WINDOW <= since.elapsed() {
             let counts = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
-            let used = counts.split(' ').next().and_then(|count| count.parse().ok());
-            let used = used.map_or(before, Duration::from_nanos);
-            let share = used.saturating_sub(before).div_duration_f64(since.elapsed());
-            self.processor.set((Instant::now(), used, (1000.0 * share) as u32));
+            let mut counts = counts.split(' ').map(|count| count.parse().ok());
+            let now = before.map(|before| counts.next().flatten().map_or(before, Duration::from_nanos));
+            let share = |at: usize| now[at].saturating_sub(before[at]).div_duration_f64(since.elapsed());
+            self.processor.set(ProcessorUse {
+                since: Instant::now(),
+                before: now,
+                permille: [0, 1].map(|at| (1000.0 * share(at)) as u32),
+            });
         }
-        self.processor.get().2
+        self.processor.get().permille
     }
 
     /// What an engine's SQL functions make their rows of.
