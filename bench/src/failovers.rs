@@ -1,20 +1,20 @@
-//! How long writes stand still when the writer dies or makes way, as its clients see it, and how warm the next one is.
+//! How long writes stand still when the writer dies or makes way, what its clients see of that, and how warm the next one is.
 
 use std::fmt::Write;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
+use system_tests::wire::{Wire, execute, parse};
 use system_tests::{Cluster, Ledger, SOON};
 
 use crate::machine::Machine;
 use crate::spread::distribution;
 
 const CLIENTS_COUNT: u32 = 32;
+const IDLE_COUNT: usize = 60;
 /// After so many commits all clients are back.
 const COMMITS: usize = 1000;
-/// A single writer that lived so long starts again without a pause.
-const SOUND_AFTER: Duration = Duration::from_secs(5);
 const SETTLED_AFTER: Duration = Duration::from_millis(300);
 
 /// How much.
@@ -35,32 +35,41 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     cluster.pgbench(&["-i", "-q", "-s", "10"])?;
     let ledger = Ledger::start(&cluster, CLIENTS_COUNT)?;
     let mut text = format!(
-        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and connect anew after an error. {} times each, a fifth of that without a reader.\n\n\
-         | from the last acknowledged commit to the next, ms | median | 99 % | most |\n|---|---|---|---|\n",
+        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each. Idle clients have settings and a \
+         prepared statement of their own, and ask for them after each time: the run fails if an answer differs.\n\n\
+         | from the last acknowledged commit to the next, ms | median | 99 % | most | 40001 | 40003 | clients dropped |\n\
+         |---|---|---|---|---|---|---|\n",
         sizes.count
     );
-    let stalls = |count, order: &[&str]| {
-        let stalls = (0..count).map(|_| stall(&cluster, &ledger, order));
-        stalls.collect::<Result<Vec<_>>>().map(|stalls| distribution(&stalls))
+    let mut series = |what: &str, order: &[&str], idle_count: usize| {
+        let idle = (0..idle_count).map(|number| IdleClient::open(&cluster, number));
+        let (mut idle, before) = (idle.collect::<Result<Vec<_>>>()?, ledger.troubles());
+        let mut stalls = Vec::new();
+        for _ in 0..sizes.count {
+            stalls.push(stall(&cluster, &ledger, order)?);
+            idle.iter_mut().try_for_each(IdleClient::check)?;
+        }
+        let after = ledger.troubles();
+        let (lost, unknown) = (after.lost - before.lost, after.unknown - before.unknown);
+        let dropped = after.dropped - before.dropped;
+        anyhow::Ok(writeln!(
+            text,
+            "| {what} | {} | {lost} | {unknown} | {dropped} |",
+            distribution(&stalls)
+        )?)
     };
-    writeln!(
-        text,
-        "| `kill -9` of PostgreSQL, no reader | {} |",
-        stalls(sizes.count.div_ceil(5), &["kill", "writer"])?
-    )?;
+    let (kill, with_idle) = (["kill", "writer"], format!("… with {IDLE_COUNT} idle clients besides"));
+    series("`kill -9` of PostgreSQL, no reader", &kill, 0)?;
+    series(&with_idle, &kill, IDLE_COUNT)?;
     cluster.borealis(&["reader", "add"])?;
-    writeln!(
-        text,
-        "| the same with a reader | {} |",
-        stalls(sizes.count, &["kill", "writer"])?
-    )?;
-    writeln!(
-        text,
-        "| `borealis failover` to a reader | {} |",
-        stalls(sizes.count, &["failover"])?
-    )?;
+    series("`kill -9` of PostgreSQL, a reader takes over", &kill, 0)?;
+    series(&with_idle, &kill, IDLE_COUNT)?;
+    series("`borealis failover` to a reader", &["failover"], 0)?;
     let (acknowledged, _) = ledger.settle(&cluster)?;
-    writeln!(text, "\nAll {acknowledged} acknowledged rows are there.\n")?;
+    writeln!(
+        text,
+        "\nAll {acknowledged} acknowledged rows are there, and none that got 40001.\n"
+    )?;
 
     writeln!(
         text,
@@ -87,15 +96,44 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     machine.publish("Failovers", &text)
 }
 
+/// A client that says nothing while its writer ends.
+struct IdleClient {
+    wire: Wire,
+    answer: String,
+}
+
+impl IdleClient {
+    fn open(cluster: &Cluster, number: usize) -> Result<IdleClient> {
+        let mut wire = Wire::open(cluster.url())?;
+        wire.sql(&format!("SET app.own = '{number}'; SET work_mem = {}", 100 + number))?;
+        wire.ask(&[parse(
+            "own",
+            &format!("SELECT {number} || current_setting('app.own') || current_setting('work_mem')"),
+        )])?;
+        let answer = format!("2, D {number}{number}{}kB, C SELECT 1, Z I", 100 + number);
+        Ok(IdleClient { wire, answer })
+    }
+
+    fn check(&mut self) -> Result<()> {
+        let answer = self.wire.ask(&[execute("own")])?;
+        ensure!(
+            answer == self.answer,
+            "an idle client got {answer}, not {}",
+            self.answer
+        );
+        Ok(())
+    }
+}
+
 /// Gives the order, and answers for how many milliseconds nothing was acknowledged.
 fn stall(cluster: &Cluster, ledger: &Ledger, order: &[&str]) -> Result<f64> {
-    let readers = cluster.readers()?;
-    for reader in &readers {
-        // What keeps dying young is started after growing pauses, unless an operator starts it.
-        cluster.borealis(&["start", reader])?;
-        cluster.available(reader, "reader")?;
+    // What keeps dying young is started after growing pauses, unless an operator starts it.
+    cluster.borealis(&["start", "writer"])?;
+    for reader in cluster.readers()? {
+        cluster.borealis(&["start", &reader])?;
+        cluster.available(&reader, "reader")?;
     }
-    std::thread::sleep(if readers.is_empty() { SOUND_AFTER } else { SETTLED_AFTER });
+    std::thread::sleep(SETTLED_AFTER);
     ledger.take_longest_stall();
     cluster.borealis(order)?;
     ledger.wait_for_more(COMMITS, SOON)?;
