@@ -169,8 +169,8 @@ Examples:
 /// Of `failover`.
 pub const FAILOVER: &str = "\
 A reader becomes the writer with its sessions and its pages, and the old writer returns as a reader; without a reader a new
-instance starts. The storage nodes refuse the old writer from then on. Clients of the cluster endpoint are cut off
-and can connect again at once: the endpoint holds them until the new writer is there.";
+instance starts. The storage nodes refuse the old writer from then on. Clients of the endpoints stay connected, with their
+settings and prepared statements; those with TLS, temporary tables or the like are closed, and can connect again at once.";
 
 /// Of `reader`.
 pub const READER: &str = "\

@@ -120,13 +120,14 @@ impl Conversation {
     }
 
     /// What becomes of the client if its backend ends now.
+    #[inline]
     pub fn outlook(&self) -> Outlook {
         let has_all = self.sent == self.outbox.released && !self.is_tied(Tie::LongMessage);
         if self.phase != Phase::Open || ATTEMPTS_MAX <= self.attempts {
             Outlook::Over
         } else if let Some(&tie) = Tie::ALL.get(self.ties.trailing_zeros() as usize) {
             Outlook::Tied { tie, has_all }
-        } else if has_all && self.request.is_none() && !self.has_input() {
+        } else if has_all && self.request.is_none() && (self.handed, self.unhanded) == (self.received, 0) {
             Outlook::Idle
         } else {
             Outlook::Waiting { has_all }
@@ -134,11 +135,13 @@ impl Conversation {
     }
 
     /// Whether the client has had its first `ReadyForQuery`, or has left.
+    #[inline]
     pub fn has_begun(&self) -> bool {
         self.phase != Phase::Greeting
     }
 
     /// Whether no request and no transaction is under way.
+    #[inline]
     pub fn is_between_transactions(&self) -> bool {
         self.request.is_none() && self.block == Block::None
     }
@@ -149,30 +152,36 @@ impl Conversation {
     }
 
     /// Whether the session holds this.
+    #[inline]
     pub fn is_tied(&self, tie: Tie) -> bool {
         self.ties & 1 << tie as u8 != 0
     }
 
+    #[inline]
     pub(crate) fn set_tie(&mut self, tie: Tie, holds: bool) {
         self.ties = self.ties & !(1 << tie as u8) | u8::from(holds) << tie as u8;
     }
 
     /// Whether the inbox has anything to hand on. A message begins only when its length is known.
+    #[inline]
     pub(crate) fn has_input(&self) -> bool {
         let wanted = if self.unhanded == 0 { HEAD_BYTES } else { 1 };
         self.handed + wanted <= self.received
     }
 
     /// The first byte of the inbox that another backend would read.
+    #[inline]
     pub(crate) fn needed_from(&self) -> usize {
         let repeatable_from = self.request.and_then(|request| request.repeatable_from);
         repeatable_from.unwrap_or(self.handed)
     }
 
+    #[inline]
     pub(crate) fn journal_area(&self) -> Area {
         Area::Journal(self.is_second_journal)
     }
 
+    #[inline]
     pub(crate) fn check(&self) {
         assert!(self.needed_from() <= self.handed);
         assert!(self.handed <= self.received);

@@ -29,6 +29,7 @@ const JOURNAL_BYTES: usize = 3 * SESSION_BYTES_MAX;
 pub const FILE_BYTES: usize = Area::Journal(true).range().end;
 
 /// Where the first or the second head begins.
+#[inline]
 pub const fn head_at(index: usize) -> usize {
     8 + index * HEAD_BYTES
 }
@@ -46,6 +47,7 @@ pub enum Area {
 
 impl Area {
     /// Its place in the file.
+    #[inline]
     pub const fn range(self) -> Range<usize> {
         let (at, bytes) = match self {
             Area::Inbox => (0, BOX_BYTES),

@@ -38,6 +38,7 @@ pub(crate) const COPY_IN: u8 = b'G';
 pub const SYNC: [u8; HEAD_BYTES] = head(request::SYNC, 0);
 
 /// What stands before a body of so many bytes.
+#[inline]
 pub const fn head(kind: u8, body_bytes: usize) -> [u8; HEAD_BYTES] {
     let [a, b, c, d] = (body_bytes as u32 + 4).to_be_bytes();
     [kind, a, b, c, d]

@@ -77,6 +77,7 @@ const TIED: u8 = 3;
 
 impl Outlook {
     /// Its bytes. A slate that nobody has written on says [`Outlook::Over`].
+    #[inline]
     pub fn encode(self) -> [u8; 2] {
         match self {
             Outlook::Over => [OVER, 0],

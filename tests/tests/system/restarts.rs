@@ -156,9 +156,12 @@ const DIES_WITHIN: Duration = Duration::from_secs(3);
 fn a_session_that_is_busy_dies_with_the_postmaster_and_says_nothing() -> Result<()> {
     let cluster = Cluster::up("busy-session", &[])?;
     let postmaster = cluster.writer()?["pid"].as_u64().context("the postmaster's pid")?;
+    // The endpoint would keep the client, and so hide its backend's end.
+    let direct = cluster.endpoint("instances/instance-1")?;
     let mut busy = cluster.client_command("psql");
     let mut busy = busy
         .args([
+            &direct,
             "-qAtc",
             "SELECT count(*) FROM generate_series(1, 10000) a, generate_series(1, 10000) b",
         ])

@@ -32,11 +32,18 @@ const _: () = {
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
 const VERSION: u32 = 1;
 
+/// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
+const WAITS_IN_A_ROW: u8 = 15;
+
 /// See the module. It is mapped for the life of the process.
 pub struct SharedBoard {
     memory: *mut u8,
     file: OwnedFd,
     socket: c_int,
+    /// Something was sent since the last read.
+    has_sent: bool,
+    /// So many more times the backend waits for its client's reply before it looks for it.
+    waits_left: u8,
 }
 
 impl SharedBoard {
@@ -58,6 +65,8 @@ impl SharedBoard {
             memory: memory.cast(),
             file,
             socket,
+            has_sent: false,
+            waits_left: 0,
         };
         match board.selector() {
             selector if selector == 0 || selector & !1 == WRITTEN => Ok(board),
@@ -139,15 +148,25 @@ impl Board for SharedBoard {
     }
 
     fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
+        let follows_answer = std::mem::take(&mut self.has_sent);
+        if follows_answer && self.waits_left != 0 {
+            self.waits_left -= 1;
+            return Err(io::Error::from_raw_os_error(libc::EAGAIN));
+        }
         let (head, socket) = (self.head(self.selector()), self.socket);
         // SAFETY: a field of the published head; one header, as `transfer` has filled it in.
-        unsafe {
+        let received = unsafe {
             let receive = |header| libc::recvmmsg(socket, header, 1, libc::MSG_DONTWAIT, null_mut());
             SharedBoard::transfer(&mut self.area(Area::Inbox)[into], &raw mut (*head).receiving, receive)
+        };
+        if follows_answer && received.is_err() {
+            self.waits_left = WAITS_IN_A_ROW;
         }
+        received
     }
 
     fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
+        self.has_sent = true;
         let (head, socket) = (self.head(self.selector()), self.socket);
         // SAFETY: as above.
         unsafe {

@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::mem::ManuallyDrop;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -46,16 +45,18 @@ pub(super) struct Prologue {
 /// Bodies of `ParameterStatus`, by name.
 pub(super) type Parameters = BTreeMap<Vec<u8>, Vec<u8>>;
 
-thread_local! {
-    /// Never dropped: PostgreSQL still sends messages while the process ends.
-    static LOAN: RefCell<Option<ManuallyDrop<Loan>>> = const { RefCell::new(None) };
-}
+struct OfProcess(RefCell<Option<Loan>>);
+
+// SAFETY: PostgreSQL calls the library on one thread only. Each message passes here, and a thread's own variable costs a call.
+unsafe impl Sync for OfProcess {}
+
+static LOAN: OfProcess = OfProcess(RefCell::new(None));
 
 /// An endpoint has the client's socket, too.
 pub(super) static IS_WATCHED: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
-    LOAN.set(Some(ManuallyDrop::new(Loan {
+    LOAN.0.replace(Some(Loan {
         slate,
         prologue: is_returning.then(Prologue::default),
         is_doomed: false,
@@ -64,12 +65,13 @@ pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
         settings: Vec::new(),
         libraries_bytes: 0,
         channels: BTreeSet::new(),
-    })));
+    }));
 }
 
 /// `None` if this process has no such client any more, or never had one; also in a signal handler that has interrupted a step.
+#[inline]
 pub(super) fn with<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
-    LOAN.with(|loan| Some(step(loan.try_borrow_mut().ok()?.as_mut()?)))
+    Some(step(LOAN.0.try_borrow_mut().ok()?.as_mut()?))
 }
 
 /// The same while the backend works for its client.
@@ -81,7 +83,9 @@ pub(super) fn in_request<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
 
 /// The slate stays as it is, and the client hears nothing more from this process.
 pub(super) fn leave() {
-    LOAN.with(|loan| loan.try_borrow_mut().map(|mut loan| *loan = None).unwrap_or_default());
+    if let Ok(mut loan) = LOAN.0.try_borrow_mut() {
+        *loan = None;
+    }
 }
 
 /// Whether this process has a client that an endpoint keeps, and its server was told to stop. Safe in a signal handler.

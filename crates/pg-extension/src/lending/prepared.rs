@@ -12,6 +12,7 @@ use pgrx::pg_sys::{self, CachedPlanSource, FormData_pg_attribute, Oid, RawStmt};
 use slate::{Tie, fields};
 
 use super::loan;
+use crate::errors;
 
 /// Whether `PREPARE` made it, whether it gives rows, and whether backslashes in its literals were plain.
 type Flags = [u8; 3];
@@ -126,7 +127,7 @@ pub(super) fn restore(name: &[u8], mut statement: &[u8]) {
     }
 }
 
-/// The statement that begins at `location`; of a `PREPARE`, the one inside. Null if there is none.
+/// The statement that begins at `location`; of a `PREPARE`, the one inside. Null if the text is empty.
 ///
 /// # Safety
 /// `trees` must be what the parser gave for the text of a statement that was prepared so.
@@ -135,8 +136,17 @@ unsafe fn tree_at(trees: *mut pg_sys::List, location: c_int, from_sql: bool) -> 
     unsafe {
         let count = trees.as_ref().map_or(0, |trees| trees.length as usize);
         let mut trees = (0..count).map(|at| (*(*trees).elements.add(at)).ptr_value.cast::<RawStmt>());
-        let Some(tree) = trees.find(|tree| (**tree).stmt_location == location) else {
-            return null_mut();
+        let is_it = |tree: &*mut RawStmt| {
+            (**tree).stmt_location == location
+                && (!from_sql || (*(**tree).stmt).type_ == pg_sys::NodeTag::T_PrepareStmt)
+        };
+        let tree = match trees.find(is_it) {
+            Some(tree) => tree,
+            None if count == 0 => return null_mut(),
+            None => errors::die(
+                "a prepared statement is not found in its text".to_owned(),
+                "Connect again.",
+            ),
         };
         if from_sql {
             (*tree).stmt = (*(*tree).stmt.cast::<pg_sys::PrepareStmt>()).query;

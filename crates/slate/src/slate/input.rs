@@ -3,7 +3,7 @@
 use std::io;
 
 use super::{Board, Catching, Slate};
-use crate::conversation::{Block, Phase, Request, Rest};
+use crate::conversation::{Block, Request, Rest};
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::{HEAD_BYTES, SYNC, request};
 
@@ -39,7 +39,13 @@ impl<B: Board> Slate<B> {
             }
             conversation.handed += count;
             conversation.unhanded -= count;
-            self.publish();
+            // Until a request is executed or answered, the next backend needs to know nothing of it.
+            if conversation
+                .request
+                .is_none_or(|request| request.repeatable_from.is_none())
+            {
+                self.publish();
+            }
             if !self.is_discarding {
                 return Ok(count);
             }
@@ -91,8 +97,8 @@ impl<B: Board> Slate<B> {
         self.message.push(kind);
         // PostgreSQL ends the session for either.
         if kind == request::TERMINATE || length < 4 {
-            (conversation.phase, self.is_discarding) = (Phase::Over, false);
-            return;
+            self.is_discarding = false;
+            return self.end();
         }
         self.catching.take_if(|_| kind == request::SYNC);
         self.is_discarding = self.catching.is_some();
