@@ -15,6 +15,8 @@ const CLIENTS_COUNT: u32 = 32;
 const IDLE_COUNT: usize = 60;
 /// After so many commits all clients are back.
 const COMMITS: usize = 1000;
+/// A single writer that lived so long starts again without a pause.
+const SOUND_AFTER: Duration = Duration::from_secs(5);
 const SETTLED_AFTER: Duration = Duration::from_millis(300);
 
 /// How much.
@@ -35,7 +37,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     cluster.pgbench(&["-i", "-q", "-s", "10"])?;
     let ledger = Ledger::start(&cluster, CLIENTS_COUNT)?;
     let mut text = format!(
-        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each. Idle clients have settings and a \
+        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each, a fifth of that without a reader. Idle clients have settings and a \
          prepared statement of their own, and ask for them after each time: the run fails if an answer differs.\n\n\
          | from the last acknowledged commit to the next, ms | median | 99 % | most | 40001 | 40003 | clients dropped |\n\
          |---|---|---|---|---|---|---|\n",
@@ -45,7 +47,12 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         let idle = (0..idle_count).map(|number| IdleClient::open(&cluster, number));
         let (mut idle, before) = (idle.collect::<Result<Vec<_>>>()?, ledger.troubles());
         let mut stalls = Vec::new();
-        for _ in 0..sizes.count {
+        let count = if cluster.readers()?.is_empty() {
+            sizes.count.div_ceil(5)
+        } else {
+            sizes.count
+        };
+        for _ in 0..count {
             stalls.push(stall(&cluster, &ledger, order)?);
             idle.iter_mut().try_for_each(IdleClient::check)?;
         }
@@ -127,13 +134,13 @@ impl IdleClient {
 
 /// Gives the order, and answers for how many milliseconds nothing was acknowledged.
 fn stall(cluster: &Cluster, ledger: &Ledger, order: &[&str]) -> Result<f64> {
-    // What keeps dying young is started after growing pauses, unless an operator starts it.
-    cluster.borealis(&["start", "writer"])?;
-    for reader in cluster.readers()? {
-        cluster.borealis(&["start", &reader])?;
-        cluster.available(&reader, "reader")?;
+    let readers = cluster.readers()?;
+    for reader in &readers {
+        // What keeps dying young is started after growing pauses, unless an operator starts it.
+        cluster.borealis(&["start", reader])?;
+        cluster.available(reader, "reader")?;
     }
-    std::thread::sleep(SETTLED_AFTER);
+    std::thread::sleep(if readers.is_empty() { SOUND_AFTER } else { SETTLED_AFTER });
     ledger.take_longest_stall();
     cluster.borealis(order)?;
     ledger.wait_for_more(COMMITS, SOON)?;

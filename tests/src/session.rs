@@ -57,6 +57,19 @@ impl Cluster {
         Ok(url.with_context(|| format!("there is no endpoint {path}"))?.to_owned())
     }
 
+    /// Starts the proxy anew with these of its settings changed.
+    pub fn configure_proxy(&self, changed: Value) -> Result<()> {
+        self.configure("proxy", |settings| {
+            for (name, value) in changed.as_object().into_iter().flatten() {
+                settings[name] = value.clone();
+            }
+        })?;
+        self.borealis(&["stop", "proxy"])?;
+        self.borealis(&["start", "proxy"])?;
+        self.wait_for("the proxy", SOON, |cluster| Ok(cluster.sql("SELECT 1").is_ok()))
+            .map(drop)
+    }
+
     /// The names of the readers, as the cluster's own file says.
     pub fn readers(&self) -> Result<Vec<String>> {
         let file: Value = serde_json::from_slice(&std::fs::read(self.directory().join("cluster.json"))?)?;

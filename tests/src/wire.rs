@@ -74,7 +74,12 @@ impl Wire {
 
     /// Connects, and logs in with the URL's password.
     pub fn open(url: &str) -> Result<Wire> {
-        let mut wire = Wire::knock(url, b"application_name\0wire\0")?;
+        Wire::open_with(url, b"application_name\0wire\0")
+    }
+
+    /// The same with these bytes in the startup message.
+    pub fn open_with(url: &str, options: &[u8]) -> Result<Wire> {
+        let mut wire = Wire::knock(url, options)?;
         let config: Config = url.parse()?;
         let mut scram = ScramSha256::new(config.get_password().unwrap_or_default(), ChannelBinding::unsupported());
         loop {

@@ -166,6 +166,11 @@ Examples:
   borealis log export --from 0/3000000 --to 0/5000000 --into /tmp/wal
   pg_waldump --path /tmp/wal --start 0/3000028     the LSN that `log export` prints";
 
+/// Of `clients`.
+pub const CLIENTS: &str = "\
+Clients share backends once there are more of them than backends. One that is tied keeps its own, and is closed when that ends.
+Clients with TLS, and those of an instance's own port, are not shown: pg_stat_activity has them.";
+
 /// Of `failover`.
 pub const FAILOVER: &str = "\
 A reader becomes the writer with its sessions and its pages, and the old writer returns as a reader; without a reader a new

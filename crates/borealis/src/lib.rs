@@ -129,6 +129,16 @@ enum Command {
         #[command(subcommand)]
         what: command::endpoint::EndpointCommand,
     },
+    /// Show who is connected to the endpoints, and who has a backend just now.
+    #[command(after_help = help::CLIENTS)]
+    Clients {
+        /// Only those whose sessions hold what cannot move to another backend.
+        #[arg(long)]
+        tied: bool,
+        /// For programs.
+        #[arg(long)]
+        json: bool,
+    },
     /// Fence the writer, and make a reader or a new instance the next one.
     #[command(after_help = help::FAILOVER)]
     Failover {
@@ -235,6 +245,7 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Retention { time } => command::retention::run(&layout, time),
         Command::Settings { what } => command::settings::run(&layout, what),
         Command::Reader { what } => command::reader::run(&layout, what),
+        Command::Clients { tied, json } => command::clients::run(&layout, tied, json),
         Command::Endpoint { what } => command::endpoint::run(&layout, what),
         Command::Failover { to } => command::reader::failover(&layout, to.as_deref()),
         Command::Psql { arguments } => command::psql::run(&layout, &arguments),

@@ -143,6 +143,8 @@ const PROXY: &[Setting] = &[
         "a client held while there is no writer",
         "refused with 57P03",
     ),
+    ("wait_ms_max", "a client's wait for a backend", "closed with 53300"),
+    ("idle_ms_max", "a backend's time without a client", "it ends"),
 ];
 
 /// The defaults of a configuration, by their keys; those of a part of it are `PART.KEY`.

@@ -39,10 +39,9 @@ use crate::topology::Topology;
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Log kept for readers on either side of the feed, in bytes.
 pub(crate) const KEPT_BYTES_MAX: usize = 32 << 20;
-/// Log that becomes durable within this time of a send goes with the next one: each send wakes three processes of a reader.
-const GATHERING: Duration = Duration::from_millis(1);
-/// The same while those wake-ups take the processor from the writer.
-const CROWDED_GATHERING: Duration = Duration::from_millis(5);
+/// On a crowded host, log that becomes durable within this time of a send goes with the next one: each send wakes three processes
+/// of a reader, which take the processor from the writer.
+const GATHERING: Duration = Duration::from_millis(8);
 /// Bytes sent at once, about.
 const SEND_BYTES: usize = 1 << 20;
 /// A reader may call again before the end of its last connection is noticed.
@@ -415,8 +414,9 @@ impl Shared {
             if told.log < through {
                 continue;
             }
-            let is_crowded = self.topology.is_host_crowded();
-            sleep(if is_crowded { CROWDED_GATHERING } else { GATHERING }).await;
+            if self.topology.is_host_crowded() {
+                sleep(GATHERING).await;
+            }
             tokio::select! {
                 // A directive goes before the log of the statements behind it.
                 biased;

@@ -10,7 +10,7 @@ use wire_format::feed::{Directive, Participant};
 /// Directives that wait for one reader; it misses older ones.
 const DIRECTIVES_MAX: usize = 16;
 /// The use of the processor is the average over at least this long.
-const PROCESSOR_WINDOW: Duration = Duration::from_secs(1);
+const PROCESSOR_WINDOW: Duration = Duration::from_millis(250);
 /// A process that waits for a processor so many thousandths of its time is on a crowded host. At half of the most transactions a
 /// writer waits some 200, at the most 450.
 const CROWDED_PERMILLE: u32 = 300;

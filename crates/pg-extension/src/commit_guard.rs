@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 
-use crate::{lending, life};
+use crate::{client_socket, lending, life};
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
 /// No value of `synchronous_commit`: nothing to put back.
@@ -85,7 +85,7 @@ extern "C" fn on_signal(number: c_int) {
     }
     signal.arrived.store(true, Ordering::SeqCst);
     if number == libc::SIGTERM
-        && let Some(socket) = client_socket()
+        && let Some(socket) = client_socket::own()
         && !lending::outlives_server()
     {
         // SAFETY: shuts a socket down without closing it; harmless if it is shut already. `errno` is put back, as a
@@ -96,17 +96,6 @@ extern "C" fn on_signal(number: c_int) {
             libc::shutdown(socket, libc::SHUT_RDWR);
             *errno = saved;
         }
-    }
-}
-
-/// The socket of this process's client.
-pub fn client_socket() -> Option<c_int> {
-    // SAFETY: a plain variable of this process; the socket is the first field of PostgreSQL's `Port` (libpq-be.h).
-    unsafe {
-        let port = (&raw const pg_sys::MyProcPort).read_volatile();
-        (!port.is_null())
-            .then(|| *port.cast::<c_int>())
-            .filter(|socket| *socket >= 0)
     }
 }
 

@@ -52,26 +52,30 @@ pub fn answer(stream: &UnixStream) -> io::Result<Option<Vec<OwnedFd>>> {
             return Err(io::ErrorKind::TimedOut.into());
         }
         stream.set_read_timeout(Some(left))?;
-        let mut answer = [0];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-        let mut attached = RecvAncillaryBuffer::new(&mut space);
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut answer)],
-            &mut attached,
-            RecvFlags::CMSG_CLOEXEC,
-        );
-        match received {
+        match hear(stream) {
             // A signal, or the end of the time.
-            Err(Errno::INTR | Errno::AGAIN) => continue,
-            Err(error) => return Err(error.into()),
-            Ok(received) if received.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(_) => {}
+            Err(Errno::INTR | Errno::AGAIN) => {}
+            heard => return Ok(heard.map(|(word, files)| (word == YES).then_some(files))?),
         }
-        let files = attached.drain().filter_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(files) => Some(files),
-            _ => None,
-        });
-        return Ok((answer == [YES]).then(|| files.flatten().collect()));
     }
+}
+
+/// The endpoint's next word, and the files that come with it.
+pub fn hear(stream: &UnixStream) -> Result<(u8, Vec<OwnedFd>), Errno> {
+    let mut word = [0];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut attached = RecvAncillaryBuffer::new(&mut space);
+    let received = recvmsg(
+        stream,
+        &mut [IoSliceMut::new(&mut word)],
+        &mut attached,
+        RecvFlags::CMSG_CLOEXEC,
+    )?;
+    let files = attached.drain().filter_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(files) => Some(files),
+        _ => None,
+    });
+    (received.bytes == 1)
+        .then(|| (word[0], files.flatten().collect()))
+        .ok_or(Errno::CONNRESET)
 }

@@ -6,9 +6,9 @@
 //! talking before it was let in or an endpoint that does not answer, leaves everything as it was. A client that
 //! comes with a slate outlives this process (`lending`).
 //!
-//! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`), auth.c (`ClientAuthentication`) of PostgreSQL 15.
+//! Source: auth.c (`ClientAuthentication`) of PostgreSQL 15.
 
-use std::ffi::{CString, c_char, c_int, c_void};
+use std::ffi::{c_int, c_void};
 use std::io;
 use std::mem::ManuallyDrop;
 use std::net::TcpStream;
@@ -19,12 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::pg_sys;
 use wire_format::handover::{Call, Ends, Handover};
 
+use crate::client_socket::Port;
 use crate::lending::{self, SharedBoard};
-use crate::{commit_guard, endpoint, errors, settings};
+use crate::{client_socket, direct_clients, endpoint, errors, settings};
 
 const STATUS_OK: c_int = 0;
-/// `FeBeWaitSetNEvents` (libpq.h).
-const WAIT_EVENTS: c_int = 3;
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
 /// (linux/tcp.h), which libc knows in part only.
 const BYTES_RECEIVED_AT: usize = 128;
@@ -32,26 +31,10 @@ const BYTES_SENT_AT: usize = 200;
 const BYTES_RETRANSMITTED_AT: usize = 208;
 const TCP_INFO_BYTES: usize = 216;
 
-type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut PortBeginning, c_int)>;
-
-/// The beginning of PostgreSQL's `Port`.
-#[repr(C)]
-pub struct PortBeginning {
-    sock: c_int,
-    noblock: bool,
-    proto: u32,
-    laddr: pg_sys::SockAddr,
-    raddr: pg_sys::SockAddr,
-    remote_host: *mut c_char,
-    remote_hostname: *mut c_char,
-    remote_hostname_resolv: c_int,
-    remote_hostname_errcode: c_int,
-    remote_port: *mut c_char,
-}
+type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut Port, c_int)>;
 
 unsafe extern "C-unwind" {
     static mut ClientAuthentication_hook: AuthenticationHook;
-    static mut FeBeWaitSet: *mut pg_sys::WaitEventSet;
     fn pq_buffer_has_data() -> bool;
 }
 
@@ -93,7 +76,7 @@ pub fn ask_whether_returning() -> bool {
 /// PostgreSQL's connection to its client, if that could be the endpoint.
 fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
     // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
-    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(commit_guard::client_socket()?) });
+    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(client_socket::own()?) });
     // A unix socket has no such addresses.
     let ends = Ends {
         endpoint: client.peer_addr().ok()?,
@@ -103,7 +86,7 @@ fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
 }
 
 #[pgrx::pg_guard]
-unsafe extern "C-unwind" fn after_authentication(port: *mut PortBeginning, status: c_int) {
+unsafe extern "C-unwind" fn after_authentication(port: *mut Port, status: c_int) {
     // SAFETY: set in `install`; the library that hooked before expects to be called, with what we were given.
     if let Some(previous) = unsafe { PREVIOUS } {
         // SAFETY: as above.
@@ -112,7 +95,10 @@ unsafe extern "C-unwind" fn after_authentication(port: *mut PortBeginning, statu
     if status != STATUS_OK {
         return;
     }
-    let given = ask().unwrap_or_else(|error| {
+    // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
+    let is_superuser = || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port).user_name, true)) };
+    let is_superuser = connection().is_some() && is_superuser();
+    let given = ask(is_superuser).unwrap_or_else(|error| {
         pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
         None
     });
@@ -120,18 +106,20 @@ unsafe extern "C-unwind" fn after_authentication(port: *mut PortBeginning, statu
     if board.is_some_and(|board| board.left().has_begun()) != IS_RETURNING.load(Ordering::Relaxed) {
         errors::refuse_for_now("the endpoint and this process have missed each other".to_owned());
     }
+    if board.is_none() {
+        direct_clients::count_in();
+    }
     let Some(given) = given else { return };
-    // SAFETY: PostgreSQL's own `Port`, in the process that it belongs to, before anything else uses its socket.
-    unsafe { take_over(port, given.client) };
+    client_socket::take_over(given.client);
     match given.board {
-        Some(board) => lending::begin(board, given.endpoint),
+        Some(board) => lending::begin(board, given.endpoint, is_superuser),
         // Open as long as this process lives: its end tells the endpoint.
         None => drop(given.endpoint.into_raw_fd()),
     }
 }
 
 /// The client, if it came through the endpoint and nothing is on its way.
-fn ask() -> io::Result<Option<Given>> {
+fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
     let Some((client, ends)) = connection() else {
         return Ok(None);
     };
@@ -152,6 +140,9 @@ fn ask() -> io::Result<Option<Given>> {
         sent,
         received,
         key,
+        room: direct_clients::room(),
+        reserve: direct_clients::reserve(),
+        is_superuser,
     };
     let Some(endpoint) = endpoint::call(Call::Handover(handover), &[])? else {
         return Ok(None);
@@ -192,85 +183,4 @@ fn transferred(client: &TcpStream) -> io::Result<Option<(u64, u64)>> {
     let count = |at: usize| u64::from_ne_bytes(info[at..at + 8].try_into().expect("eight bytes"));
     let sent = count(BYTES_SENT_AT).saturating_sub(count(BYTES_RETRANSMITTED_AT));
     Ok(Some((count(BYTES_RECEIVED_AT), sent)))
-}
-
-/// Puts the client's socket in the place of the one to the endpoint, which must be left alone from now on.
-///
-/// SAFETY: `port` must be this process's `MyProcPort`.
-unsafe fn take_over(port: *mut PortBeginning, client: OwnedFd) {
-    // SAFETY: the caller's promise; `pq_init` made the wait set just like this, and nobody waits on it now. What fails ends the
-    // process, as it would there.
-    unsafe {
-        let socket = (*port).sock;
-        let latch = pg_sys::MyLatch;
-        pg_sys::FreeWaitEventSet(FeBeWaitSet);
-        if libc::dup3(client.as_raw_fd(), socket, libc::O_CLOEXEC) != socket {
-            let error = io::Error::last_os_error();
-            errors::die(
-                format!("cannot take the client's connection over: {error}"),
-                "Connect again.",
-            );
-        }
-        FeBeWaitSet = pg_sys::CreateWaitEventSet(pg_sys::TopMemoryContext, WAIT_EVENTS);
-        let add = |events: u32, socket: c_int, latch: *mut pg_sys::Latch| {
-            pg_sys::AddWaitEventToSet(FeBeWaitSet, events, socket, latch, std::ptr::null_mut());
-        };
-        add(pg_sys::WL_SOCKET_WRITEABLE, socket, std::ptr::null_mut());
-        add(pg_sys::WL_LATCH_SET, pg_sys::PGINVALID_SOCKET, latch);
-        add(
-            pg_sys::WL_POSTMASTER_DEATH,
-            pg_sys::PGINVALID_SOCKET,
-            std::ptr::null_mut(),
-        );
-        keep_alive(socket);
-        let stream = ManuallyDrop::new(TcpStream::from_raw_fd(socket));
-        address_of(&mut (*port).laddr, |address, length| {
-            libc::getsockname(socket, address, length)
-        });
-        address_of(&mut (*port).raddr, |address, length| {
-            libc::getpeername(socket, address, length)
-        });
-        // A client that is gone already is found out about with the first message.
-        if let Ok(peer) = stream.peer_addr() {
-            (*port).remote_host = lasting(&peer.ip().to_string());
-            (*port).remote_port = lasting(&peer.port().to_string());
-            (*port).remote_hostname = std::ptr::null_mut();
-        }
-    }
-}
-
-/// The settings that PostgreSQL made for the other socket.
-///
-/// SAFETY: `socket` must be an open socket.
-unsafe fn keep_alive(socket: c_int) {
-    // SAFETY: plain settings of this process; an option is a number. A kernel without one has its default, as before.
-    unsafe {
-        for (option, value) in [
-            (libc::TCP_KEEPIDLE, pg_sys::tcp_keepalives_idle),
-            (libc::TCP_KEEPINTVL, pg_sys::tcp_keepalives_interval),
-            (libc::TCP_KEEPCNT, pg_sys::tcp_keepalives_count),
-            (libc::TCP_USER_TIMEOUT, pg_sys::tcp_user_timeout),
-        ] {
-            if 0 < value {
-                let bytes = size_of::<c_int>() as libc::socklen_t;
-                let value = (&raw const value).cast();
-                libc::setsockopt(socket, libc::IPPROTO_TCP, option, value, bytes);
-            }
-        }
-    }
-}
-
-/// Fills in an address, as `StreamConnection` does.
-fn address_of(into: &mut pg_sys::SockAddr, ask: impl FnOnce(*mut libc::sockaddr, *mut libc::socklen_t) -> c_int) {
-    let mut length = size_of_val(&into.addr) as libc::socklen_t;
-    if ask((&raw mut into.addr).cast(), &raw mut length) == 0 {
-        into.salen = length;
-    }
-}
-
-/// A text that lives as long as the process.
-fn lasting(text: &str) -> *mut c_char {
-    let text = CString::new(text).unwrap_or_default();
-    // SAFETY: a NUL-terminated text, copied into memory that is never given back.
-    unsafe { pg_sys::MemoryContextStrdup(pg_sys::TopMemoryContext, text.as_ptr()) }
 }

@@ -2,16 +2,20 @@
 //!
 //! Everything between the two passes through the client's slate (`transport`), on which the backend also notes what statements do
 //! (`statements`) and what the session has (`session`). A backend that gets a slate that was written on goes on from there
-//! (`resumption`).
+//! (`resumption`), also one that has had other clients before (`sharing`).
 //!
 //! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
 
 mod board;
+mod contexts;
 mod loan;
+mod own_transaction;
 mod prepared;
 mod resumption;
+mod sequences;
 mod session;
 mod settings;
+mod sharing;
 mod statements;
 mod ties;
 mod transport;
@@ -36,7 +40,8 @@ pub fn install() {
 }
 
 /// The client of this `board` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.
-pub fn begin(board: SharedBoard, endpoint: UnixStream) {
+pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
+    loan::IS_SUPERUSER.get_or_init(|| is_superuser);
     let left = board.left();
     transport::begin(board.socket());
     loan::begin(Slate::take_up(board, left), left.has_begun());

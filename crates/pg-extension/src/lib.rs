@@ -33,6 +33,7 @@ mod auto_settings;
 mod commit_guard;
 mod copies_of_files;
 mod databases;
+mod direct_clients;
 mod drain;
 mod endpoint;
 mod file_numbers;
@@ -54,6 +55,7 @@ mod relation_bytes;
 mod warm_start;
 
 mod builtin_functions;
+mod client_socket;
 mod compare;
 mod counters;
 mod errors;

@@ -9,7 +9,7 @@ use std::ffi::{CStr, c_char, c_void};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, GucSource, GucStringCheckHook};
 
-use crate::{commit_guard, errors, settings};
+use crate::{client_socket, errors, settings};
 
 static mut STOCK_CHECK: GucStringCheckHook = None;
 
@@ -64,7 +64,7 @@ pub fn is_instance_process() -> bool {
     let Some(instance) = settings::instance_pid() else {
         return true;
     };
-    let Some(socket) = commit_guard::client_socket() else {
+    let Some(socket) = client_socket::own() else {
         return false;
     };
     let mut peer = libc::ucred { pid: 0, uid: 0, gid: 0 };

@@ -7,7 +7,7 @@
 //! that ends the server.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64};
 
 use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
@@ -37,6 +37,7 @@ struct Shared {
     replayed: *mut AtomicU64,
     cache_adopted_at: *mut AtomicU64,
     held_since: *mut AtomicI64,
+    direct_clients: *mut AtomicU32,
     sizes: Vec<SizesMemory>,
     overlay: Vec<OverlayMemory>,
     locks: *mut pg_sys::LWLockPadded,
@@ -117,6 +118,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         replayed: arena.take(1),
         cache_adopted_at: arena.take(1),
         held_since: arena.take(1),
+        direct_clients: arena.take(1),
         sizes: (0..SIZES_PARTITIONS)
             .map(|_| SizesMemory {
                 header: arena.one(SizesTable::HEADER),
@@ -230,6 +232,12 @@ pub fn cache_adopted_at() -> &'static AtomicU64 {
 pub fn held_since() -> &'static AtomicI64 {
     // SAFETY: as in `counters`.
     unsafe { &*shared().held_since }
+}
+
+/// How many backends have a client that was not lent.
+pub fn direct_clients() -> &'static AtomicU32 {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().direct_clients }
 }
 
 /// The size table's partition that `hash` belongs to.

@@ -9,28 +9,19 @@
 //!
 //! Source: miscinit.c (`InitializeSessionUserId`), superuser.c of PostgreSQL 15.
 
-use std::ffi::{CStr, c_char, c_int};
+use std::ffi::{CStr, c_int};
 
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
+use crate::client_socket::Port;
 use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
-use crate::handover::PortBeginning;
 use crate::{cache, drain, errors, own_rules, settings};
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
 const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
-
-/// PostgreSQL's `Port` (libpq-be.h), up to the name that the client sent.
-#[repr(C)]
-struct Port {
-    beginning: PortBeginning,
-    can_accept_connections: c_int,
-    database_name: *mut c_char,
-    user_name: *mut c_char,
-}
 
 static mut PREVIOUS: AuthenticationHook = None;
 

@@ -14,6 +14,8 @@ use crate::startup::{Startup, StartupError};
 
 /// SQLSTATE of a server that is starting up.
 const STARTING: &[u8] = b"C57P03\0";
+/// And of one whose backends are taken, by clients that did not come through the endpoint.
+const FULL: &[u8] = b"C53300\0";
 /// The longest first answer that is looked at.
 const ANSWER_BYTES_MAX: usize = 4096;
 
@@ -69,9 +71,10 @@ impl Backend {
             wanted = self.session.wanted() => return Ok(First::Wanted(wanted)),
         };
         answer.truncate(count);
+        let says = |code: &[u8]| answer.windows(code.len()).any(|part| part == code);
         let is_error = answer.first() == Some(&slate::message::ERROR);
         let starting = match is_error {
-            true => answer.windows(STARTING.len()).any(|part| part == STARTING),
+            true => says(STARTING) || (startup.is_returning && says(FULL)),
             // It has not heard in time that the client is returning, and wants a password.
             false => startup.is_returning,
         };

@@ -8,7 +8,7 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::io::Errno;
@@ -21,7 +21,10 @@ use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
-use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, YES};
+use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, RETURNED, YES};
+
+use crate::loan::Loans;
+use crate::lock::locked;
 
 /// How long a backend may take to ask.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -45,41 +48,71 @@ impl Wanted {
 
     /// Hands over the socket, and the slate if there is one. A backend that has gone meanwhile counts as one that ends next.
     pub(crate) async fn give(self, files: &[BorrowedFd<'_>]) -> Given {
-        let stream = self.stream;
+        let given = Given::new(self.stream);
+        given.say(YES, files).await;
+        given
+    }
+}
+
+/// A backend that has a client, or had one.
+pub(crate) struct Given {
+    stream: UnixStream,
+    pub(crate) pid: Option<i32>,
+}
+
+impl Given {
+    fn new(stream: UnixStream) -> Given {
+        Given {
+            pid: stream.peer_cred().ok().and_then(|peer| peer.pid()),
+            stream,
+        }
+    }
+
+    /// Sends a word, with these files. A backend that does not get it has ended, or ends when it has waited long enough.
+    pub(crate) async fn say(&self, word: u8, files: &[BorrowedFd<'_>]) {
         let send = || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
             let mut attached = SendAncillaryBuffer::new(&mut space);
             assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
             Ok(sendmsg(
-                &stream,
-                &[IoSlice::new(&[YES])],
+                &self.stream,
+                &[IoSlice::new(&[word])],
                 &mut attached,
                 SendFlags::NOSIGNAL,
             )?)
         };
-        // One that lives ends the connection when it has waited long enough.
-        if let Err(error) = stream.async_io(Interest::WRITABLE, send).await {
+        if let Err(error) = self.stream.async_io(Interest::WRITABLE, send).await {
             tracing::debug!(%error, "proxy.handover");
+            // One that lives on would keep its client waiting.
+            let _ = rustix::net::shutdown(&self.stream, rustix::net::Shutdown::Write);
         }
-        Given { stream }
     }
-}
 
-/// The backend that has a client.
-pub(crate) struct Given {
-    stream: UnixStream,
-}
+    /// Returns when the backend has given its client back, with its kin, or has ended. Cancel-safe.
+    pub(crate) async fn returned(&mut self) -> Option<u64> {
+        // It is sent whole.
+        let mut said = [0; 10];
+        match (self.stream.read(&mut said).await, said) {
+            (Ok(9), [RETURNED, kin @ .., _]) => Some(u64::from_le_bytes(kin)),
+            _ => None,
+        }
+    }
 
-impl Given {
     /// Returns when the backend has ended. Cancel-safe.
     pub(crate) async fn ended(&mut self) {
-        // It says nothing: whatever comes is the end.
-        let _ = self.stream.read(&mut [0]).await;
+        while self.returned().await.is_some() {}
+    }
+
+    /// Has a backend without a client end, and returns when its server has room for another.
+    pub(crate) async fn retire(mut self) {
+        if self.stream.shutdown().await.is_ok() {
+            self.ended().await;
+        }
     }
 
     /// Ends the backend at once, also one that is paused.
     pub(crate) fn kill(&self) -> io::Result<()> {
-        let pid = self.stream.peer_cred()?.pid().ok_or(io::ErrorKind::Unsupported)?;
+        let pid = self.pid.ok_or(io::ErrorKind::Unsupported)?;
         let backend = Process::of(pid.cast_unsigned());
         // While the connection is open, no other process has got that pid.
         let is_open = rustix::net::recv(&self.stream, &mut [0], RecvFlags::PEEK) == Err(Errno::AGAIN);
@@ -105,6 +138,8 @@ struct Expected {
 #[derive(Default)]
 pub(crate) struct Handovers {
     sessions: Mutex<HashMap<Ends, Expected>>,
+    /// The clients that were given away with a slate.
+    pub(crate) loans: Arc<Loans>,
     /// The endpoints, by the ports of their clients.
     endpoints: Mutex<HashMap<u16, mpsc::Sender<Rejoined>>>,
 }
@@ -138,11 +173,6 @@ impl Drop for Session {
     fn drop(&mut self) {
         locked(&self.handovers.sessions).remove(&self.ends);
     }
-}
-
-/// No table is ever half changed.
-pub(crate) fn locked<T>(table: &Mutex<T>) -> MutexGuard<'_, T> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Handovers {
@@ -219,9 +249,10 @@ impl Handovers {
                 }
                 Ok(())
             }
+            (Call::List, _) => stream.write_all(&serde_json::to_vec(&self.loans.list(false))?).await,
             (Call::Rejoin, files) => {
                 let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
-                let (client, given) = (std::net::TcpStream::from(client), Given { stream });
+                let (client, given) = (std::net::TcpStream::from(client), Given::new(stream));
                 let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();
                 let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, slate, given }).ok());
                 taken.ok_or_else(|| io::Error::other("the client's endpoint does not take it just now"))

@@ -2,25 +2,30 @@
 //!
 //! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
 //! one. What passes is not looked at beyond the first messages, so encryption is between the client and PostgreSQL. A client that is
-//! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, the client gets
-//! another one; an encrypted client is cut. Without the control process the last known writer stands, also across a restart of the
+//! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
+//! wait for it, the client gets another one; an encrypted client is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy.
 
 mod backend;
 mod client;
 mod handover;
 mod loan;
+mod lock;
 pub mod metrics;
 mod passage;
+mod pool;
 mod postmaster;
+mod seats;
 mod spread;
 mod startup;
 
+pub use loan::LentClient;
 pub use spread::Members;
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -29,16 +34,20 @@ use std::time::Duration;
 use control_plane::Client;
 use control_plane::message::Instance;
 use serde::{Deserialize, Serialize};
+use slate::Tie;
+use telemetry::metrics::Scrape;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::spread::Spread;
 use client::Endpoint;
 use handover::Handovers;
-use loan::Borrowers;
-use metrics::{ACCEPTED, OPEN, PROXY, Reason, WRITER_CHANGES, WRITER_UNKNOWN, refused};
+use loan::Loans;
+use metrics::{ACCEPTED, OPEN, PROXY, Reason, TIED, WRITER_CHANGES, WRITER_UNKNOWN, refused};
+use pool::Pools;
 use postmaster::Postmasters;
+use seats::Limits;
 use startup::StartupError;
 
 /// How often the control process is asked who the writer is, while no client is held.
@@ -70,6 +79,21 @@ pub struct ProxyConfig {
     /// How long a client is held while there is no writer, in milliseconds.
     #[serde(default = "default_hold")]
     pub hold_ms_max: u64,
+    /// Backends of one instance; without it, as many as its `max_connections` leaves.
+    #[serde(default)]
+    pub backends_max: Option<NonZeroUsize>,
+    /// Those of them that one role may have.
+    #[serde(default)]
+    pub role_backends_max: Option<NonZeroUsize>,
+    /// Those of them that one database may have.
+    #[serde(default)]
+    pub database_backends_max: Option<NonZeroUsize>,
+    /// How long a client waits for a backend, in milliseconds.
+    #[serde(default = "default_wait")]
+    pub wait_ms_max: u64,
+    /// How long a backend stays without a client, in milliseconds. `DROP DATABASE` waits 5 s for backends to end.
+    #[serde(default = "default_idle")]
+    pub idle_ms_max: u64,
     /// Whether the reader endpoint leads to the writer while no reader is available; otherwise it holds its clients.
     #[serde(default = "default_falls_back")]
     pub readers_fall_back: bool,
@@ -82,7 +106,15 @@ pub struct ProxyConfig {
 }
 
 fn default_connections() -> usize {
-    1000
+    20_000
+}
+
+fn default_wait() -> u64 {
+    120_000
+}
+
+fn default_idle() -> u64 {
+    3_000
 }
 
 fn default_falls_back() -> bool {
@@ -117,7 +149,16 @@ pub async fn run(
     let control = Client::new(&config.control_socket);
     let asking = Arc::<Notify>::default();
     let following = tokio::spawn(follow_writer(control, told, config.writer_file, asking.clone()));
-    let (handovers, borrowers) = (Arc::<Handovers>::default(), Arc::<Borrowers>::default());
+    let handovers = Arc::<Handovers>::default();
+    let at_most = |limit: Option<NonZeroUsize>| limit.map_or(usize::MAX, NonZeroUsize::get);
+    let pools = Arc::new(Pools::new(Limits {
+        all: at_most(config.backends_max),
+        reserve: 0,
+        of_role: at_most(config.role_backends_max),
+        of_database: at_most(config.database_backends_max),
+    }));
+    let retiring = tokio::spawn(pools.clone().retire_after(Duration::from_millis(config.idle_ms_max)));
+    let pools = config.handover_socket.as_ref().map(|_| pools);
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
     let serve = |listener, spread| {
         let endpoint = Endpoint {
@@ -125,7 +166,8 @@ pub async fn run(
             spread,
             postmasters: Postmasters::new(config.instances.clone()),
             handovers: handovers.clone(),
-            borrowers: borrowers.clone(),
+            pools: pools.clone(),
+            wait: Duration::from_millis(config.wait_ms_max),
             asking: asking.clone(),
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
@@ -136,12 +178,19 @@ pub async fn run(
     tokio::select! {
         () = serve(listener, None) => {}
         () = serve_further(further, &serve) => {}
-        never = telemetry::metrics::serve(metrics, PROXY, |_| ()) => match never {},
+        never = telemetry::metrics::serve(metrics, PROXY, |scrape| count_ties(&handovers.loans, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
-    following.abort();
-    handing.abort();
+    [following, handing, retiring].iter().for_each(JoinHandle::abort);
     Ok(())
+}
+
+fn count_ties(loans: &Loans, scrape: &mut Scrape) {
+    let clients = loans.list(true);
+    for name in Tie::NAMES {
+        let tied = clients.iter().filter(|client| client.tie.as_deref() == Some(name));
+        scrape.set(&TIED, &[name], tied.count() as u64);
+    }
 }
 
 /// Listens for each further endpoint as long as there is one. Clients that it has let in stay when it goes.

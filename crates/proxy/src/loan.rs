@@ -5,112 +5,213 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 
 use control_plane::message::Instance;
 use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::{Deserialize, Serialize};
 use slate::layout::{self, FILE_BYTES, HEADS_BYTES, ORIGIN};
 use slate::{Outlook, fields};
-use wire_format::handover::CancelKey;
+use wire_format::handover::{CancelKey, Handover};
 
-use crate::handover::locked;
+use crate::lock::locked;
+use crate::seats::Class;
 use crate::startup::Startup;
 
-/// The backend that has a client, or had it last.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Borrower {
-    pub(crate) instance: Instance,
-    pub(crate) key: CancelKey,
+/// A client as `borealis clients` shows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LentClient {
+    /// Where it connects from; `None` if it has just left.
+    pub address: Option<SocketAddr>,
+    /// The role that it logged in as.
+    pub role: String,
+    /// Its database.
+    pub database: String,
+    /// The `application_name` that it began with.
+    pub application: String,
+    /// Where it has its backend, or had the last one.
+    pub instance: String,
+    /// Of its backend, if it has one just now.
+    pub pid: Option<i32>,
+    /// What ties it to that, if anything does.
+    pub tie: Option<String>,
 }
 
-/// Where the clients are, by the keys that their first backends gave them.
+/// All clients that are lent, by the cancel keys that their first backends gave them.
 #[derive(Default)]
-pub(crate) struct Borrowers(Mutex<HashMap<CancelKey, Borrower>>);
+pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Arc<File>)>>);
 
-impl Borrowers {
-    pub(crate) fn of(&self, first_key: CancelKey) -> Option<Borrower> {
-        locked(&self.0).get(&first_key).cloned()
+impl Loans {
+    /// Cancels the statement of the client that has this key, as PostgreSQL's postmaster does. `false`: there is no such client.
+    pub(crate) fn cancel(&self, key: CancelKey) -> io::Result<bool> {
+        // While this is locked, the backend gets no other client.
+        let loans = locked(&self.0);
+        let Some((client, _)) = loans.get(&key) else {
+            return Ok(false);
+        };
+        client
+            .pid
+            .and_then(Pid::from_raw)
+            .map_or(Ok(()), |pid| kill_process_group(pid, Signal::INT))?;
+        Ok(true)
+    }
+
+    /// All of them, or those that have a backend: only these can be tied.
+    pub(crate) fn list(&self, with_backend_only: bool) -> Vec<LentClient> {
+        let loans = locked(&self.0);
+        let wanted = loans
+            .values()
+            .filter(|(client, _)| client.pid.is_some() || !with_backend_only);
+        let listed = wanted.map(|(client, slate)| LentClient {
+            tie: match client.pid.map(|_| outlook(slate)) {
+                Some(Ok(Outlook::Tied { tie, .. })) => Some(tie.name().to_owned()),
+                _ => None,
+            },
+            ..client.clone()
+        });
+        listed.collect()
+    }
+}
+
+fn outlook(slate: &File) -> io::Result<Outlook> {
+    let mut heads = [0; HEADS_BYTES];
+    slate.read_exact_at(&mut heads, 0)?;
+    Ok(layout::outlook(&heads))
+}
+
+/// What the endpoint notes on a slate.
+pub(crate) struct Notes {
+    /// The message with which a further backend is started for the client.
+    pub(crate) startup: Startup,
+    key: CancelKey,
+    pub(crate) is_superuser: bool,
+    /// Where it has its backend, or had the last one.
+    pub(crate) instance: Instance,
+}
+
+impl Notes {
+    /// Of a client that began with this message, and whose first backend asks for it.
+    pub(crate) fn new(startup: &Startup, handover: &Handover, instance: Instance) -> Notes {
+        Notes {
+            startup: startup.returning(),
+            key: handover.key,
+            is_superuser: handover.is_superuser,
+            instance,
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        fields::join(&[
+            self.startup.message(),
+            &self.key.to_le_bytes(),
+            &[self.is_superuser.into()],
+            self.instance.name.as_bytes(),
+            self.instance.address.as_bytes(),
+        ])
+    }
+
+    fn decode(mut bytes: &[u8]) -> Option<Notes> {
+        let [startup, key, is_superuser, name, address] = fields::take(&mut bytes)?;
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+        let mut startup = Startup::of(startup.to_vec())?;
+        startup.is_returning = true;
+        Some(Notes {
+            startup,
+            key: CancelKey::from_le_bytes(key.try_into().ok()?),
+            is_superuser: is_superuser == [1],
+            instance: Instance {
+                name: text(name)?,
+                address: text(address)?,
+            },
+        })
     }
 }
 
 /// See the module.
 pub(crate) struct Loan {
-    slate: File,
-    /// How the client began.
-    pub(crate) startup: Startup,
-    first_key: CancelKey,
-    pub(crate) borrower: Borrower,
-    borrowers: Arc<Borrowers>,
+    slate: Arc<File>,
+    pub(crate) notes: Notes,
+    /// Whose backends it can have.
+    pub(crate) class: Class,
+    loans: Arc<Loans>,
 }
 
 impl Loan {
     /// For a client that is about to get its first backend.
-    pub(crate) fn new(startup: Startup, borrower: Borrower, borrowers: &Arc<Borrowers>) -> io::Result<Loan> {
+    pub(crate) fn new(notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> io::Result<Loan> {
         let slate = File::from(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?);
         slate.set_len(FILE_BYTES as u64)?;
-        let mut loan = Loan {
-            slate,
-            startup,
-            first_key: borrower.key,
-            borrower: borrower.clone(),
-            borrowers: borrowers.clone(),
-        };
-        loan.note(borrower)?;
+        let loan = Loan::enrol(slate, notes, address, loans);
+        loan.write_notes()?;
         Ok(loan)
     }
 
     /// As an earlier proxy has noted it.
-    pub(crate) fn of_slate(slate: OwnedFd, borrowers: &Arc<Borrowers>) -> io::Result<Loan> {
+    pub(crate) fn of_slate(slate: OwnedFd, address: Option<SocketAddr>, loans: &Arc<Loans>) -> io::Result<Loan> {
         let (slate, mut notes) = (File::from(slate), vec![0; ORIGIN.len()]);
         slate.read_exact_at(&mut notes, ORIGIN.start as u64)?;
-        let read = || {
-            let [startup, first_key, name, address, key] = fields::take(&mut &notes[..])?;
-            let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
-            let number = |bytes: &[u8]| bytes.try_into().ok().map(CancelKey::from_le_bytes);
-            let instance = Instance {
-                name: text(name)?,
-                address: text(address)?,
-            };
-            let borrower = Borrower {
-                instance,
-                key: number(key)?,
-            };
-            Some((Startup::of(startup.to_vec())?, number(first_key)?, borrower))
+        let notes = Notes::decode(&notes).ok_or_else(|| io::Error::other("its slate has no notes"))?;
+        Ok(Loan::enrol(slate, notes, address, loans))
+    }
+
+    fn enrol(slate: File, notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> Loan {
+        let (slate, class) = (Arc::new(slate), notes.startup.class());
+        let client = LentClient {
+            address,
+            role: class.role.to_string(),
+            database: class.database.to_string(),
+            application: notes
+                .startup
+                .option("application_name")
+                .unwrap_or_default()
+                .into_owned(),
+            instance: notes.instance.name.clone(),
+            pid: None,
+            tie: None,
         };
-        let (startup, first_key, borrower) = read().ok_or_else(|| io::Error::other("its slate has no notes"))?;
-        locked(&borrowers.0).insert(first_key, borrower.clone());
-        Ok(Loan {
+        locked(&loans.0).insert(notes.key, (client, slate.clone()));
+        Loan {
             slate,
-            startup,
-            first_key,
-            borrower,
-            borrowers: borrowers.clone(),
-        })
+            notes,
+            class,
+            loans: loans.clone(),
+        }
     }
 
-    /// This backend is about to get the client.
-    pub(crate) fn note(&mut self, borrower: Borrower) -> io::Result<()> {
-        let notes = fields::join(&[
-            self.startup.message(),
-            &self.first_key.to_le_bytes(),
-            borrower.instance.name.as_bytes(),
-            borrower.instance.address.as_bytes(),
-            &borrower.key.to_le_bytes(),
-        ]);
+    fn write_notes(&self) -> io::Result<()> {
+        let notes = self.notes.encode();
         assert!(notes.len() <= ORIGIN.len(), "a startup message and a name are short");
-        self.slate.write_all_at(&notes, ORIGIN.start as u64)?;
-        locked(&self.borrowers.0).insert(self.first_key, borrower.clone());
-        self.borrower = borrower;
-        Ok(())
+        self.slate.write_all_at(&notes, ORIGIN.start as u64)
     }
 
-    /// Exact once the backend is gone.
+    /// A backend of this instance is about to get the client.
+    pub(crate) fn note_instance(&mut self, instance: Instance) -> io::Result<()> {
+        if self.notes.instance == instance {
+            return Ok(());
+        }
+        self.change(|client| client.instance.clone_from(&instance.name));
+        self.notes.instance = instance;
+        self.write_notes()
+    }
+
+    /// This backend has the client; `None`: it has none.
+    pub(crate) fn note_backend(&self, pid: Option<i32>) {
+        self.change(|client| client.pid = pid);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut LentClient)) {
+        if let Some((client, _)) = locked(&self.loans.0).get_mut(&self.notes.key) {
+            change(client);
+        }
+    }
+
+    /// Exact while it has no backend.
     pub(crate) fn outlook(&self) -> io::Result<Outlook> {
-        let mut heads = [0; HEADS_BYTES];
-        self.slate.read_exact_at(&mut heads, 0)?;
-        Ok(layout::outlook(&heads))
+        outlook(&self.slate)
     }
 
     pub(crate) fn slate(&self) -> BorrowedFd<'_> {
@@ -120,6 +221,6 @@ impl Loan {
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        locked(&self.borrowers.0).remove(&self.first_key);
+        locked(&self.loans.0).remove(&self.notes.key);
     }
 }

@@ -1,7 +1,7 @@
 //! What the cluster endpoint tells in numbers.
 
 use slate::Tie;
-use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram};
+use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
 
 telemetry::metrics! {
     /// The cluster endpoint.
@@ -12,23 +12,26 @@ telemetry::metrics! {
     pub(crate) OPEN: Gauge = Gauge::new("proxy_connections_open");
     /// Connections that wait just now until a writer takes them.
     pub(crate) HELD: Gauge = Gauge::new("proxy_connections_held");
-    /// Connections that were refused: all places are taken (`no_place`), so many that nobody was told (`overrun`), or there
-    /// was no writer for as long as clients are held (`no_writer`).
-    pub(crate) REFUSED: CounterBy<3> = CounterBy::new("proxy_connections_refused_total", &["reason"], [
-        "no_place", "overrun", "no_writer"
+    /// Connections that wait just now for a backend, since all are taken.
+    pub(crate) WAITING: Gauge = Gauge::new("proxy_connections_waiting");
+    /// Connections that were refused: all places are taken (`no_place`), so many that nobody was told (`overrun`), there
+    /// was no writer for as long as clients are held (`no_writer`), or no backend for as long as they wait (`no_backend`).
+    pub(crate) REFUSED: CounterBy<4> = CounterBy::new("proxy_connections_refused_total", &["reason"], [
+        "no_place", "overrun", "no_writer", "no_backend"
     ]);
     /// How long a connection waits until a writer takes it.
     pub(crate) HOLD_SECONDS: Histogram<16> = Histogram::seconds("proxy_connection_hold_seconds");
     /// Connections that were handed to their backends: from then on nothing passes through the endpoint.
     pub(crate) HANDED_OVER: Counter = Counter::new("proxy_connections_handed_over_total");
-    /// Connections whose backends have ended, and that have no other one just now: an idle client gets one when it speaks.
+    /// Connections that were let in, and have no backend just now: an idle client gets one when it speaks.
     pub(crate) KEPT: Gauge = Gauge::new("proxy_connections_kept");
-    /// Times that a client was lent to another backend.
+    /// Times that a client was lent to a backend after its first.
     pub(crate) MOVED: Counter = Counter::new("proxy_connections_moved_total");
-    /// Connections that were closed at their backend's end, since the session held something that cannot move.
-    pub(crate) TIED: CounterBy<{ Tie::ALL.len() }> = CounterBy::new("proxy_connections_tied_total", &["reason"], [
-        "temporary", "listen", "lock", "cursor", "interpreter", "unsettled", "size", "long_message"
-    ]);
+    /// Connections whose sessions hold something that cannot move, by the first reason.
+    pub(crate) TIED: Sampled = Sampled::gauge("proxy_connections_tied", &["reason"]);
+    /// Such connections that were closed at their backend's end.
+    pub(crate) CLOSED_TIED: CounterBy<{ Tie::ALL.len() }> =
+        CounterBy::new("proxy_connections_closed_tied_total", &["reason"], Tie::NAMES);
     /// Connections that were cut, since the writer was replaced.
     pub(crate) CUT: Counter = Counter::new("proxy_connections_cut_total");
     /// Times that another writer was named, or the first one.
@@ -43,6 +46,17 @@ pub(crate) enum Reason {
     NoPlace,
     Overrun,
     NoWriter,
+    NoBackend,
+}
+
+impl Reason {
+    /// The SQLSTATE that the client gets.
+    pub(crate) fn code(self) -> &'static str {
+        match self {
+            Reason::NoWriter => "57P03",
+            Reason::NoPlace | Reason::Overrun | Reason::NoBackend => "53300",
+        }
+    }
 }
 
 /// Counts a connection that was refused.

@@ -10,12 +10,14 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use control_plane::message::Instance;
 use supervision::Listener;
 use tokio::net::TcpStream;
 use wire_format::broker::READER_FILE;
+
+use crate::lock::locked;
 
 /// Whose sockets were seen where writers listen.
 pub(crate) struct Postmasters {
@@ -89,7 +91,7 @@ impl Postmasters {
     }
 
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.seen)
     }
 }
 

@@ -1,9 +1,13 @@
 //! The first messages of a client, each of which is kept until a writer takes it.
 
+use std::borrow::Cow;
+
 use slate::message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::{CancelKey, RETURNING_OPTION};
+
+use crate::seats::Class;
 
 /// `MAX_STARTUP_PACKET_LENGTH`.
 const STARTUP_BYTES_MAX: usize = 10_000;
@@ -28,7 +32,6 @@ pub(crate) enum StartupError {
 }
 
 /// A message with which a client begins, whole.
-#[derive(Clone)]
 pub(crate) struct Startup {
     message: Vec<u8>,
     code: u32,
@@ -87,10 +90,23 @@ impl Startup {
         key.map(CancelKey::from_be_bytes)
     }
 
-    /// A request to cancel the query of the backend that has this key.
-    pub(crate) fn cancel(key: CancelKey) -> Startup {
-        let head = [16, CANCEL_REQUEST].map(u32::to_be_bytes);
-        Startup::of([head.as_flattened(), &key.to_be_bytes()].concat()).expect("it has a code")
+    /// The value that it gives an option: the last, as PostgreSQL takes it.
+    pub(crate) fn option(&self, name: &str) -> Option<Cow<'_, str>> {
+        let mut texts = self.message[8..].split(|byte| *byte == 0);
+        let options = std::iter::from_fn(|| texts.next().zip(texts.next()));
+        let (_, value) = options.filter(|(known, _)| *known == name.as_bytes()).last()?;
+        Some(String::from_utf8_lossy(value))
+    }
+
+    /// That of a client which begins with it.
+    pub(crate) fn class(&self) -> Class {
+        let role = self.option("user").unwrap_or_default();
+        let database = self.option("database").filter(|database| !database.is_empty());
+        Class {
+            database: database.as_ref().unwrap_or(&role).as_ref().into(),
+            role: role.into(),
+            kin: None,
+        }
     }
 
     /// Whether it asks to cancel another connection's query. PostgreSQL answers by closing the connection.

@@ -74,7 +74,8 @@ impl Instances {
             spread: None,
             postmasters: Postmasters::new(self.0.clone()),
             handovers: Arc::default(),
-            borrowers: Arc::default(),
+            pools: None,
+            wait: Duration::from_secs(10),
             asking: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
@@ -238,6 +239,11 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     let (stop, stopping) = watch::channel(false);
     let instances = Instances::new("remembered-instances");
     let config = super::ProxyConfig {
+        backends_max: None,
+        role_backends_max: None,
+        database_backends_max: None,
+        wait_ms_max: 10_000,
+        idle_ms_max: 3_000,
         listen: address.clone(),
         control_socket: folder.join("nobody.sock"),
         instances: instances.0.clone(),

@@ -109,6 +109,8 @@ pub struct Conversation {
     pub(crate) attempts: u8,
     /// The session may have seen the log up to here. No reader that has less goes on with it.
     pub seen: u64,
+    /// For so many more turns no backend waits for the client's next request.
+    pub turns_unawaited: u8,
 }
 
 impl Conversation {
@@ -140,10 +142,15 @@ impl Conversation {
         self.phase != Phase::Greeting
     }
 
-    /// Whether no request and no transaction is under way.
+    /// Whether no message, no request and no transaction is under way.
     #[inline]
     pub fn is_between_transactions(&self) -> bool {
-        self.request.is_none() && self.block == Block::None
+        self.request.is_none() && self.block == Block::None && self.unhanded == 0
+    }
+
+    /// Whether it would still be taken up after the backend at hand, and one more.
+    pub fn has_attempts_left(&self) -> bool {
+        self.attempts + 1 < ATTEMPTS_MAX
     }
 
     /// The commit that the client waits for.

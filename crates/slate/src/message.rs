@@ -37,6 +37,9 @@ pub(crate) const COPY_IN: u8 = b'G';
 /// A whole `Sync`.
 pub const SYNC: [u8; HEAD_BYTES] = head(request::SYNC, 0);
 
+/// A whole `Close` of the statement without a name.
+pub const CLOSE_UNNAMED: [u8; HEAD_BYTES + 2] = [request::CLOSE, 0, 0, 0, 6, b'S', 0];
+
 /// What stands before a body of so many bytes.
 #[inline]
 pub const fn head(kind: u8, body_bytes: usize) -> [u8; HEAD_BYTES] {
@@ -67,6 +70,11 @@ pub fn error(severity: &str, code: &str, text: &str, hint: &str) -> Vec<u8> {
 pub fn is_fatal(body: &[u8]) -> bool {
     let mut fields = body.split(|byte| *byte == 0);
     fields.any(|field| matches!(field, b"VFATAL" | b"VPANIC"))
+}
+
+/// Whether it says that the server, the role or the database has all the backends that it may have.
+pub fn is_about_too_many(body: &[u8]) -> bool {
+    body.split(|byte| *byte == 0).any(|field| field == b"C53300")
 }
 
 /// The text that `bytes` begin with, without its zero.

@@ -11,8 +11,8 @@ pub enum Tie {
     Lock,
     /// A cursor `WITH HOLD`.
     Cursor,
-    /// PL/Perl, PL/Python or PL/Tcl is loaded, with whatever it keeps.
-    Interpreter,
+    /// PL/Perl, PL/Python, PL/Tcl or dblink is loaded, with whatever it keeps.
+    Library,
     /// A commit has changed the session, which was not idle since.
     Unsettled,
     /// Its settings and statements do not fit on the slate.
@@ -28,11 +28,28 @@ impl Tie {
         Tie::Listen,
         Tie::Lock,
         Tie::Cursor,
-        Tie::Interpreter,
+        Tie::Library,
         Tie::Unsettled,
         Tie::Size,
         Tie::LongMessage,
     ];
+
+    /// What operators see, in the same order.
+    pub const NAMES: [&str; Tie::ALL.len()] = [
+        "temporary",
+        "listen",
+        "lock",
+        "cursor",
+        "library",
+        "unsettled",
+        "size",
+        "long_message",
+    ];
+
+    /// Its own of those.
+    pub fn name(self) -> &'static str {
+        Tie::NAMES[self as usize]
+    }
 
     /// What the session did, as its client is told.
     pub fn reason(self) -> &'static str {
@@ -41,7 +58,7 @@ impl Tie {
             Tie::Listen => "listened for notifications",
             Tie::Lock => "held an advisory lock",
             Tie::Cursor => "had a cursor WITH HOLD",
-            Tie::Interpreter => "had PL/Perl, PL/Python or PL/Tcl loaded",
+            Tie::Library => "had PL/Perl, PL/Python, PL/Tcl or dblink loaded",
             Tie::Unsettled => "was committing a change of its own state",
             Tie::Size => "had more prepared statements and settings than are kept",
             Tie::LongMessage => "was amid a long row",

@@ -7,7 +7,7 @@ use crate::fields;
 /// What a value is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Topic {
-    /// The role and the database that the client was let in to.
+    /// The role and the database that the client was let in to, and the application's name that it began with.
     Identity,
     /// The libraries that the backend has loaded.
     Libraries,
@@ -19,15 +19,18 @@ pub enum Topic {
     Statement,
     /// The `Parse` message of the one that has none.
     Unnamed,
+    /// What `currval` and `lastval` know, while the session has no backend.
+    Sequences,
 }
 
-const TOPICS: [Topic; 6] = [
+const TOPICS: [Topic; 7] = [
     Topic::Identity,
     Topic::Libraries,
     Topic::Settings,
     Topic::Parameter,
     Topic::Statement,
     Topic::Unnamed,
+    Topic::Sequences,
 ];
 
 /// An entry of the journal. Where a topic has one value, its name is empty.

@@ -103,6 +103,11 @@ impl<B: Board> Slate<B> {
         self.conversation.seen = self.conversation.seen.max(lsn);
     }
 
+    /// See [`Conversation::turns_unawaited`].
+    pub fn note_turns_unawaited(&mut self, turns_count: u8) {
+        self.conversation.turns_unawaited = turns_count;
+    }
+
     /// A statement is about to be executed: no backend does that a second time.
     pub fn note_execution(&mut self) {
         if self
@@ -137,6 +142,13 @@ impl<B: Board> Slate<B> {
     /// Something is about to last of which no later backend can find out whether it did.
     pub fn note_lasting(&mut self) {
         self.change_request(|request| (request.commit, request.has_committed) = (None, true));
+    }
+
+    /// Between two transactions: all that was noted counts, for a backend that may follow at once.
+    pub fn settle(&mut self) {
+        assert!(self.conversation.is_between_transactions());
+        self.release_journal();
+        self.publish();
     }
 
     /// The session is over: the endpoint closes the client.

@@ -2,19 +2,28 @@
 //!
 //! The endpoint reads a client's first messages and hands them on. Once the client is authenticated, the backend asks for its
 //! socket, and from then on they talk without anybody between them. Each connection carries one [`Call`], as a line of text, and one
-//! byte as the answer: [`YES`] or [`NO`]. Where the backend has the client afterwards, the connection stays open and says nothing
-//! more: that it is open says that the backend lives.
+//! byte as the answer: [`YES`] or [`NO`]. Where the backend has the client afterwards, the connection stays open, which says
+//! that the backend lives. Over it the endpoint may [`RECALL`] a client that has a slate, and lend the backend the [`NEXT`] one. A
+//! backend without a client ends with that connection.
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
 /// The longest line.
-pub const LINE_BYTES_MAX: usize = 192;
+pub const LINE_BYTES_MAX: usize = 224;
 /// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and its slate unless it is encrypted.
 pub const YES: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it. Everything stays as it is.
 pub const NO: u8 = b'n';
+/// Clients wait: the backend is to give its own back, as soon as that can move and is between transactions.
+pub const RECALL: u8 = b'r';
+/// It has. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can have each other's clients.
+pub const RETURNED: u8 = b'b';
+/// The socket and the slate of another client come with this.
+pub const NEXT: u8 = b'c';
+/// [`NEXT`] and [`RECALL`] in one.
+pub const NEXT_RECALLED: u8 = b'C';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
 /// and its answer to one is the library's only chance to act before the authentication.
 pub const RETURNING_OPTION: &[u8] = b"_pq_.borealis_returning\0on\0";
@@ -45,6 +54,12 @@ pub struct Handover {
     pub received: u64,
     /// What cancels the backend's queries.
     pub key: CancelKey,
+    /// How many backends its server has for the endpoint's clients,
+    pub room: u32,
+    /// and how many more for superusers.
+    pub reserve: u32,
+    /// Whether the client is one.
+    pub is_superuser: bool,
 }
 
 /// What a backend asks.
@@ -56,6 +71,8 @@ pub enum Call {
     Handover(Handover),
     /// The endpoint that lent the client has ended. Its socket and its slate come with this line, for the next one to watch.
     Rejoin,
+    /// A command asks which clients there are. The answer is JSON, up to the end of the connection.
+    List,
 }
 
 /// A line that is not a [`Call`].
@@ -72,12 +89,16 @@ impl fmt::Display for Call {
                 sent,
                 received,
                 key,
+                room,
+                reserve,
+                is_superuser,
             }) => writeln!(
                 out,
-                "{GREETING} handover {} {} {sent} {received} {key}",
+                "{GREETING} handover {} {} {sent} {received} {key} {room} {reserve} {is_superuser}",
                 ends.endpoint, ends.server_port
             ),
             Call::Rejoin => writeln!(out, "{GREETING} rejoin"),
+            Call::List => writeln!(out, "{GREETING} list"),
         }
     }
 }
@@ -99,13 +120,28 @@ impl FromStr for Call {
         };
         match words[..] {
             [GREETING, "returning", endpoint, port] => ends(endpoint, port).map(Call::IsReturning),
-            [GREETING, "handover", endpoint, port, sent, received, key] => Ok(Call::Handover(Handover {
+            [
+                GREETING,
+                "handover",
+                endpoint,
+                port,
+                sent,
+                received,
+                key,
+                room,
+                reserve,
+                is_superuser,
+            ] => Ok(Call::Handover(Handover {
                 ends: ends(endpoint, port)?,
                 sent: parsed(sent)?,
                 received: parsed(received)?,
                 key: parsed(key)?,
+                room: parsed(room)?,
+                reserve: parsed(reserve)?,
+                is_superuser: parsed(is_superuser)?,
             })),
             [GREETING, "rejoin"] => Ok(Call::Rejoin),
+            [GREETING, "list"] => Ok(Call::List),
             _ => Err(NotACall),
         }
     }
@@ -133,8 +169,16 @@ mod tests {
                 sent: u64::MAX,
                 received: u64::MAX,
                 key: u64::MAX,
+                room: u32::MAX,
+                reserve: u32::MAX,
+                is_superuser: false,
             };
-            for call in [Call::IsReturning(ends), Call::Handover(handover), Call::Rejoin] {
+            for call in [
+                Call::IsReturning(ends),
+                Call::Handover(handover),
+                Call::Rejoin,
+                Call::List,
+            ] {
                 let line = call.to_string();
                 assert!(line.len() <= LINE_BYTES_MAX, "{line}");
                 assert_eq!(line.parse(), Ok(call));

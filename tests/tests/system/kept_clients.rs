@@ -7,7 +7,7 @@ use system_tests::{Cluster, Ledger, SOON, Troubles};
 
 use crate::readers::with_readers;
 
-const SETUP: &str = "CREATE ROLE tenant; CREATE SCHEMA own AUTHORIZATION tenant; CREATE EXTENSION pg_trgm;
+pub const SETUP: &str = "CREATE ROLE tenant; CREATE SCHEMA own AUTHORIZATION tenant; CREATE EXTENSION pg_trgm;
     CREATE TABLE own.t AS SELECT 7 n; CREATE TABLE own.wider AS SELECT 1 n; CREATE TABLE own.gone AS SELECT 1 n;
     GRANT ALL ON ALL TABLES IN SCHEMA own TO tenant";
 const SESSION: &str = "SELECT concat_ws(' ', current_user, session_user, '2026-01-01 0:00Z'::timestamptz, current_setting('app.user'),
@@ -16,7 +16,7 @@ const SESSION: &str = "SELECT concat_ws(' ', current_user, session_user, '2026-0
     (SELECT string_agg(concat(name, statement, parameter_types, from_sql), ',' ORDER BY name) FROM pg_prepared_statements))";
 
 /// A session with much of its own.
-fn furnished(url: &str) -> Result<Wire> {
+pub fn furnished(url: &str) -> Result<Wire> {
     let mut wire = Wire::open(url)?;
     for statements in [
         "SET log_min_duration_statement = '1h'; SET search_path = own; SET TIME ZONE 'Asia/Tokyo'; SET random_page_cost = 1.23456789",
@@ -42,7 +42,7 @@ fn furnished(url: &str) -> Result<Wire> {
 }
 
 /// Every message that it gets for using all of that.
-fn all_answers(wire: &mut Wire) -> Result<Vec<String>> {
+pub fn all_answers(wire: &mut Wire) -> Result<Vec<String>> {
     Ok(vec![
         wire.ask(&[execute("")])?,
         wire.ask(&[
@@ -59,7 +59,7 @@ fn all_answers(wire: &mut Wire) -> Result<Vec<String>> {
     ])
 }
 
-fn proxy_says(cluster: &Cluster, metric: &str, value: f64) -> Result<()> {
+pub fn proxy_says(cluster: &Cluster, metric: &str, value: f64) -> Result<()> {
     let address = cluster.status()?["proxy"]["metrics"]
         .as_str()
         .context("its address")?
@@ -170,9 +170,13 @@ fn a_session_is_closed_while_it_holds_what_cannot_move_and_only_then() -> Result
     let cluster = Cluster::up("tied", &["shared_buffers=16MB"])?;
     let after = |statements: &[&str]| {
         let mut wire = Wire::open(cluster.url())?;
-        statements
-            .iter()
-            .try_for_each(|statement| wire.sql(statement).map(drop))?;
+        for statement in statements {
+            let answer = wire.sql(statement)?;
+            ensure!(
+                !answer.split(", ").any(|message| message.starts_with(['E', 'N'])),
+                "{statement}: {answer}"
+            );
+        }
         anyhow::Ok(wire)
     };
     let mut sessions = Vec::new();
@@ -197,7 +201,7 @@ fn a_session_is_closed_while_it_holds_what_cannot_move_and_only_then() -> Result
         assert_eq!(free.sql("SELECT 1")?, "T, D 1, C SELECT 1, Z I", "{reason}");
     }
     assert_eq!(passing.sql("SELECT 1")?, "T, D 1, C SELECT 1, Z I");
-    proxy_says(&cluster, "proxy_connections_tied_total", TIES.len() as f64)
+    proxy_says(&cluster, "proxy_connections_closed_tied_total", TIES.len() as f64)
 }
 
 #[test]

@@ -44,6 +44,7 @@ mod restarts;
 mod scrub;
 mod settings;
 mod settings_files;
+mod shared_backends;
 mod starts;
 mod storage_nodes;
 mod stranded_node;

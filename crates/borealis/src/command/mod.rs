@@ -1,5 +1,6 @@
 //! What a person asks for.
 
+pub mod clients;
 pub mod down;
 pub mod endpoint;
 pub mod environment;

@@ -1,5 +1,6 @@
 //! The slate's memory, which the endpoint keeps, and the client's socket.
 
+use std::cell::Cell;
 use std::ffi::c_int;
 use std::io;
 use std::mem::offset_of;
@@ -35,13 +36,13 @@ const VERSION: u32 = 1;
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
 
-/// See the module. It is mapped for the life of the process.
+/// See the module.
 pub struct SharedBoard {
     memory: *mut u8,
     file: OwnedFd,
     socket: c_int,
     /// Something was sent since the last read.
-    has_sent: bool,
+    has_sent: Cell<bool>,
     /// So many more times the backend waits for its client's reply before it looks for it.
     waits_left: u8,
 }
@@ -65,7 +66,7 @@ impl SharedBoard {
             memory: memory.cast(),
             file,
             socket,
-            has_sent: false,
+            has_sent: Cell::new(false),
             waits_left: 0,
         };
         match board.selector() {
@@ -87,6 +88,11 @@ impl SharedBoard {
 
     pub(super) fn socket(&self) -> c_int {
         self.socket
+    }
+
+    /// The caller waits for the client by itself.
+    pub(super) fn expect_input(&self) {
+        self.has_sent.set(false);
     }
 
     /// The client's socket and the slate.
@@ -125,6 +131,13 @@ impl SharedBoard {
     }
 }
 
+impl Drop for SharedBoard {
+    fn drop(&mut self) {
+        // SAFETY: the mapping, of which nothing is borrowed any more.
+        unsafe { libc::munmap(self.memory.cast(), FILE_BYTES) };
+    }
+}
+
 impl Board for SharedBoard {
     fn area(&mut self, area: Area) -> &mut [u8] {
         let range = area.range();
@@ -148,7 +161,7 @@ impl Board for SharedBoard {
     }
 
     fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
-        let follows_answer = std::mem::take(&mut self.has_sent);
+        let follows_answer = self.has_sent.take();
         if follows_answer && self.waits_left != 0 {
             self.waits_left -= 1;
             return Err(io::Error::from_raw_os_error(libc::EAGAIN));
@@ -166,7 +179,7 @@ impl Board for SharedBoard {
     }
 
     fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
-        self.has_sent = true;
+        self.has_sent.set(true);
         let (head, socket) = (self.head(self.selector()), self.socket);
         // SAFETY: as above.
         unsafe {

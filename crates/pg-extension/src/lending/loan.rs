@@ -4,12 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use rustix::fs::{Mode, OFlags};
 use slate::{Completion, Resumption, Slate};
 use wire_format::reign::{REIGN_FILE, Reign};
 
 use super::board::SharedBoard;
+use super::sequences::Known;
 
 /// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
 const STATUS_LINE: usize = 8;
@@ -29,6 +31,11 @@ pub(super) struct Loan {
     pub(super) libraries_bytes: usize,
     /// The channels that it may listen on.
     pub(super) channels: BTreeSet<Vec<u8>>,
+    pub(super) sequences: Known,
+    /// When this backend first answered a request of it, or greeted it.
+    pub(super) answered_at: Option<Instant>,
+    /// How many of its transactions have ended here.
+    pub(super) transactions_count: u32,
 }
 
 /// What a backend does that the client must not see.
@@ -52,6 +59,8 @@ unsafe impl Sync for OfProcess {}
 
 static LOAN: OfProcess = OfProcess(RefCell::new(None));
 
+/// Whether the backend's role was one when it was let in.
+pub(super) static IS_SUPERUSER: OnceLock<bool> = OnceLock::new();
 /// An endpoint has the client's socket, too.
 pub(super) static IS_WATCHED: AtomicBool = AtomicBool::new(false);
 
@@ -65,6 +74,9 @@ pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
         settings: Vec::new(),
         libraries_bytes: 0,
         channels: BTreeSet::new(),
+        sequences: Known::default(),
+        answered_at: None,
+        transactions_count: 0,
     }));
 }
 

@@ -66,6 +66,13 @@ unsafe fn encode(entry: &pg_sys::PreparedStatement) -> Vec<u8> {
     }
 }
 
+/// The backend has no statement of this name any more.
+pub(super) fn discard(name: &[u8]) {
+    let name = CString::new(name).expect("a name ends before its first zero");
+    // SAFETY: a text; it is no error if there is none.
+    unsafe { pg_sys::DropPreparedStatement(name.as_ptr(), false) };
+}
+
 /// In a transaction, whose memory takes what PostgreSQL does not keep.
 pub(super) fn restore(name: &[u8], mut statement: &[u8]) {
     let Some(

@@ -1,16 +1,19 @@
 //! A backend catches up with a client that had another one.
 //!
-//! The client hears nothing of its greeting. It restores the session before its first `ReadyForQuery`, where any error ends the
+//! The client hears nothing of its greeting, or of the client before. The backend restores the session where any error ends the
 //! process: a session is whole, or its client is closed. A transaction block that the client is in is begun anew, and doomed: only
 //! its end gets no error, unless that is a commit.
 
+use std::ffi::CStr;
 use std::time::Duration;
 
 use pgrx::pg_sys;
-use slate::{Block, Commit, Completion, Resumption, Session, Topic, Verdict, message};
+use slate::{Block, Change, Commit, Completion, Resumption, Session, Topic, Verdict, message};
 
 use super::loan::{self, Parameters};
-use super::{prepared, session, settings};
+use super::sequences::Known;
+use super::settings::APPLICATION;
+use super::{own_transaction, prepared, session, settings};
 use crate::{errors, log_position};
 
 /// How long a reader may take to come as far as the session was.
@@ -24,7 +27,7 @@ pub(super) fn overhear(kind: u8, body: &[u8]) {
             parameters.insert(message::first_text(body).to_vec(), body.to_vec())
         })),
         // The last one of the greeting (`PostgresMain`, postgres.c).
-        message::KEY => restore(),
+        message::KEY => restore(&Session::default()),
         _ => {}
     }
 }
@@ -42,7 +45,8 @@ pub(super) fn give_up() {
     });
 }
 
-fn restore() {
+/// Makes the client's session out of the `previous` one. What both have stays as it is, with its plans.
+pub(super) fn restore(previous: &Session<'_>) {
     let conversation = loan::with(|loan| *loan.slate.conversation()).expect("there is a prologue");
     let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
     let journal = loan::with(|loan| {
@@ -65,21 +69,58 @@ fn restore() {
             "Connect again.",
         );
     }
-    let made = kept.get(Topic::Settings, &[]).unwrap_or_default();
-    session::in_own_transaction(|| {
-        kept.get(Topic::Libraries, &[])
-            .into_iter()
-            .for_each(session::load_libraries);
-        settings::restore(made);
-        kept.all(Topic::Statement)
-            .for_each(|(name, statement)| prepared::restore(name, statement));
-    });
+    let is_same = |topic, name: &[u8]| kept.get(topic, name) == previous.get(topic, name);
+    // Analysis reads constants by the settings of the moment.
+    let stays = |topic, name: &[u8]| is_same(topic, name) && is_same(Topic::Settings, &[]);
+    let others = previous
+        .all(Topic::Statement)
+        .filter(|(name, _)| !stays(Topic::Statement, name));
+    others.for_each(|(name, _)| prepared::discard(name));
+    let mut lacking = kept
+        .all(Topic::Statement)
+        .filter(|(name, _)| !stays(Topic::Statement, name))
+        .peekable();
+    let [made, libraries] = [Topic::Settings, Topic::Libraries].map(|topic| kept.get(topic, &[]).unwrap_or_default());
+    let has_libraries = is_same(Topic::Libraries, &[]);
+    let has_settings = stays(Topic::Identity, APPLICATION.to_bytes());
+    if !has_libraries || !has_settings || lacking.peek().is_some() {
+        own_transaction::run(|| {
+            if !has_libraries {
+                session::load_libraries(libraries);
+            }
+            if !has_settings {
+                let application = kept
+                    .get(Topic::Identity, APPLICATION.to_bytes())
+                    .map(CStr::from_bytes_with_nul);
+                settings::reset(application.and_then(Result::ok).expect("the greeting has noted it"));
+                settings::restore(made);
+            }
+            lacking.for_each(|(name, statement)| prepared::restore(name, statement));
+        });
+    }
     loan::with(|loan| {
         loan.settings = made.to_vec();
-        if let Some((prologue, parse)) = loan.prologue.as_mut().zip(kept.get(Topic::Unnamed, &[])) {
-            prologue.input.extend(parse.iter().chain(&message::SYNC));
+        loan.libraries_bytes = if has_libraries { libraries.len() } else { 0 };
+        if let Some(known) = kept.get(Topic::Sequences, &[]) {
+            loan.sequences = Known::decode(known);
+            // After this backend's death it would be out of date.
+            loan.slate.note(Change::Clear(Topic::Sequences));
+        }
+        let prologue = loan.prologue.as_mut().expect("it has not ended");
+        prologue.parameters.extend(
+            previous
+                .all(Topic::Parameter)
+                .map(|(name, body)| (name.to_vec(), body.to_vec())),
+        );
+        match kept.get(Topic::Unnamed, &[]) {
+            Some(_) if stays(Topic::Unnamed, &[]) => {}
+            Some(parse) => prologue.input.extend(parse.iter().chain(&message::SYNC)),
+            // The last client may have had one that was too long to be noted.
+            None => prologue.input.extend(message::CLOSE_UNNAMED),
         }
     });
+    // SAFETY: as before each `ReadyForQuery`.
+    unsafe { pg_sys::ReportChangedGUCOptions() };
 }
 
 /// Only the reign that follows the commit's knows where that one's transaction ids ended.

@@ -3,27 +3,25 @@
 //! Settings count as they are between transactions: a transaction that is lost takes its own along. They are looked at only after
 //! something that can change them: a utility statement, `set_config`, or a setting of an extension that is not as it was.
 
-use std::cell::Cell;
 use std::sync::OnceLock;
+use std::time::Instant;
 
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use slate::{Change, Tie, Topic};
 
-use super::{loan, prepared, settings, ties};
+use super::settings::APPLICATION;
+use super::{loan, own_transaction, prepared, sequences, settings, ties};
 use crate::{builtin_functions, log_position};
 
-/// The libraries of languages that keep variables for a session.
-const INTERPRETERS: [&[u8]; 3] = [b"plperl", b"plpython", b"pltcl"];
+/// Libraries that keep variables or connections for a session.
+const TYING_LIBRARIES: [&[u8]; 4] = [b"plperl", b"plpython", b"pltcl", b"dblink"];
 
 static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
-
-thread_local! {
-    static IS_IN_OWN_TRANSACTION: Cell<bool> = const { Cell::new(false) };
-}
 
 pub(super) fn install() {
     STOCK_SET_CONFIG.get_or_init(|| builtin_functions::replace([(c"set_config_by_name", set_config)])[0]);
     ties::install();
+    sequences::install();
 }
 
 /// An error of PostgreSQL's function passes over this frame as it was raised.
@@ -49,6 +47,8 @@ pub(super) fn note_ready(is_idle: bool) {
     let noted = loan::with(|loan| {
         loan.slate.note_seen(seen);
         loan.completion = None;
+        loan.answered_at.get_or_insert_with(Instant::now);
+        loan.transactions_count = loan.transactions_count.saturating_add(is_idle.into());
         loan.is_doomed &= !is_idle;
         let has_loaded = std::mem::replace(&mut loan.libraries_bytes, libraries_bytes) != libraries_bytes;
         let may_have_changed = is_idle && std::mem::take(&mut loan.may_have_changed);
@@ -58,8 +58,15 @@ pub(super) fn note_ready(is_idle: bool) {
         return;
     };
     if !conversation.has_begun() {
-        let identity = identity();
-        loan::with(|loan| loan.slate.note(Change::Set(Topic::Identity, &[], &identity)));
+        let (identity, application) = (identity(), settings::default_of(APPLICATION));
+        loan::with(|loan| {
+            loan.slate.note(Change::Set(Topic::Identity, &[], &identity));
+            loan.slate.note(Change::Set(
+                Topic::Identity,
+                APPLICATION.to_bytes(),
+                application.to_bytes_with_nul(),
+            ));
+        });
     }
     if has_loaded {
         note_libraries(libraries_bytes);
@@ -75,7 +82,8 @@ pub(super) fn note_ready(is_idle: bool) {
 
 fn settle() {
     let (made, has_cursor) = (settings::of_session(), ties::has_cursor());
-    let has_temporary = ties::temporary_schema().is_some_and(|schema| in_own_transaction(|| ties::has_objects(schema)));
+    let has_temporary =
+        ties::temporary_schema().is_some_and(|schema| own_transaction::run(|| ties::has_objects(schema)));
     loan::with(|loan| {
         if made != loan.settings {
             loan.slate.note(Change::Set(Topic::Settings, &[], &made));
@@ -118,10 +126,10 @@ fn note_libraries(bytes: usize) {
     let mut names = paths
         .split(|byte| *byte == 0)
         .filter_map(|path| path.rsplit(|byte| *byte == b'/').next());
-    let has_interpreter = names.any(|name| INTERPRETERS.iter().any(|known| name.starts_with(known)));
+    let is_tying = names.any(|name| TYING_LIBRARIES.iter().any(|known| name.starts_with(known)));
     loan::with(|loan| {
         loan.slate.note(Change::Set(Topic::Libraries, &[], &paths));
-        loan.slate.set_tie(Tie::Interpreter, has_interpreter);
+        loan.slate.set_tie(Tie::Library, is_tying);
     });
 }
 
@@ -129,32 +137,4 @@ fn note_libraries(bytes: usize) {
 pub(super) fn load_libraries(paths: &[u8]) {
     // SAFETY: what `SerializeLibraryState` wrote, which is only read.
     unsafe { pg_sys::RestoreLibraryState(paths.as_ptr().cast_mut().cast()) };
-}
-
-/// Between two of the client's transactions. No request to cancel is meant for this one.
-pub(super) fn in_own_transaction<R>(body: impl FnOnce() -> R) -> R {
-    struct Ending;
-    impl Drop for Ending {
-        fn drop(&mut self) {
-            IS_IN_OWN_TRANSACTION.set(false);
-        }
-    }
-    IS_IN_OWN_TRANSACTION.set(true);
-    let _ending = Ending;
-    // SAFETY: no transaction is under way. After an error PostgreSQL aborts this one, and resets the count.
-    unsafe {
-        let context = pg_sys::CurrentMemoryContext;
-        pg_sys::QueryCancelHoldoffCount += 1;
-        pg_sys::StartTransactionCommand();
-        let result = body();
-        pg_sys::CommitTransactionCommand();
-        pg_sys::QueryCancelHoldoffCount -= 1;
-        pg_sys::CurrentMemoryContext = context;
-        result
-    }
-}
-
-/// Whether the transaction at hand is not the client's.
-pub(super) fn is_in_own_transaction() -> bool {
-    IS_IN_OWN_TRANSACTION.get()
 }

@@ -11,6 +11,8 @@ use std::mem::ManuallyDrop;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 use slate::fields;
 
+/// The one setting of a login in which the clients of a backend may differ.
+pub(super) const APPLICATION: &CStr = c"application_name";
 /// These end with their transaction, or have no value to read.
 const PASSING: [&CStr; 4] = [
     c"transaction_isolation",
@@ -73,6 +75,48 @@ pub(super) fn find_those_of_extensions() {
             && !is_placeholder(setting)
     });
     OF_EXTENSIONS.with_borrow_mut(|settings| **settings = found.collect());
+}
+
+/// Names and values of those that the login has given: by its startup message, its role and its database. Before any is changed.
+pub(super) fn of_login() -> Vec<(CString, Vec<u8>)> {
+    let sources = GucSource::PGC_S_GLOBAL..=GucSource::PGC_S_CLIENT;
+    let given = all().filter(|setting| sources.contains(&setting.source) && name_of(setting) != APPLICATION);
+    given
+        .map(|setting| (name_of(setting).to_owned(), value_of(setting)))
+        .collect()
+}
+
+/// What a setting whose value is a text has after `RESET`.
+pub(super) fn default_of(name: &CStr) -> CString {
+    // SAFETY: PostgreSQL has such a setting, and its text is copied at once.
+    unsafe { CStr::from_ptr(pg_sys::GetConfigOptionResetString(name.as_ptr())).to_owned() }
+}
+
+/// In a transaction: takes back all that a session has set, as `DISCARD ALL` does, and makes this the name that its client gave.
+pub(super) fn reset(application: &CStr) {
+    let set = |name: &CStr, value, source| {
+        let (context, action) = (GucContext::PGC_USERSET, GucAction::GUC_ACTION_SET);
+        // SAFETY: texts, or null for the default.
+        unsafe {
+            pg_sys::set_config_option(
+                name.as_ptr(),
+                value,
+                context,
+                source,
+                action,
+                true,
+                pg_sys::PGERROR as i32,
+                false,
+            )
+        };
+    };
+    LAST.into_iter()
+        .for_each(|name| set(name, std::ptr::null(), GucSource::PGC_S_SESSION));
+    // SAFETY: in a transaction.
+    unsafe { pg_sys::ResetAllOptions() };
+    if default_of(APPLICATION).as_c_str() != application {
+        set(APPLICATION, application.as_ptr(), GucSource::PGC_S_CLIENT);
+    }
 }
 
 /// Outside of a transaction.

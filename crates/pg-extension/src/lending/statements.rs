@@ -11,7 +11,7 @@ use pgrx::pg_sys::{
 use pgrx::{PgSqlErrorCode, pg_guard};
 use slate::{Change, Completion, Rest, Tie, Topic};
 
-use super::{loan, prepared, session};
+use super::{loan, own_transaction, prepared, session};
 use crate::errors;
 
 static mut PREVIOUS_START: pg_sys::ExecutorStart_hook_type = None;
@@ -106,6 +106,7 @@ enum Effect {
     Deallocate(Option<&'static [u8]>),
     Listen(&'static [u8]),
     Unlisten(Option<&'static [u8]>),
+    DiscardSequences,
     DiscardAll,
 }
 
@@ -136,11 +137,11 @@ impl Utility {
                 NodeTag::T_UnlistenStmt if is_at_top && !pg_sys::IsTransactionBlock() => {
                     Effect::Unlisten(name((*statement.cast::<pg_sys::UnlistenStmt>()).conditionname))
                 }
-                NodeTag::T_DiscardStmt
-                    if (*statement.cast::<pg_sys::DiscardStmt>()).target == DiscardMode::DISCARD_ALL =>
-                {
-                    Effect::DiscardAll
-                }
+                NodeTag::T_DiscardStmt => match (*statement.cast::<pg_sys::DiscardStmt>()).target {
+                    DiscardMode::DISCARD_ALL => Effect::DiscardAll,
+                    DiscardMode::DISCARD_SEQUENCES => Effect::DiscardSequences,
+                    _ => Effect::None,
+                },
                 _ => Effect::None,
             };
             let last_tag = (is_at_top && is_last(planned, text)).then(|| pg_sys::CreateCommandTag(statement));
@@ -156,7 +157,9 @@ impl Utility {
             Effect::Deallocate(name) => deallocate(name),
             Effect::Listen(channel) => listen(channel),
             Effect::Unlisten(channel) => unlisten(channel),
+            Effect::DiscardSequences => discard_sequences(),
             Effect::DiscardAll => {
+                discard_sequences();
                 deallocate(None);
                 unlisten(None);
             }
@@ -204,6 +207,10 @@ fn deallocate(name: Option<&[u8]>) {
     });
 }
 
+fn discard_sequences() {
+    loan::with(|loan| std::mem::take(&mut loan.sequences));
+}
+
 fn listen(channel: &[u8]) {
     loan::with(|loan| {
         loan.channels.insert(channel.to_vec());
@@ -224,7 +231,7 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
         event,
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
     );
-    if is_commit && !session::is_in_own_transaction() {
+    if is_commit && !own_transaction::is_under_way() {
         before_commit(event);
     }
 }

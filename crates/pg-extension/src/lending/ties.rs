@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 use slate::Tie;
 
-use super::loan;
+use super::{contexts, loan};
 use crate::builtin_functions::{self, Function};
 
 /// The functions that take an advisory lock for the session.
@@ -53,8 +53,11 @@ pub(super) fn holds_a_lock() -> bool {
 
 /// At a commit or outside of a transaction, where only cursors `WITH HOLD` are left.
 pub(super) fn has_cursor() -> bool {
-    // SAFETY: looks through this process's own table.
-    unsafe { !pg_sys::ThereAreNoReadyPortals() }
+    // `ThereAreNoReadyPortals` would leave its scan open whenever it finds one.
+    let mut portals = contexts::lasting().filter(|context| contexts::is(context.name, c"TopPortalContext"));
+    portals.any(|all| {
+        contexts::children(std::ptr::from_ref(all).cast_mut()).any(|one| contexts::is(one.name, c"PortalHoldContext"))
+    })
 }
 
 /// The schema of the session's temporary objects, if it ever had one.

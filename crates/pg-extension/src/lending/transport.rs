@@ -12,7 +12,8 @@ use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use slate::{Answer, Loss, Topic, message};
 
-use super::{loan, resumption, session, watch};
+use super::{loan, resumption, session, sharing, watch};
+use crate::client_socket::FeBeWaitSet;
 use crate::last_words::{self, METHODS, Methods};
 use crate::{drain, memory_access, self_check};
 
@@ -24,7 +25,6 @@ const SOCKET_EVENT: c_int = 0;
 const CLIENT_WRITE: u32 = pg_sys::PG_WAIT_CLIENT + 1;
 
 unsafe extern "C" {
-    static FeBeWaitSet: *mut pg_sys::WaitEventSet;
     /// 0 unless the postmaster is ending all processes at once.
     safe fn GetQuitSignalReason() -> c_int;
 }
@@ -86,16 +86,22 @@ unsafe extern "C-unwind" fn recv(socket: c_int, into: *mut c_void, bytes: usize,
 }
 
 fn read(into: &mut [u8]) -> io::Result<usize> {
-    match loan::with(|loan| Some(loan.prologue.as_mut()?.input.read(into))).flatten() {
-        Some(Ok(0)) => end_prologue(),
-        Some(read) => return read,
-        None => {}
+    loop {
+        match loan::with(|loan| Some(loan.prologue.as_mut()?.input.read(into))).flatten() {
+            Some(Ok(0)) => end_prologue(),
+            Some(read) => return read,
+            None => {}
+        }
+        watch::look();
+        if loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true) {
+            drain::hold_before_read();
+            if watch::is_recalled() && sharing::is_turn_over() {
+                sharing::change_client();
+                continue;
+            }
+        }
+        return loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
     }
-    watch::look();
-    if loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true) {
-        drain::hold_before_read();
-    }
-    loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0))
 }
 
 /// Tells the client what it waits for, and each parameter that is not what it was last told.
@@ -115,7 +121,9 @@ fn end_prologue() {
     for body in parameters.values() {
         write(message::PARAMETER, body);
     }
-    send();
+    if loan::with(|loan| loan.slate.has_unsent()) == Some(true) {
+        send();
+    }
 }
 
 unsafe extern "C-unwind" fn comm_reset() {}
@@ -159,9 +167,14 @@ fn put(kind: u8, body: &[u8]) -> c_int {
     let Some((in_prologue, is_doomed)) = loan::with(|loan| (loan.prologue.is_some(), loan.is_doomed)) else {
         return 0;
     };
+    if kind == message::KEY {
+        sharing::note_login();
+    }
     match kind {
         message::ERROR if message::is_fatal(body) => {
-            if loan::outlives_server() {
+            // The endpoint has just learnt how much room there is, and tries again.
+            let may_retry = || loan::with(|loan| loan.slate.conversation().has_attempts_left()) == Some(true);
+            if loan::outlives_server() || (in_prologue && message::is_about_too_many(body) && may_retry()) {
                 loan::leave();
             } else if in_prologue {
                 resumption::give_up();

@@ -1,3 +1,5 @@
+//! The backend's connection to the endpoint, of whose words and whose end a signal tells.
+//!
 //! A client outlives its backend only while an endpoint has its socket, too. When the endpoint ends, the backend gives the next one
 //! socket and slate, as soon as it waits for its client.
 
@@ -5,15 +7,15 @@ use std::cell::RefCell;
 use std::ffi::c_int;
 use std::io;
 use std::mem::ManuallyDrop;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
 use rustix::io::Errno;
-use rustix::net::RecvFlags;
-use wire_format::handover::Call;
+use rustix::net::SendFlags;
+use wire_format::handover::{Call, NEXT, NEXT_RECALLED, RECALL, RETURNED};
 
 use super::loan::{self, IS_WATCHED};
 use crate::endpoint;
@@ -38,6 +40,9 @@ thread_local! {
 
 /// Something has happened to the connection, or there is none.
 static IS_DUE: AtomicBool = AtomicBool::new(false);
+
+/// The endpoint wants the client back.
+static IS_RECALLED: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn begin(endpoint: UnixStream) {
     // SAFETY: PostgreSQL has no use for this signal.
@@ -70,6 +75,52 @@ unsafe extern "C-unwind" fn on_signal(_number: c_int) {
 /// PostgreSQL sets the latch after any timeout, and that is all it takes.
 extern "C" fn on_timeout() {}
 
+/// The endpoint's next word, without waiting.
+fn hear() -> Result<(u8, Vec<OwnedFd>), Errno> {
+    ENDPOINT.with_borrow(|endpoint| endpoint::hear(endpoint.as_ref().ok_or(Errno::NOTCONN)?))
+}
+
+pub(super) fn is_recalled() -> bool {
+    IS_RECALLED.load(Ordering::Relaxed)
+}
+
+/// Tells the endpoint that it has the client back. `false`: it has ended, and the client stays.
+pub(super) fn give_back(kin: u64) -> bool {
+    IS_RECALLED.store(false, Ordering::Relaxed);
+    let words = [&[RETURNED], &kin.to_le_bytes()[..]].concat();
+    let say = |endpoint: &UnixStream| rustix::net::send(endpoint, &words, SendFlags::NOSIGNAL) == Ok(words.len());
+    ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(say))
+}
+
+/// Waits for the socket and the slate of the next client. Ends the backend if none will come.
+pub(super) fn next_client() -> [OwnedFd; 2] {
+    loop {
+        // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c), and ends without one.
+        unsafe {
+            match hear().map(|(word, files)| (word, files.try_into())) {
+                Ok((word @ (NEXT | NEXT_RECALLED), Ok(files))) => {
+                    IS_RECALLED.store(word == NEXT_RECALLED, Ordering::Relaxed);
+                    return files;
+                }
+                Err(Errno::AGAIN) => {}
+                Ok(_) | Err(_) => {
+                    pg_sys::on_proc_exit(Some(hang_up), pg_sys::Datum::null());
+                    pg_sys::proc_exit(0)
+                }
+            }
+            let events = pg_sys::WL_LATCH_SET | pg_sys::WL_EXIT_ON_PM_DEATH;
+            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, -1, pg_sys::PG_WAIT_CLIENT);
+            pg_sys::ResetLatch(pg_sys::MyLatch);
+            pg_sys::ProcessClientReadInterrupt(true);
+        }
+    }
+}
+
+/// The server has room for the next backend from here on, some milliseconds before the kernel is done with this one.
+unsafe extern "C-unwind" fn hang_up(_code: c_int, _argument: pg_sys::Datum) {
+    ENDPOINT.with_borrow_mut(|endpoint| **endpoint = None);
+}
+
 /// Before the backend reads from its client.
 pub(super) fn look() {
     static TIMEOUT: OnceLock<c_int> = OnceLock::new();
@@ -77,9 +128,14 @@ pub(super) fn look() {
         return;
     }
     IS_DUE.store(false, Ordering::SeqCst);
-    let is_open = |endpoint: &UnixStream| rustix::net::recv(endpoint, &mut [0], RecvFlags::PEEK) == Err(Errno::AGAIN);
-    if ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(is_open)) {
-        return;
+    match hear() {
+        Err(Errno::AGAIN) => return,
+        Ok((RECALL, _)) => {
+            IS_RECALLED.store(true, Ordering::Relaxed);
+            // Its end may follow.
+            return IS_DUE.store(true, Ordering::Relaxed);
+        }
+        Ok(_) | Err(_) => IS_RECALLED.store(false, Ordering::Relaxed),
     }
     ENDPOINT.with_borrow_mut(|endpoint| **endpoint = None);
     IS_WATCHED.store(false, Ordering::Relaxed);

@@ -1,6 +1,6 @@
-//! A client is lent to a backend, taken back when that is gone, and lent to the next one.
+//! A client is lent to a backend, taken back when that is gone or wanted by others, and lent to the next one.
 //!
-//! Invariant: at most one backend has a client. The endpoint takes it back only when the backend's process has ended, and kills one
+//! Invariant: at most one backend has a client. The endpoint takes it back only when the backend has said so or has ended, and kills one
 //! that could wake up.
 
 use std::io;
@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use slate::Outlook;
 use tokio::net::TcpStream;
+use wire_format::handover::{NEXT, NEXT_RECALLED, RECALL};
 
 use super::Endpoint;
+use super::routing::{Found, Wish};
 use crate::backend::First;
-use crate::handover::{Given, Rejoined, Wanted};
-use crate::loan::{Borrower, Loan};
-use crate::metrics::{CUT, HOLD_SECONDS, KEPT, MOVED, Reason, TIED, refused};
+use crate::handover::{Given, Rejoined};
+use crate::loan::Loan;
+use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
+use crate::pool::Seat;
 use crate::startup::{StartupError, fatal};
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
@@ -55,51 +58,95 @@ impl Drop for Kept {
     }
 }
 
+/// A client and the backend that has it.
+struct Lent {
+    client: std::net::TcpStream,
+    seat: Seat,
+    given: Given,
+    is_recalled: bool,
+}
+
+impl Lent {
+    /// Returns when the backend has given the client back, with its kin, or has ended.
+    async fn back(&mut self) -> Option<u64> {
+        while !self.is_recalled {
+            tokio::select! {
+                biased;
+                back = self.given.returned() => return back,
+                () = self.seat.wanted() => self.given.say(RECALL, &[]).await,
+            }
+            self.is_recalled = true;
+        }
+        self.given.returned().await
+    }
+}
+
 impl Endpoint {
     /// Goes on with a client that an earlier proxy has lent.
-    pub(crate) async fn rejoin(&self, mut rejoined: Rejoined) -> Result<(), StartupError> {
-        let loan = Loan::of_slate(rejoined.slate, &self.borrowers)?;
+    pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
+        let Rejoined {
+            client,
+            slate,
+            mut given,
+        } = rejoined;
+        let pools = self
+            .pools
+            .as_ref()
+            .ok_or_else(|| io::Error::other("no client is lent any more"))?;
+        let loan = Loan::of_slate(slate, client.peer_addr().ok(), &self.handovers.loans)?;
+        let seat = pools.of(&loan.notes.instance).seat(loan.class.clone());
+        loan.note_backend(given.pid);
         // Either way the next step finds out whether it has ended.
-        let _ = tokio::time::timeout(REJOIN_GRACE, rejoined.given.ended()).await;
-        self.watch(rejoined.client, loan, rejoined.given).await
+        let _ = tokio::time::timeout(REJOIN_GRACE, given.ended()).await;
+        self.watch(client, loan, seat, given).await
     }
 
     /// Serves a client that was given to this backend to its end, over as many backends as it takes.
     pub(super) async fn watch(
         &self,
-        mut client: std::net::TcpStream,
+        client: std::net::TcpStream,
         mut loan: Loan,
-        mut given: Given,
+        seat: Seat,
+        given: Given,
     ) -> Result<(), StartupError> {
+        let mut lent = Lent {
+            client,
+            seat,
+            given,
+            is_recalled: false,
+        };
         loop {
-            tokio::select! {
-                () = given.ended() => {}
-                () = self.replaced(&loan.borrower.instance) => {
+            loan.note_backend(lent.given.pid);
+            loan.class.kin = tokio::select! {
+                biased;
+                back = lent.back() => back,
+                () = self.replaced(&loan.notes.instance) => {
                     if !loan.outlook()?.can_move() {
                         CUT.increment();
                         tracing::info!("proxy.cut: the writer was replaced");
                         // The backend has it, too: closing our end would cut nothing.
-                        return Ok(client.shutdown(Shutdown::Both)?);
+                        return Ok(lent.client.shutdown(Shutdown::Both)?);
                     }
-                    given.kill()?;
-                    given.ended().await;
+                    lent.given.kill()?;
+                    lent.given.ended().await;
+                    None
                 }
-            }
-            let Some((kept, wanted)) = self.keep(TcpStream::from_std(client)?, &mut loan).await? else {
-                return Ok(());
             };
-            client = kept;
-            given = wanted.give(&[client.as_fd(), loan.slate()]).await;
+            loan.note_backend(None);
+            match loan.class.kin {
+                Some(kin) => lent.seat.free(kin, lent.given),
+                None => drop((lent.seat, lent.given)),
+            }
+            match self.keep(TcpStream::from_std(lent.client)?, &mut loan).await? {
+                Some(next) => lent = next,
+                None => return Ok(()),
+            }
             MOVED.increment();
         }
     }
 
-    /// Keeps a client whose backend is gone until it needs the next one, and finds that. `None`: the client is closed.
-    async fn keep(
-        &self,
-        client: TcpStream,
-        loan: &mut Loan,
-    ) -> Result<Option<(std::net::TcpStream, Wanted)>, StartupError> {
+    /// Keeps a client without a backend until it needs one, and lends it to that. `None`: the client is closed.
+    async fn keep(&self, client: TcpStream, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
         let (outlook, _counted) = (loan.outlook()?, KEPT.hold());
         let mut kept = Kept {
             client: Some(client),
@@ -108,15 +155,13 @@ impl Endpoint {
         match outlook {
             Outlook::Over => return Ok(None),
             Outlook::Tied { tie, .. } => {
-                TIED.add(tie as usize, 1);
-                tracing::info!(reason = tie.reason(), "proxy.close: its session cannot move");
-                kept.close(
-                    "57P01",
-                    &format!(
-                        "borealis: the server has ended, and this session cannot move: it {}",
-                        tie.reason()
-                    ),
+                CLOSED_TIED.add(tie as usize, 1);
+                tracing::info!(reason = tie.name(), "proxy.close: its session cannot move");
+                let text = format!(
+                    "borealis: the server has ended, and this session cannot move: it {}",
+                    tie.reason()
                 );
+                kept.close("57P01", &text);
                 return Ok(None);
             }
             Outlook::Idle if !speaks(kept.client()).await? => {
@@ -125,26 +170,52 @@ impl Endpoint {
             }
             Outlook::Idle | Outlook::Waiting { .. } => {}
         }
-        let Some(routed) = self.hold(kept.client(), &loan.startup.returning(), None).await? else {
-            refused(Reason::NoWriter);
-            kept.close("57P03", self.without_server());
-            return Ok(None);
+        // Most clients are idle, and need no room for this.
+        Box::pin(self.lend(kept, loan)).await
+    }
+
+    async fn lend(&self, mut kept: Kept, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
+        let wish = Wish {
+            startup: &loan.notes.startup,
+            class: Some(&loan.class),
+            may_be_superuser: loan.notes.is_superuser,
+            instance: Some(loan.notes.instance.clone()),
+            declined: None,
         };
-        HOLD_SECONDS.observe_duration(routed.held);
-        match routed.first {
-            First::Answered(error) => {
-                kept.close_with(&error);
-                Ok(None)
+        let (instance, seat, backend) = match self.find(kept.client(), wish).await? {
+            Found::Free(instance, seat, given) => (instance, seat, Ok(given)),
+            Found::New(routed) => match routed.first {
+                First::Wanted(wanted) => (routed.instance, routed.seat.expect("it has asked for one"), Err(wanted)),
+                First::Answered(error) => {
+                    kept.close_with(&error);
+                    return Ok(None);
+                }
+            },
+            Found::Nothing(refusal) => {
+                refused(refusal.reason);
+                kept.close(refusal.reason.code(), &refusal.text);
+                return Ok(None);
             }
-            First::Wanted(wanted) => {
-                loan.note(Borrower {
-                    instance: routed.instance,
-                    key: wanted.handover.key,
-                })?;
-                let client = kept.client.take().expect("it was not closed");
-                Ok(Some((client.into_std()?, wanted)))
+        };
+        loan.note_instance(instance)?;
+        let client = kept.client.take().expect("it was not closed").into_std()?;
+        let (files, is_recalled) = ([client.as_fd(), loan.slate()], backend.is_ok() && seat.is_wanted());
+        let given = match backend {
+            Ok(free) => {
+                free.say(if is_recalled { NEXT_RECALLED } else { NEXT }, &files).await;
+                free
             }
-        }
+            Err(new) => {
+                seat.note(&new.handover);
+                new.give(&files).await
+            }
+        };
+        Ok(Some(Lent {
+            client,
+            seat,
+            given,
+            is_recalled,
+        }))
     }
 }
 

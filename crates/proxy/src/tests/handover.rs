@@ -10,6 +10,8 @@ use tokio::net::UnixStream;
 use wire_format::handover::{Call, Ends, Handover, NO, YES};
 
 use crate::handover::Handovers;
+use crate::pool::Pools;
+use crate::seats::Limits;
 
 use super::*;
 
@@ -40,7 +42,13 @@ impl Handing {
             spread: None,
             postmasters: Postmasters::new(self.instances.0.clone()),
             handovers: self.handovers.clone(),
-            borrowers: Arc::default(),
+            pools: Some(Arc::new(Pools::new(Limits {
+                all: 9,
+                reserve: 0,
+                of_role: 9,
+                of_database: 9,
+            }))),
+            wait: Duration::from_secs(10),
             asking: Arc::default(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
@@ -97,6 +105,9 @@ async fn connected(endpoint: &Handing) -> Connected {
             server_port: server.local_addr().expect("its own").port(),
         },
         key: 1,
+        room: 100,
+        reserve: 3,
+        is_superuser: true,
         sent: 0,
         received: startup().len() as u64,
     };
@@ -188,6 +199,9 @@ async fn who_did_not_come_through_the_endpoint_is_not_given() {
             server_port: 2,
         },
         key: 1,
+        room: 100,
+        reserve: 3,
+        is_superuser: true,
         sent: 0,
         received: 16,
     };

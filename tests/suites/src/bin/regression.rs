@@ -24,6 +24,9 @@ struct Arguments {
     /// A reader follows, has to show the same databases, and takes over in the end.
     #[arg(long)]
     reader: bool,
+    /// The sessions of the cluster share so many backends, and change them between transactions while others wait.
+    #[arg(long)]
+    backends: Option<usize>,
     /// Only the suites of these names: `regress`, `isolation`, or a module of contrib.
     suites: Vec<String>,
 }
@@ -51,6 +54,9 @@ fn main() -> Result<()> {
     let stock = run_all(&suites, &Server::stock(), work)?;
     println!("on a cluster:");
     let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader)?;
+    if let (Server::Cluster(cluster), Some(backends)) = (&server, arguments.backends) {
+        cluster.configure_proxy(serde_json::json!({ "backends_max": backends }))?;
+    }
     let cluster = run_all(&suites, &server, work)?;
     let survival = server.survives();
     let mut comparison = Comparison::default();

@@ -1,0 +1,161 @@
+//! PostgreSQL's socket to its client, and putting another one in its place.
+//!
+//! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`, `StreamConnection`) of PostgreSQL 15.
+
+use std::ffi::{CString, c_char, c_int};
+use std::fs::File;
+use std::io;
+use std::mem::ManuallyDrop;
+use std::net::TcpStream;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+
+use pgrx::pg_sys;
+
+use crate::errors;
+
+/// `FeBeWaitSetNEvents` (libpq.h).
+const WAIT_EVENTS: c_int = 3;
+
+/// PostgreSQL's `Port`, up to the name that the client sent.
+#[repr(C)]
+pub struct Port {
+    sock: c_int,
+    noblock: bool,
+    proto: u32,
+    laddr: pg_sys::SockAddr,
+    raddr: pg_sys::SockAddr,
+    remote_host: *mut c_char,
+    remote_hostname: *mut c_char,
+    remote_hostname_resolv: c_int,
+    remote_hostname_errcode: c_int,
+    remote_port: *mut c_char,
+    can_accept_connections: c_int,
+    database_name: *mut c_char,
+    pub user_name: *mut c_char,
+}
+
+unsafe extern "C" {
+    pub static mut FeBeWaitSet: *mut pg_sys::WaitEventSet;
+}
+
+/// The socket of this process's client.
+pub fn own() -> Option<c_int> {
+    // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
+    unsafe {
+        let port = (&raw const pg_sys::MyProcPort).read_volatile().cast::<Port>();
+        port.as_ref().map(|port| port.sock).filter(|socket| 0 <= *socket)
+    }
+}
+
+/// Closes this process's handle on its client. The number, which it gives, stays taken for the next one.
+pub fn let_go() -> io::Result<c_int> {
+    static NOTHING: OnceLock<io::Result<File>> = OnceLock::new();
+    let nothing = NOTHING
+        .get_or_init(|| File::open("/dev/null"))
+        .as_ref()
+        .map_err(io::Error::kind)?;
+    let socket = own().ok_or(io::ErrorKind::NotConnected)?;
+    // SAFETY: two open files.
+    match unsafe { libc::dup3(nothing.as_raw_fd(), socket, libc::O_CLOEXEC) } {
+        -1 => Err(io::Error::last_os_error()),
+        _ => Ok(socket),
+    }
+}
+
+/// Puts the client's socket in the place of PostgreSQL's, while that neither reads nor sends.
+pub fn take_over(client: OwnedFd) {
+    static HAS_OWN_TEXTS: AtomicBool = AtomicBool::new(false);
+    // SAFETY: this process's own `Port`, whose texts nobody else keeps; `pq_init` made the wait set just like this, and nobody waits on it now. What fails ends the
+    // process, as it would there.
+    unsafe {
+        let port = pg_sys::MyProcPort.cast::<Port>();
+        let socket = (*port).sock;
+        let latch = pg_sys::MyLatch;
+        pg_sys::FreeWaitEventSet(FeBeWaitSet);
+        if libc::dup3(client.as_raw_fd(), socket, libc::O_CLOEXEC) != socket {
+            let error = io::Error::last_os_error();
+            errors::die(
+                format!("cannot take the client's connection over: {error}"),
+                "Connect again.",
+            );
+        }
+        FeBeWaitSet = pg_sys::CreateWaitEventSet(pg_sys::TopMemoryContext, WAIT_EVENTS);
+        let add = |events: u32, socket: c_int, latch: *mut pg_sys::Latch| {
+            pg_sys::AddWaitEventToSet(FeBeWaitSet, events, socket, latch, std::ptr::null_mut());
+        };
+        add(pg_sys::WL_SOCKET_WRITEABLE, socket, std::ptr::null_mut());
+        add(pg_sys::WL_LATCH_SET, pg_sys::PGINVALID_SOCKET, latch);
+        add(
+            pg_sys::WL_POSTMASTER_DEATH,
+            pg_sys::PGINVALID_SOCKET,
+            std::ptr::null_mut(),
+        );
+        keep_alive(socket);
+        let stream = ManuallyDrop::new(TcpStream::from_raw_fd(socket));
+        address_of(&mut (*port).laddr, |address, length| {
+            libc::getsockname(socket, address, length)
+        });
+        address_of(&mut (*port).raddr, |address, length| {
+            libc::getpeername(socket, address, length)
+        });
+        // `pg_stat_activity` has it once the backend has begun, and readers try again while the count is odd.
+        if let Some(shown) = pg_sys::MyBEEntry
+            .as_mut()
+            .filter(|shown| shown.st_procpid == pg_sys::MyProcPid)
+        {
+            let count = AtomicI32::from_ptr(&raw mut shown.st_changecount);
+            count.fetch_add(1, Ordering::SeqCst);
+            shown.st_clientaddr = (*port).raddr;
+            count.fetch_add(1, Ordering::SeqCst);
+        }
+        // A client that is gone already is found out about with the first message.
+        if let Ok(peer) = stream.peer_addr() {
+            if HAS_OWN_TEXTS.swap(true, Ordering::Relaxed) {
+                [(*port).remote_host, (*port).remote_port]
+                    .into_iter()
+                    .for_each(|text| pg_sys::pfree(text.cast()));
+            }
+            (*port).remote_host = lasting(&peer.ip().to_string());
+            (*port).remote_port = lasting(&peer.port().to_string());
+            (*port).remote_hostname = std::ptr::null_mut();
+        }
+    }
+}
+
+/// The settings that PostgreSQL made for the other socket.
+///
+/// SAFETY: `socket` must be an open socket.
+unsafe fn keep_alive(socket: c_int) {
+    // SAFETY: plain settings of this process; an option is a number. A kernel without one has its default, as before.
+    unsafe {
+        for (option, value) in [
+            (libc::TCP_KEEPIDLE, pg_sys::tcp_keepalives_idle),
+            (libc::TCP_KEEPINTVL, pg_sys::tcp_keepalives_interval),
+            (libc::TCP_KEEPCNT, pg_sys::tcp_keepalives_count),
+            (libc::TCP_USER_TIMEOUT, pg_sys::tcp_user_timeout),
+        ] {
+            if 0 < value {
+                let bytes = size_of::<c_int>() as libc::socklen_t;
+                let value = (&raw const value).cast();
+                libc::setsockopt(socket, libc::IPPROTO_TCP, option, value, bytes);
+            }
+        }
+    }
+}
+
+/// Fills in an address, as `StreamConnection` does.
+fn address_of(into: &mut pg_sys::SockAddr, ask: impl FnOnce(*mut libc::sockaddr, *mut libc::socklen_t) -> c_int) {
+    let mut length = size_of_val(&into.addr) as libc::socklen_t;
+    if ask((&raw mut into.addr).cast(), &raw mut length) == 0 {
+        into.salen = length;
+    }
+}
+
+/// A text that outlives all transactions.
+fn lasting(text: &str) -> *mut c_char {
+    let text = CString::new(text).unwrap_or_default();
+    // SAFETY: a NUL-terminated text, copied into memory that lives as long as the process.
+    unsafe { pg_sys::MemoryContextStrdup(pg_sys::TopMemoryContext, text.as_ptr()) }
+}

@@ -1,0 +1,135 @@
+//! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that it is lent.
+//!
+//! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
+//! the same database with the same settings, and have the same libraries loaded.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use pgrx::pg_sys;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::rand::{GetRandomFlags, getrandom};
+use slate::{Change, Outlook, Session, Slate, Topic};
+
+use super::board::SharedBoard;
+use super::{loan, resumption, sequences, session, settings, watch};
+use crate::{client_socket, errors};
+
+/// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
+const TURN_TRANSACTIONS_MAX: u32 = 8;
+/// or so long after the first,
+const TURN: Duration = Duration::from_millis(25);
+/// and may take so long for each next request.
+const REPLY_LIMIT: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 4_000_000,
+};
+/// One that took longer is not waited for in so many turns.
+const TURNS_WITHOUT_WAIT: u8 = 15;
+
+/// What the backend was started with.
+static LOGIN: OnceLock<u64> = OnceLock::new();
+
+/// At the end of the greeting, before any session is restored.
+pub(super) fn note_login() {
+    let mut hasher = DefaultHasher::new();
+    // A backend stays able to change its session's user for as long as it lives.
+    let is_superuser = loan::IS_SUPERUSER.get();
+    (session::identity(), is_superuser, settings::of_login()).hash(&mut hasher);
+    LOGIN.get_or_init(|| hasher.finish());
+}
+
+/// `temp_buffers` cannot be changed once it was used.
+fn kin(session: &Session<'_>) -> u64 {
+    let paths = session.get(Topic::Libraries, &[]).unwrap_or_default();
+    let mut libraries: Vec<_> = paths.split(|byte| *byte == 0).collect();
+    libraries.sort_unstable();
+    let mut hasher = DefaultHasher::new();
+    // SAFETY: a plain variable of this process.
+    (LOGIN.get(), libraries, unsafe { pg_sys::num_temp_buffers }).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Between two transactions of a client that is recalled: whether it has had its turn, and can move.
+pub(super) fn is_turn_over() -> bool {
+    let is_over = loan::with(|loan| {
+        let outlook = loan.slate.conversation().outlook();
+        let answered_at = loan.answered_at.filter(|_| outlook.can_move())?;
+        if TURN_TRANSACTIONS_MAX <= loan.transactions_count || TURN <= answered_at.elapsed() {
+            return Some(true);
+        }
+        if outlook != Outlook::Idle {
+            return Some(false);
+        }
+        let (board, unawaited) = (loan.slate.board(), loan.slate.conversation().turns_unawaited);
+        let limit = if unawaited == 0 {
+            REPLY_LIMIT
+        } else {
+            Timespec::default()
+        };
+        board.expect_input();
+        let is_silent = poll(
+            &mut [PollFd::from_borrowed_fd(board.files()[0], PollFlags::IN)],
+            Some(&limit),
+        ) == Ok(0);
+        if is_silent {
+            loan.slate
+                .note_turns_unawaited(unawaited.checked_sub(1).unwrap_or(TURNS_WITHOUT_WAIT));
+        }
+        Some(is_silent)
+    });
+    is_over.flatten() == Some(true)
+}
+
+/// Gives the client back, waits for the next one, and restores its session. Without an endpoint the client stays.
+pub(super) fn change_client() {
+    sequences::take_from_backend();
+    let journal = loan::with(|loan| {
+        let sequences = loan.sequences.encode();
+        if !sequences.is_empty() {
+            loan.slate.note(Change::Set(Topic::Sequences, &[], &sequences));
+        }
+        loan.slate.settle();
+        loan.slate
+            .conversation()
+            .outlook()
+            .can_move()
+            .then(|| loan.slate.session().journal())
+    });
+    let Some(journal) = journal.flatten() else { return };
+    let previous = Session::read(&journal).expect("a session has written it");
+    if !watch::give_back(kin(&previous)) {
+        loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
+        return;
+    }
+    loan::leave();
+    // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
+    unsafe { pg_sys::ExitOnAnyError = true };
+    let taken = client_socket::let_go().and_then(|socket| take_up(socket, watch::next_client()));
+    if let Err(error) = taken {
+        errors::die(format!("cannot go on with another client: {error}"), "");
+    }
+    resumption::restore(&previous);
+    // SAFETY: as above.
+    unsafe { pg_sys::ExitOnAnyError = false };
+}
+
+fn take_up(socket: i32, [client, slate]: [OwnedFd; 2]) -> io::Result<()> {
+    let board = SharedBoard::map(slate, socket)?;
+    let left = board.left();
+    if !left.has_begun() {
+        return Err(io::Error::other("it was never let in"));
+    }
+    client_socket::take_over(client);
+    loan::begin(Slate::take_up(board, left), true);
+    // The last client may know the numbers that `random()` gives next.
+    let mut seed = [0; 4];
+    getrandom(&mut seed, GetRandomFlags::empty())?;
+    let seed = f64::from(i32::from_ne_bytes(seed)) / -f64::from(i32::MIN);
+    // SAFETY: `setseed` takes a number from -1 to 1.
+    unsafe { pgrx::direct_function_call_as_datum(pg_sys::setseed, &[Some(seed.to_bits().into())]) };
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! Finding a backend for a client: first an instance that takes clients, then a seat there.
+
+use std::time::Duration;
+
+use control_plane::message::Instance;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+
+use super::Endpoint;
+use crate::backend::{Backend, First};
+use crate::handover::Given;
+use crate::metrics::{HELD, Reason, WAITING};
+use crate::pool::{Granted, Seat, Ticket};
+use crate::seats::{Class, Grant};
+use crate::startup::{Startup, StartupError};
+
+/// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
+const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A held client tries by itself after so long in line: the first one may be one that no server answers.
+const LINE_LIMIT: Duration = Duration::from_secs(1);
+
+/// What a client needs.
+pub(super) struct Wish<'a> {
+    /// What a new backend is sent.
+    pub(super) startup: &'a Startup,
+    /// Whose seat it takes; `None` for a message that begins no session.
+    pub(super) class: Option<&'a Class>,
+    pub(super) may_be_superuser: bool,
+    /// Where it was, and stays if it can.
+    pub(super) instance: Option<Instance>,
+    /// A connection to that instance, on which it was told that there is no encryption.
+    pub(super) declined: Option<Backend>,
+}
+
+/// A client whose message a new backend has taken.
+pub(super) struct Routed {
+    pub(super) instance: Instance,
+    pub(super) backend: Backend,
+    /// What the backend did with the message.
+    pub(super) first: First,
+    pub(super) seat: Option<Seat>,
+}
+
+/// What a client gets.
+pub(super) enum Found {
+    New(Routed),
+    /// A backend that has given another client back.
+    Free(Instance, Seat, Given),
+    Nothing(Refusal),
+}
+
+/// Why it gets nothing.
+pub(super) struct Refusal {
+    pub(super) reason: Reason,
+    pub(super) text: String,
+}
+
+enum Step {
+    Found(Found),
+    Queued(Instance, Ticket),
+}
+
+impl Endpoint {
+    /// Waits until there is a backend for the client, within the limits.
+    pub(super) async fn find(&self, client: &TcpStream, wish: Wish<'_>) -> Result<Found, StartupError> {
+        let is_cancel = wish.startup.is_cancel();
+        tokio::select! {
+            biased;
+            found = self.find_in_time(wish) => Ok(found),
+            // Nobody is left to be connected. Who cancels a query may well leave at once.
+            () = gone(client), if !is_cancel => Err(StartupError::Gone),
+        }
+    }
+
+    async fn find_in_time(&self, mut wish: Wish<'_>) -> Found {
+        let (mut granted, deadline) = (None, Instant::now() + self.wait);
+        loop {
+            let (instance, mut ticket) = match timeout(self.hold, self.route(&mut wish, granted.take())).await {
+                Ok(Step::Found(found)) => return found,
+                Ok(Step::Queued(instance, ticket)) => (instance, ticket),
+                Err(_) => return Found::Nothing(self.without_server()),
+            };
+            let _counted = WAITING.hold();
+            tokio::select! {
+                biased;
+                seat = ticket.granted() => granted = Some(seat),
+                () = self.unfit(&instance) => {}
+                () = tokio::time::sleep_until(deadline) => return Found::Nothing(Refusal {
+                    reason: Reason::NoBackend,
+                    text: format!("borealis: no backend was free for {:?}: {}", self.wait, ticket.in_the_way()),
+                }),
+            }
+            wish.instance = Some(instance);
+        }
+    }
+
+    /// Tries one instance after the other, as often as it takes. `granted` is a seat on that of the wish.
+    async fn route(&self, wish: &mut Wish<'_>, mut granted: Option<Granted>) -> Step {
+        let (mut writer, _counted) = (self.writer.clone(), HELD.hold());
+        let (mut pause, mut first_in_line) = (RETRY_PAUSE_MIN, None);
+        loop {
+            let (named, last) = (writer.borrow_and_update().clone(), wish.instance.take());
+            let known = match &self.spread {
+                Some(spread) => last
+                    .clone()
+                    .filter(|last| spread.available().contains(last))
+                    .or_else(|| spread.next()),
+                None => named.filter(|named| !self.postmasters.is_reader(named)),
+            };
+            let (granted, declined) = (
+                granted.take().filter(|_| known == last),
+                wish.declined.take().filter(|_| known == last),
+            );
+            if let Some(known) = known {
+                tokio::select! {
+                    biased;
+                    tried = self.try_at(&known, wish, granted, declined) => match tried {
+                        Ok(step) => return step,
+                        Err(error) => tracing::debug!(%error, writer = %known.name, "proxy.hold"),
+                    },
+                    // One that accepts but does not answer is left.
+                    () = self.unfit(&known) => continue,
+                }
+            }
+            // A new writer that got them all at once would let none in before it is done with all.
+            if first_in_line.is_none() {
+                first_in_line = timeout(LINE_LIMIT, self.line.lock()).await.ok();
+                continue;
+            }
+            self.asking.notify_one();
+            tokio::select! {
+                () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
+                Ok(()) = writer.changed() => pause = RETRY_PAUSE_MIN,
+            }
+        }
+    }
+
+    async fn try_at(
+        &self,
+        instance: &Instance,
+        wish: &Wish<'_>,
+        mut granted: Option<Granted>,
+        declined: Option<Backend>,
+    ) -> Result<Step, StartupError> {
+        if let Some((pools, class)) = self.pools.as_ref().zip(wish.class).filter(|_| granted.is_none()) {
+            let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser);
+            granted = ticket.at_once();
+            if granted.is_none() {
+                return Ok(Step::Queued(instance.clone(), ticket));
+            }
+        }
+        let seat = match granted {
+            Some((seat, Grant::Free(given))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, given))),
+            Some((seat, Grant::InPlaceOf(given))) => {
+                given.retire().await;
+                Some(seat)
+            }
+            Some((seat, Grant::Room)) => Some(seat),
+            None => None,
+        };
+        let (backend, first) = self.ask(wish.startup, instance, declined).await?;
+        Ok(Step::Found(Found::New(Routed {
+            instance: instance.clone(),
+            backend,
+            first,
+            seat,
+        })))
+    }
+
+    pub(super) async fn ask(
+        &self,
+        startup: &Startup,
+        instance: &Instance,
+        declined: Option<Backend>,
+    ) -> Result<(Backend, First), StartupError> {
+        let mut backend = match declined {
+            Some(backend) => backend,
+            None => Backend::connect(&self.postmasters, instance, &self.handovers).await?,
+        };
+        let first = backend.ask(startup).await?;
+        Ok((backend, first))
+    }
+
+    /// Returns once this instance takes no new clients of the endpoint any more.
+    async fn unfit(&self, instance: &Instance) {
+        match &self.spread {
+            Some(spread) => spread.left(instance).await,
+            None => self.replaced(instance).await,
+        }
+    }
+
+    fn without_server(&self) -> Refusal {
+        let text = match self.spread {
+            Some(_) => "no instance of this endpoint is available",
+            None => "there is no writer: a failover takes longer than the endpoint holds connections",
+        };
+        Refusal {
+            reason: Reason::NoWriter,
+            text: text.to_owned(),
+        }
+    }
+}
+
+/// Returns when the client has closed its connection; never if it says something instead.
+async fn gone(client: &TcpStream) {
+    let mut first = [0];
+    if let Ok(1) = client.peek(&mut first).await {
+        std::future::pending::<()>().await;
+    }
+}

@@ -1,0 +1,202 @@
+//! The backends of each instance, which all endpoints share: the shell around [`Seats`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use control_plane::message::Instance;
+use tokio::sync::{oneshot, watch};
+use wire_format::handover::Handover;
+
+use crate::handover::Given;
+use crate::lock::locked;
+use crate::seats::{Class, Grant, Limits, Seats};
+
+/// How often free backends are retired, and the reserve is thought of.
+const TICK: Duration = Duration::from_millis(250);
+/// So many backends are started before one has told how many its server takes.
+const FIRST_SEATS: usize = 32;
+
+/// See the module.
+pub(crate) struct Pools {
+    /// As the settings have them.
+    limits: Limits,
+    pools: Mutex<HashMap<Instance, Arc<Pool>>>,
+}
+
+impl Pools {
+    pub(crate) fn new(limits: Limits) -> Pools {
+        Pools {
+            limits,
+            pools: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn of(&self, instance: &Instance) -> Arc<Pool> {
+        let mut pools = locked(&self.pools);
+        if let Some(pool) = pools.get(instance) {
+            return pool.clone();
+        }
+        let limits = Limits {
+            all: self.limits.all.min(FIRST_SEATS),
+            ..self.limits
+        };
+        let pool = Arc::new(Pool {
+            seats_max: self.limits.all,
+            seats: Mutex::new(Seats::new(Instant::now(), limits)),
+            is_wanted: watch::Sender::new(false),
+        });
+        pools.insert(instance.clone(), pool.clone());
+        pool
+    }
+
+    /// Ends each backend that was free for this long, for ever.
+    pub(crate) async fn retire_after(self: Arc<Pools>, idle: Duration) {
+        loop {
+            tokio::time::sleep(TICK).await;
+            let pools: Vec<_> = locked(&self.pools).values().cloned().collect();
+            for pool in pools {
+                pool.change(|seats, now| now.checked_sub(idle).into_iter().for_each(|since| seats.retire(since)));
+            }
+        }
+    }
+}
+
+/// Those of one instance. A free backend ends when its connection is dropped.
+pub(crate) struct Pool {
+    seats_max: usize,
+    seats: Mutex<Seats<oneshot::Sender<Granted>, Given>>,
+    /// Whether clients wait.
+    is_wanted: watch::Sender<bool>,
+}
+
+/// A seat, and what comes with it.
+pub(crate) type Granted = (Seat, Grant<Given>);
+
+impl Pool {
+    /// Stands in line.
+    pub(crate) fn wait(self: &Arc<Pool>, class: &Class, may_be_superuser: bool) -> Ticket {
+        let (granting, granted) = oneshot::channel();
+        let number = self.change(|seats, now| seats.wait(now, class.clone(), may_be_superuser, granting));
+        Ticket {
+            pool: self.clone(),
+            class: class.clone(),
+            number,
+            granted,
+        }
+    }
+
+    /// For a backend that is there already.
+    pub(crate) fn seat(self: &Arc<Pool>, class: Class) -> Seat {
+        self.change(|seats, _| seats.take(class.clone()));
+        Seat {
+            pool: self.clone(),
+            class: Some(class),
+        }
+    }
+
+    fn change<R>(
+        self: &Arc<Pool>,
+        change: impl FnOnce(&mut Seats<oneshot::Sender<Granted>, Given>, Instant) -> R,
+    ) -> R {
+        let (mut seats, now) = (locked(&self.seats), Instant::now());
+        let changed = change(&mut seats, now);
+        let grants: Vec<_> = std::iter::from_fn(|| seats.next_grant(now)).collect();
+        let is_wanted = seats.is_any_waiting();
+        self.is_wanted
+            .send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
+        drop(seats);
+        for (class, client, grant) in grants {
+            let seat = Seat {
+                pool: self.clone(),
+                class: Some(class),
+            };
+            // The seat of a client that has left just now is released as it is dropped.
+            let _ = client.send((seat, grant));
+        }
+        changed
+    }
+}
+
+/// A place in a queue, until it is dropped.
+pub(crate) struct Ticket {
+    pool: Arc<Pool>,
+    class: Class,
+    number: u64,
+    granted: oneshot::Receiver<Granted>,
+}
+
+impl Ticket {
+    /// If there was a seat at once.
+    pub(crate) fn at_once(&mut self) -> Option<Granted> {
+        self.granted.try_recv().ok()
+    }
+
+    /// Cancel-safe.
+    pub(crate) async fn granted(&mut self) -> Granted {
+        (&mut self.granted)
+            .await
+            .expect("a waiter leaves its queue with a grant, or with its ticket")
+    }
+
+    /// What keeps it waiting.
+    pub(crate) fn in_the_way(&self) -> String {
+        locked(&self.pool.seats).in_the_way(&self.class)
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.pool.change(|seats, _| seats.leave(&self.class, self.number));
+    }
+}
+
+/// A backend counts against the limits until this is dropped.
+pub(crate) struct Seat {
+    pool: Arc<Pool>,
+    /// `None` once it is a free backend's.
+    class: Option<Class>,
+}
+
+impl Seat {
+    /// Takes what the seat's new backend says of its server and its role.
+    pub(crate) fn note(&self, handover: &Handover) {
+        self.pool.change(|seats, _| {
+            seats.limits.all = self.pool.seats_max.min(handover.room.max(1) as usize);
+            seats.limits.reserve = handover.reserve as usize;
+            if let Some(class) = self.class.as_ref().filter(|_| !handover.is_superuser) {
+                seats.note_ordinary(&class.role);
+            }
+        });
+    }
+
+    /// Whether clients wait for a backend of this instance.
+    pub(crate) fn is_wanted(&self) -> bool {
+        *self.pool.is_wanted.borrow()
+    }
+
+    /// Returns when they do.
+    pub(crate) async fn wanted(&self) {
+        let mut is_wanted = self.pool.is_wanted.subscribe();
+        is_wanted
+            .wait_for(|is_wanted| *is_wanted)
+            .await
+            .expect("the seat keeps its pool");
+    }
+
+    /// Its backend has given its client back.
+    pub(crate) fn free(mut self, kin: u64, backend: Given) {
+        if let Some(class) = self.class.take() {
+            self.pool
+                .change(|seats, now| seats.give_back(now, &class, kin, backend));
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        if let Some(class) = self.class.take() {
+            self.pool.change(|seats, _| seats.release(&class));
+        }
+    }
+}
