@@ -8,6 +8,7 @@
 //!
 //! Every system lives under the temporary directory.
 
+mod clients;
 mod failovers;
 mod latency;
 mod machine;
@@ -81,6 +82,8 @@ enum Command {
     Readers(readers::Sizes),
     /// How long writes stand still when a reader takes over, beside the restart of a single writer.
     Failovers(failovers::Sizes),
+    /// More clients than backends, beside PgBouncer.
+    Clients(clients::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -95,6 +98,7 @@ fn main() -> Result<()> {
         Some(Command::Repair(sizes)) => return repair::run(sizes),
         Some(Command::Readers(sizes)) => return readers::run(sizes),
         Some(Command::Failovers(sizes)) => return failovers::run(sizes),
+        Some(Command::Clients(sizes)) => return clients::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

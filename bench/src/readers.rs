@@ -4,10 +4,11 @@ use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
 use system_tests::{Cluster, Session};
 
+use crate::clients::transactions_a_second;
 use crate::machine::Machine;
 use crate::processor;
 use crate::spread::{distribution, median};
@@ -118,8 +119,7 @@ impl Run<'_> {
         let said = self
             .cluster
             .pgbench(&[&LOAD, options, &["-T", &self.sizes.seconds.to_string(), url]].concat())?;
-        let rate = said.split_once("tps = ").and_then(|(_, rest)| rest.split(' ').next());
-        Ok(rate.context("pgbench tells no rate")?.parse()?)
+        transactions_a_second(&said)
     }
 
     fn set_readers(&self, count: usize) -> Result<()> {
@@ -164,7 +164,9 @@ impl Run<'_> {
 
     fn selects(&mut self, pairs: &[Pair; 2], scale: u32) -> Result<()> {
         for pair in pairs {
-            pair.caught_up()?.sql("SELECT sum(abalance) FROM pgbench_accounts")?;
+            // A stock standby has written table and index, and so has both in the kernel's cache.
+            let whole = "SELECT sum(abalance) FROM pgbench_accounts; SET enable_seqscan = off; SELECT count(aid) FROM pgbench_accounts";
+            pair.caught_up()?.sql(whole)?;
             self.rate(&pair.reader, &["-S"])?;
         }
         let round = |_| Ok(self.rate(&pairs[0].reader, &["-S"])? / self.rate(&pairs[1].reader, &["-S"])?);

@@ -44,7 +44,7 @@ pub struct Stock {
 }
 
 /// A command that runs as `postgres` when we are root, because PostgreSQL refuses to run as root.
-fn as_postgres(program: &Path) -> Command {
+pub fn as_postgres(program: &Path) -> Command {
     let is_root = std::fs::metadata("/proc/self").is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0);
     if !is_root {
         return Command::new(program);
@@ -232,6 +232,11 @@ impl Stock {
     /// The port of the primary.
     pub fn port(&self) -> u16 {
         self.ports.endpoint()
+    }
+
+    /// One that no copy of it takes.
+    pub fn spare_port(&self) -> u16 {
+        self.ports.further(COPIES_COUNT)
     }
 
     /// Where everything of this system lives; names its processes, too.

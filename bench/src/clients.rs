@@ -1,0 +1,187 @@
+//! Clients that share backends: their speed beside clients with backends of their own and beside PgBouncer, and what idle ones cost.
+
+use std::fmt::Write;
+use std::process::Child;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
+use system_tests::wire::{Wire, execute, parse};
+use system_tests::{Cluster, SOON};
+
+use crate::machine::Machine;
+use crate::processor;
+use crate::spread::spread;
+use crate::stock::{Copies, Stock, as_postgres};
+
+const BACKENDS_COUNT: usize = 16;
+const IDLE_BACKENDS_COUNT: usize = 50;
+const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
+const SELECT: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;\n";
+/// The proxy has two files open for each client, and some beside them.
+const OTHER_FILES: u64 = 400;
+
+/// How much.
+#[derive(Args)]
+pub struct Sizes {
+    /// Rounds of each measurement.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Statements in each round.
+    #[arg(long, default_value_t = 40_000)]
+    statements: usize,
+    /// Idle clients, as far as the limit on open files allows.
+    #[arg(long, default_value_t = 10_000)]
+    idle: u64,
+}
+
+/// Ends with the run.
+struct PgBouncer(Child);
+
+impl Drop for PgBouncer {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.kill().and_then(|()| self.0.wait()) {
+            eprintln!("PgBouncer stays: {error}");
+        }
+    }
+}
+
+/// Measures, and publishes the report.
+pub fn run(sizes: &Sizes) -> Result<()> {
+    ensure!(
+        std::path::Path::new(PGBOUNCER).exists(),
+        "there is no {PGBOUNCER}: Debian's package pgbouncer has it"
+    );
+    let machine = Machine::observe()?;
+    let files_max = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: files_max,
+            maximum: files_max,
+        },
+    )?;
+    let stock = Stock::start("clients-stock", Copies::None)?;
+    let cluster = Cluster::up("clients", &[])?;
+    // As stock's: passwords would take most of a login's time.
+    std::fs::write(
+        cluster.directory().join("pg_hba.conf"),
+        "host all all 127.0.0.1/32 trust\n",
+    )?;
+    cluster.sql("SELECT pg_reload_conf()")?;
+    cluster.pgbench(&["-i", "-q", "-s", "7"])?;
+    let mut text = speeds(&cluster, &stock, sizes)?;
+    let count = sizes
+        .idle
+        .min(files_max.map_or(u64::MAX, |files| (files - OTHER_FILES) / 2));
+    text += &idle_clients(&cluster, &stock, count as usize)?;
+    machine.publish("Clients that share backends", &text)
+}
+
+fn url(port: u16) -> String {
+    format!("postgres://postgres@127.0.0.1:{port}/postgres")
+}
+
+fn ratios(values: &[f64]) -> Result<String> {
+    let all = spread(values).context("no round was run")?;
+    Ok(format!("**{:.2}** ({:.2} to {:.2})", all.median, all.least, all.most))
+}
+
+fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
+    cluster.configure_proxy(json!({ "backends_max": BACKENDS_COUNT }))?;
+    let direct = cluster.endpoint("instances/instance-1")?;
+    let address = cluster.writer()?["address"]
+        .as_str()
+        .context("the writer's address")?
+        .to_owned();
+    let (settings, port) = (stock.directory().join("pgbouncer.ini"), stock.spare_port());
+    let lines = format!(
+        "[databases]\npostgres = host={} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\n\
+         auth_type = any\npool_mode = transaction\ndefault_pool_size = {BACKENDS_COUNT}\nmax_client_conn = 3000\n",
+        address.replace(':', " port=")
+    );
+    std::fs::write(&settings, lines)?;
+    let bouncer = as_postgres(PGBOUNCER.as_ref()).arg("-q").arg(settings).spawn();
+    let _bouncer = PgBouncer(bouncer.context("start PgBouncer")?);
+    cluster.wait_for("PgBouncer", SOON, |_| Ok(Wire::open(&url(port)).is_ok()))?;
+
+    let mut text = format!(
+        "`pgbench` selects one row by its key, on {BACKENDS_COUNT} backends of the same writer; {} rounds of {} statements, in turns. \
+         Times as fast: median (least to most).\n\n| clients | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
+         own backend | as through PgBouncer |\n|---|---|---|---|\n",
+        sizes.rounds, sizes.statements
+    );
+    let script = stock.directory().join("script.sql");
+    for (clients, statements) in [(8, 1), (200, 1), (2000, 1), (200, 5)] {
+        let body = if statements == 1 {
+            SELECT.to_owned()
+        } else {
+            format!("BEGIN;\n{}END;\n", SELECT.repeat(statements))
+        };
+        std::fs::write(&script, format!("\\set aid random(1, 700000)\n{body}"))?;
+        let rate = |url: &str, clients: usize| {
+            let each = (sizes.statements / statements / clients).max(1);
+            let arguments = format!("-n -j 2 -c {clients} -t {each} -f {} {url}", script.display());
+            transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
+        };
+        let (mut of_own, mut of_bouncer) = (Vec::new(), Vec::new());
+        for _ in 0..sizes.rounds {
+            let ours = rate(cluster.url(), clients)?;
+            of_own.push(ours / rate(&direct, clients.min(BACKENDS_COUNT))?);
+            of_bouncer.push(ours / rate(&url(port), clients)?);
+        }
+        writeln!(
+            text,
+            "| {clients} | {statements} | {} | {} |",
+            ratios(&of_own)?,
+            ratios(&of_bouncer)?
+        )?;
+    }
+    Ok(text)
+}
+
+/// What `pgbench` says of itself, without the time in which it connects.
+pub fn transactions_a_second(said: &str) -> Result<f64> {
+    let rate = said.split_once("tps = ").and_then(|(_, rest)| rest.split(' ').next());
+    Ok(rate.context("pgbench tells no rate")?.parse()?)
+}
+
+/// Kibibytes of the proxy, and of all files in memory, which the slates are.
+fn kibibytes(cluster: &Cluster) -> Result<f64> {
+    let host = std::fs::read_to_string("/proc/meminfo")?;
+    let shared = host.split_whitespace().skip_while(|word| *word != "Shmem:").nth(1);
+    Ok(1024.0 * processor::memory(cluster.directory())["proxy"] + shared.context("no Shmem")?.parse::<f64>()?)
+}
+
+fn idle_clients(cluster: &Cluster, stock: &Stock, count: usize) -> Result<String> {
+    const TURNS: usize = 5;
+    cluster.configure_proxy(json!({ "backends_max": IDLE_BACKENDS_COUNT }))?;
+    let open = |url: &str| {
+        let mut wire = Wire::open(url)?;
+        wire.sql("SET work_mem = '8MB'")?;
+        wire.ask(&[parse("own", "SELECT current_setting('work_mem')")])?;
+        anyhow::Ok(wire)
+    };
+    let (before, mut wires, mut rates) = (kibibytes(cluster)?, Vec::new(), Vec::new());
+    for _ in 0..TURNS {
+        let began = Instant::now();
+        (0..count / TURNS).try_for_each(|_| open(cluster.url()).map(|wire| wires.push(wire)))?;
+        let (ours, began) = (began.elapsed() / (count / TURNS) as u32, Instant::now());
+        (0..200).try_for_each(|_| open(&url(stock.port())).map(drop))?;
+        rates.push((began.elapsed() / 200).div_duration_f64(ours));
+    }
+    for wire in &mut wires {
+        let answer = wire.ask(&[execute("own")])?;
+        ensure!(answer == "2, D 8MB, C SELECT 1, Z I", "{answer}");
+    }
+    let each = (kibibytes(cluster)? - before) / wires.len() as f64;
+    Ok(format!(
+        "\n| {} clients with a setting and a prepared statement, on {IDLE_BACKENDS_COUNT} backends | |\n|---|---|\n\
+         | memory for each, in the proxy and its slate | {each:.1} KiB |\n\
+         | new connections a second, one after the other, against stock PostgreSQL where each leaves again | {} |\n",
+        wires.len(),
+        ratios(&rates)?
+    ))
+}
