@@ -24,6 +24,7 @@ use crate::pool::Pools;
 use crate::postmaster::Postmasters;
 use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
+use lending::Lent;
 use routing::{Found, Refusal, Routed, Wish};
 
 /// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
@@ -57,7 +58,16 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     /// Serves a client to its end. One without a place may cancel a query, and is refused otherwise.
-    pub(crate) async fn serve(&self, mut client: TcpStream, has_place: bool) -> Result<(), StartupError> {
+    pub(crate) async fn serve(&self, client: TcpStream, has_place: bool) -> Result<(), StartupError> {
+        // A client that was let in keeps no memory of that.
+        match Box::pin(self.admit(client, has_place)).await? {
+            Some((lent, loan)) => self.watch(lent, loan).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Serves it until it is lent, or else to its end.
+    async fn admit(&self, mut client: TcpStream, has_place: bool) -> Result<Option<(Lent, Loan)>, StartupError> {
         client.set_nodelay(true)?;
         // As PostgreSQL does, who may get this very socket.
         rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
@@ -91,7 +101,7 @@ impl Endpoint {
         if let Some(key) = startup.cancel_key()
             && self.handovers.loans.cancel(key)?
         {
-            return Ok(());
+            return Ok(None);
         }
         if self.spread.is_some() && startup.is_cancel() {
             // The request does not tell whose session it is. All others ignore it.
@@ -101,7 +111,7 @@ impl Endpoint {
                     tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
                 }
             }
-            return Ok(());
+            return Ok(None);
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
             Ok(routed) => self.connect(routed, client, Some(startup), held).await,
@@ -127,7 +137,7 @@ impl Endpoint {
             instance,
             declined,
         };
-        let found = Box::pin(self.find(client, wish)).await?;
+        let found = self.find(client, wish).await?;
         *held += began.elapsed();
         Ok(match found {
             Found::New(routed) => Ok(routed),
@@ -150,26 +160,26 @@ impl Endpoint {
         }
     }
 
-    /// Serves a client whose first message a server has taken. Only one with a `plain` startup message can have another backend.
+    /// Lets a client talk to the backend that has taken its first message. Only one with a `plain` startup message can be lent.
     async fn connect(
         &self,
         routed: Routed,
         client: TcpStream,
         plain: Option<Startup>,
         held: Duration,
-    ) -> Result<(), StartupError> {
+    ) -> Result<Option<(Lent, Loan)>, StartupError> {
         HOLD_SECONDS.observe_duration(held);
         let is_replaced = self.replaced(&routed.instance);
         tokio::pin!(is_replaced);
         let (client, wanted) = tokio::select! {
-            passed = Box::pin(pass(client, routed.backend, routed.first)) => match passed? {
+            passed = pass(client, routed.backend, routed.first) => match passed? {
                 Some(handed) => handed,
-                None => return Ok(()),
+                None => return Ok(None),
             },
             () = &mut is_replaced => {
                 CUT.increment();
                 tracing::info!("proxy.cut: the writer was replaced");
-                return Ok(());
+                return Ok(None);
             }
         };
         // No longer watched for what the client says: that is the backend's now.
@@ -180,7 +190,7 @@ impl Endpoint {
             let notes = Notes::new(&startup, &wanted.handover, routed.instance.clone());
             let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
             let given = wanted.give(&[client.as_fd(), loan.slate()]).await;
-            return self.watch(client, loan, seat, given).await;
+            return Ok(Some((Lent::new(client, seat, given), loan)));
         }
         let mut given = wanted.give(&[client.as_fd()]).await;
         tokio::select! {
@@ -192,17 +202,23 @@ impl Endpoint {
                 client.shutdown(std::net::Shutdown::Both)?;
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Tells a client why it does not get in. One that asks for encryption reads that in plain only after it was told that there
     /// is none; where there is, an error is all that it understands.
-    async fn refuse(&self, mut client: TcpStream, startup: &Startup, refusal: Refusal) -> Result<(), StartupError> {
+    async fn refuse(
+        &self,
+        mut client: TcpStream,
+        startup: &Startup,
+        refusal: Refusal,
+    ) -> Result<Option<(Lent, Loan)>, StartupError> {
         refused(refusal.reason);
         if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
             decline(&mut client).await?;
         }
-        startup::refuse(&mut client, refusal.reason.code(), &refusal.text).await
+        startup::refuse(&mut client, refusal.reason.code(), &refusal.text).await?;
+        Ok(None)
     }
 }
 

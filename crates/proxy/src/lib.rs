@@ -238,7 +238,7 @@ async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connecti
             Some(rejoined) = rejoining.recv() => {
                 // It is in already, with a place or without.
                 let (place, endpoint) = (places.clone().try_acquire_owned().ok(), endpoint.clone());
-                tokio::spawn(attend(place, async move { endpoint.rejoin(rejoined).await }));
+                tokio::spawn(attend(place, Box::pin(async move { endpoint.rejoin(rejoined).await })));
                 continue;
             }
         };
@@ -255,9 +255,10 @@ async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connecti
         let (has_place, endpoint) = (place.is_some(), endpoint.clone());
         match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {
             None => refused(Reason::Overrun),
-            place => drop(tokio::spawn(attend(place, async move {
-                endpoint.serve(stream, has_place).await
-            }))),
+            place => drop(tokio::spawn(attend(
+                place,
+                Box::pin(async move { endpoint.serve(stream, has_place).await }),
+            ))),
         }
     }
 }

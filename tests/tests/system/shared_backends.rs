@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use system_tests::wire::{Wire, execute, parse, query};
+use system_tests::wire::{Wire, execute, message, parse, query};
 use system_tests::{Cluster, SOON};
 
 use crate::kept_clients::{SETUP, all_answers, furnished, proxy_says};
@@ -174,6 +174,15 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
     proxy_says(&cluster, "proxy_connections_waiting", 1.0)?;
     wires[0].sql("UNLISTEN news")?;
     assert_eq!(wires[4].answer()?, ONE);
+
+    // A backend whose client leaves while it is tied ends with it.
+    wires[4].sql("BEGIN")?;
+    wires[5].send(&query(
+        "SELECT count(*) FROM pg_class WHERE relnamespace = pg_my_temp_schema()",
+    ))?;
+    proxy_says(&cluster, "proxy_connections_waiting", 1.0)?;
+    wires[2].send(&message(b'X', b""))?;
+    assert_eq!(wires[5].answer()?, "T, D 0, C SELECT 1, Z I");
     Ok(())
 }
 

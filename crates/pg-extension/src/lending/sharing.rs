@@ -12,16 +12,16 @@ use std::time::Duration;
 use pgrx::pg_sys;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::rand::{GetRandomFlags, getrandom};
-use slate::{Change, Outlook, Session, Slate, Topic};
+use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 
 use super::board::SharedBoard;
 use super::{loan, resumption, sequences, session, settings, watch};
 use crate::{client_socket, errors};
 
-/// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
-const TURN_TRANSACTIONS_MAX: u32 = 8;
+/// A change of clients costs as much as three short transactions. So a client that goes on at once keeps its backend for so many,
+const TURN_TRANSACTIONS_MAX: u32 = 16;
 /// or so long after the first,
-const TURN: Duration = Duration::from_millis(25);
+const TURN: Duration = Duration::from_millis(40);
 /// and may take so long for each next request.
 const REPLY_LIMIT: Timespec = Timespec {
     tv_sec: 0,
@@ -53,11 +53,11 @@ fn kin(session: &Session<'_>) -> u64 {
     hasher.finish()
 }
 
-/// Between two transactions of a client that is recalled: whether it has had its turn, and can move.
+/// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
 pub(super) fn is_turn_over() -> bool {
     let is_over = loan::with(|loan| {
         let outlook = loan.slate.conversation().outlook();
-        let answered_at = loan.answered_at.filter(|_| outlook.can_move())?;
+        let answered_at = loan.answered_at?;
         if TURN_TRANSACTIONS_MAX <= loan.transactions_count || TURN <= answered_at.elapsed() {
             return Some(true);
         }
@@ -84,8 +84,8 @@ pub(super) fn is_turn_over() -> bool {
     is_over.flatten() == Some(true)
 }
 
-/// Gives the client back, waits for the next one, and restores its session. Without an endpoint the client stays.
-pub(super) fn change_client() {
+/// Gives the client back, waits for the next one, and restores its session. `false`: there is no endpoint, and the client stays.
+pub(super) fn change_client() -> bool {
     sequences::take_from_backend();
     let journal = loan::with(|loan| {
         let sequences = loan.sequences.encode();
@@ -93,17 +93,14 @@ pub(super) fn change_client() {
             loan.slate.note(Change::Set(Topic::Sequences, &[], &sequences));
         }
         loan.slate.settle();
-        loan.slate
-            .conversation()
-            .outlook()
-            .can_move()
-            .then(|| loan.slate.session().journal())
+        let fits = !loan.slate.conversation().is_tied(Tie::Size);
+        fits.then(|| loan.slate.session().journal())
     });
-    let Some(journal) = journal.flatten() else { return };
+    let Some(journal) = journal.flatten() else { return false };
     let previous = Session::read(&journal).expect("a session has written it");
     if !watch::give_back(kin(&previous)) {
         loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
-        return;
+        return false;
     }
     loan::leave();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
@@ -115,6 +112,7 @@ pub(super) fn change_client() {
     resumption::restore(&previous);
     // SAFETY: as above.
     unsafe { pg_sys::ExitOnAnyError = false };
+    true
 }
 
 fn take_up(socket: i32, [client, slate]: [OwnedFd; 2]) -> io::Result<()> {

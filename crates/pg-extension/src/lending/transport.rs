@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use slate::{Answer, Loss, Topic, message};
+use slate::{Answer, Loss, Outlook, Topic, message};
 
 use super::{loan, resumption, session, sharing, watch};
 use crate::client_socket::FeBeWaitSet;
@@ -93,14 +93,22 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
             None => {}
         }
         watch::look();
-        if loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true) {
+        let outlook = || loan::with(|loan| loan.slate.conversation().outlook());
+        let is_between = loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true);
+        if is_between {
             drain::hold_before_read();
-            if watch::is_recalled() && sharing::is_turn_over() {
-                sharing::change_client();
-                continue;
+        }
+        let is_wanted = is_between && watch::is_recalled() && outlook().is_some_and(Outlook::can_move);
+        if !is_wanted || !sharing::is_turn_over() {
+            let read = loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
+            // PostgreSQL would end with a client that leaves, while others wait.
+            if !is_wanted || outlook() != Some(Outlook::Over) {
+                return read;
             }
         }
-        return loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
+        if !sharing::change_client() && outlook() == Some(Outlook::Over) {
+            return Ok(0);
+        }
     }
 }
 

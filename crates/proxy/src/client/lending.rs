@@ -59,7 +59,7 @@ impl Drop for Kept {
 }
 
 /// A client and the backend that has it.
-struct Lent {
+pub(super) struct Lent {
     client: std::net::TcpStream,
     seat: Seat,
     given: Given,
@@ -67,6 +67,15 @@ struct Lent {
 }
 
 impl Lent {
+    pub(super) fn new(client: std::net::TcpStream, seat: Seat, given: Given) -> Lent {
+        Lent {
+            client,
+            seat,
+            given,
+            is_recalled: false,
+        }
+    }
+
     /// Returns when the backend has given the client back, with its kin, or has ended.
     async fn back(&mut self) -> Option<u64> {
         while !self.is_recalled {
@@ -98,23 +107,11 @@ impl Endpoint {
         loan.note_backend(given.pid);
         // Either way the next step finds out whether it has ended.
         let _ = tokio::time::timeout(REJOIN_GRACE, given.ended()).await;
-        self.watch(client, loan, seat, given).await
+        self.watch(Lent::new(client, seat, given), loan).await
     }
 
     /// Serves a client that was given to this backend to its end, over as many backends as it takes.
-    pub(super) async fn watch(
-        &self,
-        client: std::net::TcpStream,
-        mut loan: Loan,
-        seat: Seat,
-        given: Given,
-    ) -> Result<(), StartupError> {
-        let mut lent = Lent {
-            client,
-            seat,
-            given,
-            is_recalled: false,
-        };
+    pub(super) async fn watch(&self, mut lent: Lent, mut loan: Loan) -> Result<(), StartupError> {
         loop {
             loan.note_backend(lent.given.pid);
             loan.class.kin = tokio::select! {
