@@ -270,7 +270,7 @@ impl<W, B> Seats<W, B> {
             .unwrap_or(("instance", self.limits.all));
         let waiting: usize = self.queues.values().map(|queue| queue.waiters.len()).sum();
         format!(
-            "all {limit} backends of the {scope} are in transactions or tied to their sessions, and {waiting} clients wait"
+            "all {limit} backends of the {scope} are in transactions or tied to their sessions; clients that wait: {waiting}"
         )
     }
 

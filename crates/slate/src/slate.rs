@@ -147,6 +147,7 @@ impl<B: Board> Slate<B> {
     /// Between two transactions: all that was noted counts, for a backend that may follow at once.
     pub fn settle(&mut self) {
         assert!(self.conversation.is_between_transactions());
+        self.conversation.attempts = 0;
         self.release_journal();
         self.publish();
     }

@@ -1,6 +1,7 @@
 //! A client outlives its backend with its session, unless that holds what cannot move.
 
 use anyhow::{Context, Result, ensure};
+use serde_json::json;
 use system_tests::exposition::scrape;
 use system_tests::wire::{Wire, execute, message, parse, query};
 use system_tests::{Cluster, Ledger, SOON, Troubles};
@@ -281,10 +282,13 @@ fn the_next_proxy_goes_on_with_the_clients_of_the_last_and_holds_none_for_ever()
 #[test]
 fn a_readers_client_goes_on_with_another_one_that_has_come_as_far() -> Result<()> {
     let cluster = with_readers("reader-moves", &["shared_buffers=16MB"], &["2"])?;
+    cluster.configure_proxy(json!({ "readers_fall_back": false }))?;
     cluster.sql("CREATE TABLE t AS SELECT 1 n")?;
     cluster.caught_up("reader-1")?;
     cluster.caught_up("reader-2")?;
-    let mut wire = Wire::open(&cluster.endpoint("reader")?)?;
+    let url = cluster.endpoint("reader")?;
+    cluster.wait_for("the reader endpoint", SOON, |_| Ok(Wire::open(&url).is_ok()))?;
+    let mut wire = Wire::open(&url)?;
     let is_first = wire.sql("SELECT aurora_db_instance_identifier()")?.contains("reader-1");
     let (own, other) = if is_first {
         ("reader-1", "reader-2")
@@ -305,8 +309,9 @@ fn a_readers_client_goes_on_with_another_one_that_has_come_as_far() -> Result<()
 }
 
 #[test]
-fn under_load_no_client_is_dropped_and_an_orderly_failover_costs_none_an_error() -> Result<()> {
-    let cluster = with_readers("kept-busy", &["shared_buffers=16MB"], &["1"])?;
+fn under_load_no_client_is_dropped_and_an_orderly_failover_costs_none_an_error_in_time() -> Result<()> {
+    let cluster = Cluster::up_alone("kept-busy", &["shared_buffers=16MB"])?;
+    cluster.borealis(&["reader", "add"])?;
     let ledger = Ledger::start(&cluster, 8)?;
     let strike = |order: &[&str]| {
         ledger.wait_for_more(200, SOON)?;

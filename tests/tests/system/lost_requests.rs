@@ -29,7 +29,7 @@ fn signal(name: &str, pid: &str) -> Result<()> {
 fn nothing_of_a_lost_transaction_can_be_committed() -> Result<()> {
     let cluster = with_table("lost-blocks")?;
     let extended = |text| [parse("", text), execute(""), sync()].concat();
-    let cases: [(&str, Vec<(Vec<u8>, &str)>); 8] = [
+    let cases = [
         ("", vec![(query("COMMIT"), "E 40001, Z I")]),
         ("", vec![(extended("END"), "1, 2, E 40001, Z I")]),
         ("", vec![(query("PREPARE TRANSACTION 'p'"), "E 40001, Z I")]),

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use system_tests::Cluster;
 use system_tests::wire::{Wire, execute, message, parse, query};
-use system_tests::{Cluster, SOON};
 
 use crate::kept_clients::{SETUP, all_answers, furnished, proxy_says};
 use crate::readers::with_readers;
@@ -74,6 +74,12 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
     rich.sql("SET ROLE tenant")?;
     assert_eq!(rich.sql("SELECT currval('b')")?, "T, E 42501, Z I");
 
+    // A client that is lent for a message without an answer does not keep the backend.
+    for _ in 0..6 {
+        rich.send(&message(b'H', b""))?;
+        assert_eq!(plain.sql("SELECT 1 FROM pg_sleep(0.05)")?, ONE);
+    }
+
     // A cancel request reaches its own client's statement, and no other.
     plain.send(&query("SELECT 1 FROM pg_sleep(1)"))?;
     proxy_says(&cluster, "proxy_connections_kept", 1.0)?;
@@ -88,8 +94,7 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
 
     // What was known when the client last changed backends is out of date after a crash.
     plain.sql("SELECT nextval('a')")?;
-    cluster.borealis(&["kill", "writer"])?;
-    cluster.wait_for("its backend's end", SOON, |cluster| Ok(cluster.sql("SELECT 1").is_ok()))?;
+    cluster.kill_writer()?;
     assert_eq!(plain.sql("SELECT currval('a')")?, "T, E 55000, Z I");
     Ok(())
 }
@@ -164,7 +169,7 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
     proxy_says(&cluster, "proxy_connections_tied", 2.0)?;
 
     let told = "E 53300 borealis: no backend was free for 8s: all 3 backends of the instance are in transactions or tied to their \
-                sessions, and 1 clients wait, closed";
+                sessions; clients that wait: 1, closed";
     assert_eq!(wires[3].sql("SELECT 1")?, told);
     assert_eq!(
         cluster.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'")?,

@@ -57,12 +57,14 @@ fn kin(session: &Session<'_>) -> u64 {
 pub(super) fn is_turn_over() -> bool {
     let is_over = loan::with(|loan| {
         let outlook = loan.slate.conversation().outlook();
-        let answered_at = loan.answered_at?;
-        if TURN_TRANSACTIONS_MAX <= loan.transactions_count || TURN <= answered_at.elapsed() {
-            return Some(true);
+        let is_long = loan
+            .answered_at
+            .is_some_and(|answered_at| TURN <= answered_at.elapsed());
+        if TURN_TRANSACTIONS_MAX <= loan.transactions_count || is_long {
+            return true;
         }
         if outlook != Outlook::Idle {
-            return Some(false);
+            return false;
         }
         let (board, unawaited) = (loan.slate.board(), loan.slate.conversation().turns_unawaited);
         let limit = if unawaited == 0 {
@@ -79,9 +81,9 @@ pub(super) fn is_turn_over() -> bool {
             loan.slate
                 .note_turns_unawaited(unawaited.checked_sub(1).unwrap_or(TURNS_WITHOUT_WAIT));
         }
-        Some(is_silent)
+        is_silent
     });
-    is_over.flatten() == Some(true)
+    is_over == Some(true)
 }
 
 /// Gives the client back, waits for the next one, and restores its session. `false`: there is no endpoint, and the client stays.

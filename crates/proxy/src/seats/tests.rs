@@ -28,7 +28,9 @@ fn crowd(seats_count: usize, clients: &[(Class, usize)], stuck: &[Class]) -> (Ve
     let mut seats = Seats::<(), ()>::new(now, limits(seats_count));
     stuck.iter().for_each(|class| seats.take(class.clone()));
     for (class, count) in clients {
-        (0..*count).for_each(|_| drop(seats.wait(now, class.clone(), false, ())));
+        for _ in 0..*count {
+            seats.wait(now, class.clone(), false, ());
+        }
     }
     let (mut busy, mut turns, mut started) = (VecDeque::new(), vec![0; clients.len()], 0);
     for _ in 0..10_000 {

@@ -21,10 +21,11 @@ async fn what_is_encrypted_passes_untouched() {
         hears(&mut client, text).await;
     }
     // A failover cuts it as any other.
-    told.send_replace(None);
+    told.send_replace(writer("instance-2", &listener));
     assert_eq!(client.read(&mut [0]).await.expect("an end"), 0);
     serving.await.expect("no panic").expect("a clean end");
 
+    told.send_replace(None);
     // Without a writer an error comes at once: a client that was told there is no encryption would go on in plain, or believe it.
     let (mut client, _serving) = saying(&endpoint, true, &ASKS).await;
     let mut error = Vec::new();
