@@ -36,7 +36,12 @@ pub struct Port {
     pub user_name: *mut c_char,
 }
 
+/// `ClientAuthentication_hook_type` (auth.h).
+pub type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut pg_sys::Port, c_int)>;
+
 unsafe extern "C" {
+    #[link_name = "ClientAuthentication_hook"]
+    pub static mut CLIENT_AUTHENTICATION_HOOK: AuthenticationHook;
     pub static mut FeBeWaitSet: *mut pg_sys::WaitEventSet;
 }
 

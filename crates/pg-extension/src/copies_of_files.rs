@@ -9,19 +9,12 @@ use std::ffi::c_int;
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo};
 
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
 use crate::statements::refuse;
 use crate::{builtin_functions, errors, reserved_name};
 
 const HINT: &str =
     "All data lives in the volume, in six copies, and not in PostgreSQL's files. Use pg_dump for a copy outside of it.";
-
-/// `ClientAuthentication_hook_type` (auth.h).
-pub type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut pg_sys::Port, c_int)>;
-
-unsafe extern "C" {
-    #[link_name = "ClientAuthentication_hook"]
-    pub static mut CLIENT_AUTHENTICATION_HOOK: AuthenticationHook;
-}
 
 static mut PREVIOUS_AUTHENTICATION: AuthenticationHook = None;
 

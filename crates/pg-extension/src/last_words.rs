@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use pgrx::pg_guard;
 use pgrx::pg_sys;
 
-use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
 use crate::life;
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.

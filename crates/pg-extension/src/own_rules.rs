@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::{pg_guard, pg_sys};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
 use crate::last_words::{METHODS, Methods};
 use crate::{errors, handover, reserved_name, settings};
 

@@ -16,8 +16,7 @@ use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
-use crate::client_socket::Port;
-use crate::copies_of_files::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::{cache, drain, errors, own_rules, settings};
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.

@@ -21,7 +21,7 @@ async fn what_is_encrypted_passes_untouched() {
         hears(&mut client, text).await;
     }
     // A failover cuts it as any other.
-    told.send_replace(writer("instance-2", &listener));
+    told.send_replace(writer("instance-2", &server));
     assert_eq!(client.read(&mut [0]).await.expect("an end"), 0);
     serving.await.expect("no panic").expect("a clean end");
 
