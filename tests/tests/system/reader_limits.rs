@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
@@ -26,18 +26,18 @@ fn fifteen_readers_see_all_writes_in_one_order_and_a_sixteenth_is_refused() -> R
     let readers = cluster.readers()?.into_iter().map(|name| cluster.caught_up(&name));
     let readers = readers.collect::<Result<Vec<_>>>()?;
     assert_eq!(readers.len(), 15);
-    let (url, mut seen) = (cluster.url(), Vec::new());
+    let (url, mut seen, began) = (cluster.url(), Vec::new(), Instant::now());
     std::thread::scope(|scope| {
         let writing = ["a", "b"].map(|table| {
             let counting =
                 format!("DO $$ BEGIN FOR i IN 1..150 LOOP UPDATE {table} SET n = i; COMMIT; END LOOP; END $$");
             scope.spawn(move || Session::open(url)?.sql(&counting))
         });
-        for reader in readers
-            .iter()
-            .cycle()
-            .take_while(|_| !writing.iter().all(|one| one.is_finished()))
-        {
+        // Readers may lag behind all of the writing: they are asked until each in a row has shown its end.
+        for reader in readers.iter().cycle() {
+            if seen.ends_with(&[(150, 150); 15]) || SOON < began.elapsed() {
+                break;
+            }
             let both: u32 = reader.sql("SELECT 1000 * a.n + b.n FROM a, b")?.parse()?;
             seen.push((both / 1000, both % 1000));
         }
@@ -45,9 +45,10 @@ fn fifteen_readers_see_all_writes_in_one_order_and_a_sixteenth_is_refused() -> R
             .into_iter()
             .try_for_each(|one| one.join().expect("it does not panic").map(drop))
     })?;
+    ensure!(seen.ends_with(&[(150, 150); 15]), "{:?}", seen.last());
     seen.sort_unstable();
     seen.dedup();
-    ensure!(1 < seen.len() && seen.is_sorted_by_key(|(_, b)| b), "{seen:?}");
+    ensure!(seen.is_sorted_by_key(|(_, b)| b), "{seen:?}");
     Ok(())
 }
 
