@@ -17,6 +17,7 @@ pub fn is_read(request: &Request) -> bool {
             | Request::ReadPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
+            | Request::ShareLayers { .. }
             | Request::ReadFlushHeader { .. }
     )
 }
@@ -42,11 +43,15 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
                 end: header.end,
                 previous: header.previous,
                 boundary: header.boundary,
+                written_at_us: header.written_at_us,
                 marks: header.marks,
             }
         }
         Read::Versions(asked) => Response::Versions(store.versions(id, &asked)?),
         Read::Log(asked) => Response::Log(store.log(id, &asked)?),
+        Read::Layers { heir, floor } => Response::LayersShared {
+            floor: floor.max(store.share_layers(id, heir)?),
+        },
         Read::Batches { positions, bytes_max } => {
             let bytes_max = bytes_max.min(BATCHES_BYTES_MAX);
             Response::Batches(store.read_batches(id, &positions, bytes_max as usize)?)

@@ -28,10 +28,22 @@ impl PageStore {
         if !rotten.mark_rotten() {
             self.counters.damaged();
         }
+        self.note_lost_blocks(segment, error);
+        self.tell_sharers(rotten, segment, error);
+        true
+    }
+
+    /// The other segments that name a rotten layer lose their votes, too.
+    pub(crate) fn tell_sharers(&self, rotten: &Layer, finder: &SegmentStore, error: &ReadError) {
+        for sharer in self.sharers(rotten, finder.id) {
+            self.note_lost_blocks(&sharer, error);
+        }
+    }
+
+    fn note_lost_blocks(&self, segment: &SegmentStore, error: &ReadError) {
         self.note_damage(segment, error, |damage| {
             damage.in_layers = damage.in_layers.max(Loss::Blocks)
         });
-        true
     }
 
     /// What a read came to; if it found that a layer of the segment does not say any more what was written there, nobody counts on the

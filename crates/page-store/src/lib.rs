@@ -51,6 +51,7 @@ mod scrub;
 mod search;
 mod segment_store;
 mod settled;
+mod sharing;
 mod store;
 mod table;
 mod tail;

@@ -57,14 +57,34 @@ impl Manifest {
     fn check(&self) {
         assert!(
             self.names_each_layer_once(),
-            "each layer has a number of its own, which was given out"
+            "a segment names each layer once, by a number that was given out"
         );
     }
 
     fn names_each_layer_once(&self) -> bool {
+        self.segments.values().all(|segment| {
+            let mut named = BTreeSet::new();
+            let mut layers = segment.layers.iter();
+            layers.all(|layer| (1..=self.last_layer).contains(layer) && named.insert(layer))
+        })
+    }
+
+    /// The segments that name a layer.
+    pub(crate) fn namers(&self, layer: u64) -> impl Iterator<Item = SegmentId> {
+        let naming = self.segments.iter().filter(move |(_, of)| of.layers.contains(&layer));
+        naming.map(|(segment, _)| *segment)
+    }
+
+    /// Whether any segment names a layer.
+    pub(crate) fn names(&self, layer: u64) -> bool {
+        self.namers(layer).next().is_some()
+    }
+
+    /// The layers that several segments name.
+    pub(crate) fn shared_layers(&self) -> BTreeSet<u64> {
         let mut named = BTreeSet::new();
-        let mut layers = self.segments.values().flat_map(|segment| &segment.layers);
-        layers.all(|layer| (1..=self.last_layer).contains(layer) && named.insert(layer))
+        let layers = self.segments.values().flat_map(|segment| &segment.layers);
+        layers.copied().filter(|layer| !named.insert(*layer)).collect()
     }
 
     fn encode(&self) -> Bytes {

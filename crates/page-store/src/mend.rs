@@ -9,7 +9,6 @@
 //! - Nothing is in place while something that was found lost meanwhile is not mended, too.
 //! - What comes to nothing leaves no files behind.
 
-use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -108,7 +107,9 @@ impl PageStore {
         for layer in segment.layers().iter() {
             let lost = layer.lost()?;
             if !lost.is_empty() || layer.is_rotten() {
-                layer.mark_rotten();
+                if !layer.mark_rotten() {
+                    self.tell_sharers(layer, &segment, &layer.corrupt("a part of it is lost"));
+                }
                 rotten.push((layer.clone(), lost));
             }
         }
@@ -176,16 +177,15 @@ impl PageStore {
             layer.check(&|_| true)?;
         }
         let bytes = mend.written.iter().map(|layer| layer.file_bytes).sum();
-        let old: BTreeSet<u64> = rotten.iter().map(|(layer, _)| layer.number).collect();
+        let old: Vec<&Layer> = rotten.iter().map(|(layer, _)| &**layer).collect();
         if !self.put_in_place(&mut mend, &old)? {
             return Ok(false);
         }
-        rotten.iter().for_each(|(layer, _)| layer.make_obsolete());
         self.counters.mended(rotten.len() as u64, bytes);
         Ok(true)
     }
 
-    fn put_in_place(&self, mend: &mut Mend, old: &BTreeSet<u64>) -> Result<bool, ReadError> {
+    fn put_in_place(&self, mend: &mut Mend, old: &[&Layer]) -> Result<bool, ReadError> {
         let mut manifest = self.manifest.lock();
         let segment = mend.segment.clone();
         if segment.is_removed() || segment.damage().noted != mend.noted {
@@ -193,7 +193,10 @@ impl PageStore {
         }
         let io = |error: std::io::Error| ReadError::io(Manifest::FILE, &error);
         let stay = segment.layers();
-        let stay = stay.iter().filter(|layer| !old.contains(&layer.number)).cloned();
+        let stay = stay
+            .iter()
+            .filter(|layer| old.iter().all(|old| old.number != layer.number))
+            .cloned();
         let mut next = manifest.clone();
         let known = next.segments.entry(segment.id).or_default();
         let mut damage = segment.damage();
@@ -208,6 +211,8 @@ impl PageStore {
         *manifest = next;
         self.damage_saved.store(true, Ordering::Release);
         segment.set_layers(stay.chain(written.into_iter().map(Arc::new)).collect());
+        let unnamed = old.iter().filter(|layer| !manifest.names(layer.number));
+        unnamed.for_each(|layer| layer.make_obsolete());
         segment.note_late();
         segment.change_damage(|damage| damage.in_layers = Loss::Nothing);
         Ok(true)

@@ -1,5 +1,6 @@
 //! Tables become layers, layers become fewer.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::error::ReadError;
@@ -12,6 +13,8 @@ use crate::table::Table;
 
 /// The smallest size class of layers; each is four times the one before.
 const SIZE_CLASS_BYTES: u64 = 4 << 20;
+/// Shared layers are merged when their size class has so many times the usual number.
+const SHARED_PATIENCE: usize = 4;
 
 /// Writes a table out, folded. `None`: nothing of it has to stay. `pace` is called between keys.
 pub(crate) fn write_table(
@@ -40,15 +43,19 @@ fn push_all(writer: &mut LayerWriter, key: &Key, versions: &[Version]) -> Result
 }
 
 /// The layers to merge next: as many of one size class as the configuration waits for. None that could not be read to its
-/// end: it would keep the others from being merged, too.
-pub(crate) fn choose(layers: &[Arc<Layer>], merge_layers: usize) -> Option<Vec<Arc<Layer>>> {
+/// end: it would keep the others from being merged, too. To merge a layer that other segments name makes a copy of it, so `shared` ones
+/// wait until there are many.
+pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers: usize) -> Option<Vec<Arc<Layer>>> {
     let class = |layer: &Layer| (layer.file_bytes / SIZE_CLASS_BYTES).max(1).ilog(4);
     let sound = || layers.iter().filter(|layer| !layer.is_rotten());
     let mut classes: Vec<u32> = sound().map(|layer| class(layer)).collect();
     classes.sort_unstable();
     classes.dedup();
     classes.into_iter().find_map(|wanted| {
-        let same: Vec<Arc<Layer>> = sound().filter(|layer| class(layer) == wanted).cloned().collect();
+        let mut same: Vec<Arc<Layer>> = sound().filter(|layer| class(layer) == wanted).cloned().collect();
+        if same.len() < SHARED_PATIENCE * merge_layers {
+            same.retain(|layer| !shared.contains(&layer.number));
+        }
         (merge_layers <= same.len()).then_some(same)
     })
 }

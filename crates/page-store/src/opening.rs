@@ -6,7 +6,7 @@
 //! - Memory is bounded by what is in no layer yet, not by what the journal still holds: of batches only their positions are
 //!   kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io as std_io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, RwLock};
@@ -114,6 +114,7 @@ fn open_segments(
     recovered: &Recovered,
 ) -> Result<(Segments, bool), OpenError> {
     let mut segments = BTreeMap::new();
+    let mut opened = BTreeMap::new();
     let mut damage_is_new = false;
     for (segment, state) in &recovered.states {
         let engine = engines
@@ -124,7 +125,7 @@ fn open_segments(
         if recovered.rot {
             known.loss = Loss::Log;
         }
-        let layers = open_layers(disk, indexes, &known.layers)?;
+        let layers = open_layers(disk, indexes, &known.layers, &mut opened)?;
         if layers.len() < known.layers.len() {
             known.loss = known.loss.max(Loss::Layers);
         }
@@ -167,12 +168,18 @@ fn hand_over(
     Ok(())
 }
 
-/// Those of the layers that can still be read.
-fn open_layers(disk: &Arc<dyn Disk>, indexes: &Arc<IndexCache>, numbers: &[u64]) -> Result<Vec<Arc<Layer>>, OpenError> {
+/// Those of the layers that can still be read. Segments that name the same one share it through `opened`.
+fn open_layers(
+    disk: &Arc<dyn Disk>,
+    indexes: &Arc<IndexCache>,
+    numbers: &[u64],
+    opened: &mut BTreeMap<u64, Arc<Layer>>,
+) -> Result<Vec<Arc<Layer>>, OpenError> {
     let mut layers = Vec::new();
     for number in numbers {
-        match Layer::open(disk.clone(), indexes.clone(), *number) {
-            Ok(layer) => layers.push(Arc::new(layer)),
+        let open = || Layer::open(disk.clone(), indexes.clone(), *number).map(Arc::new);
+        match opened.get(number).cloned().map_or_else(open, Ok) {
+            Ok(layer) => layers.push(opened.entry(*number).or_insert(layer).clone()),
             Err(error @ (ReadError::Corrupt { .. } | ReadError::Missing { .. })) => {
                 tracing::error!(%error, "store.open: a layer is lost");
             }
@@ -198,7 +205,7 @@ fn forget_removed(disk: &dyn Disk, manifest: &mut Manifest, recovered: &Recovere
 /// Layers that no manifest names are left from work that a crash cut off.
 fn remove_orphans(disk: &dyn Disk, manifest: &Manifest) -> Result<(), OpenError> {
     let io = |file: &str, error: std_io::Error| OpenError::io(file, &error);
-    let named: Vec<String> = manifest
+    let named: BTreeSet<String> = manifest
         .segments
         .values()
         .flat_map(|segment| segment.layers.iter().map(|layer| layer::file_name(*layer)))

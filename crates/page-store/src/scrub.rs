@@ -8,6 +8,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use units::SegmentId;
@@ -15,6 +16,7 @@ use units::SegmentId;
 use crate::error::ReadError;
 use crate::journal_entry::Entry;
 use crate::journal_files::file_name;
+use crate::layer::Layer;
 use crate::manifest::Manifest;
 use crate::store::PageStore;
 
@@ -47,8 +49,10 @@ impl PageStore {
             ended.set(ended.get() || !pace(bytes));
             !ended.get()
         };
+        let mut seen = BTreeSet::new();
         for segment in self.all_segments() {
-            for layer in segment.layers().iter().filter(|layer| !layer.is_rotten()) {
+            let is_due = |layer: &&Arc<Layer>| !layer.is_rotten() && seen.insert(layer.number);
+            for layer in segment.layers().iter().filter(is_due) {
                 if ended.get() {
                     return Ok(scrubbed);
                 }

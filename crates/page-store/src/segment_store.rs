@@ -260,6 +260,16 @@ impl SegmentStore {
         self.layers.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// No flush header that the path sees lies above this.
+    pub(crate) fn headers_end(&self, path: &Path) -> Lsn {
+        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
+        let headers = tables.both().filter_map(|table| table.versions.get(&Key::FlushHeader));
+        let in_tables = headers.flatten().map(|header| path.reach(header.position).lsn);
+        let layers = self.layers();
+        let in_layers = layers.iter().map(|layer| layer.extent.reach(path));
+        in_tables.chain(in_layers).max().unwrap_or(Lsn::ZERO)
+    }
+
     pub(crate) fn set_layers(&self, layers: Vec<Arc<Layer>>) {
         *self.layers.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(layers);
     }

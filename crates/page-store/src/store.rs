@@ -43,6 +43,8 @@ pub struct FlushedHeader {
     pub previous: Position,
     /// How far the durable LSN may go with it.
     pub boundary: Lsn,
+    /// The writer's wall clock, in microseconds since 1970.
+    pub written_at_us: u64,
     /// The engine's marks.
     pub marks: Bytes,
 }
@@ -60,6 +62,8 @@ pub struct StoreStatus {
     pub cache_bytes: u64,
     /// Bytes in layer files, by segment.
     pub layer_bytes: BTreeMap<SegmentId, u64>,
+    /// Bytes of all layer files: one that several segments name counts once.
+    pub layer_file_bytes: u64,
     /// Layer files of all segments.
     pub layers_count: usize,
     /// Why the journal takes nothing more, if so.
@@ -329,8 +333,9 @@ impl PageStore {
             Ok(segment.visible(&key, path, Position::ZERO, at, &self.blocks)?.pop())
         };
         let mut newest = last(Key::FlushHeader, at)?;
-        // What was folded away before the last ones is still in the log, down to the floor.
-        let end = last(Key::FlushHeader, Lsn::MAX)?.map_or(at, |end| at.min(end.position.lsn));
+        // What was folded away before the last ones is still in the log, down to the floor. The last ones may be of a history that
+        // this path has left.
+        let end = at.min(segment.headers_end(path));
         let known = newest.as_ref().map_or(Position::ZERO, |newest| newest.position);
         let (from, to) = (Range::of(known.lsn).0, Range::of(end).0);
         for range in (from.max(to.saturating_sub(RANGES_WITH_A_HEADER))..=to).rev() {
@@ -348,6 +353,7 @@ impl PageStore {
             end,
             previous: header.previous,
             boundary: header.flush.boundary,
+            written_at_us: header.flush.written_at_us,
             marks: header.marks,
         })
     }
@@ -372,7 +378,7 @@ impl PageStore {
     /// Bytes that a pass over everything at rest reads, about.
     pub fn bytes_at_rest(&self) -> u64 {
         let status = self.status();
-        status.journal_bytes + status.layer_bytes.values().sum::<u64>()
+        status.journal_bytes + status.layer_file_bytes
     }
 
     /// How far a segment may be folded and its journal recycled.
@@ -400,6 +406,10 @@ impl PageStore {
     pub fn status(&self) -> StoreStatus {
         let segments = self.all_segments();
         let layer_bytes = |segment: &Arc<SegmentStore>| segment.layers().iter().map(|layer| layer.file_bytes).sum();
+        let mut files = BTreeMap::new();
+        for segment in &segments {
+            files.extend(segment.layers().iter().map(|layer| (layer.number, layer.file_bytes)));
+        }
         let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
@@ -410,7 +420,8 @@ impl PageStore {
                 .iter()
                 .map(|segment| (segment.id, layer_bytes(segment)))
                 .collect(),
-            layers_count: segments.iter().map(|segment| segment.layers().len()).sum(),
+            layer_file_bytes: files.values().sum(),
+            layers_count: files.len(),
             closed: journal.closed.clone(),
         }
     }

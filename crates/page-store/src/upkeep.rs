@@ -94,13 +94,14 @@ impl PageStore {
             Ok(false) => {}
             Err(error) => failed = Some(ReadError::io(journal_files::FOLDER, &error)),
         }
+        let shared = self.manifest.lock().shared_layers();
         for segment in &segments {
             match self.discard_layers(segment) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
-            match self.merge_layers(segment, merge_layers, pace) {
+            match self.merge_layers(segment, &shared, merge_layers, pace) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
@@ -199,7 +200,8 @@ impl PageStore {
             .map_err(|error| ReadError::io("manifest", &error))?;
         let old = std::mem::replace(&mut *manifest, next);
         let removed = old.segments.iter().filter(|(segment, _)| !known.contains(segment));
-        for layer in removed.flat_map(|(_, removed)| &removed.layers) {
+        let layers: BTreeSet<&u64> = removed.flat_map(|(_, removed)| &removed.layers).collect();
+        for layer in layers.into_iter().filter(|layer| !manifest.names(**layer)) {
             // A reader that is still at it gets an error, and asks another copy. What stays is removed at the next start.
             let file = layer::file_name(*layer);
             self.disk.remove(&file).map_err(|error| ReadError::io(&file, &error))?;
@@ -244,11 +246,17 @@ impl PageStore {
         Ok(true)
     }
 
-    fn merge_layers(&self, segment: &SegmentStore, layers_min: usize, pace: &dyn Fn()) -> Result<bool, ReadError> {
+    fn merge_layers(
+        &self,
+        segment: &SegmentStore,
+        shared: &BTreeSet<u64>,
+        layers_min: usize,
+        pace: &dyn Fn(),
+    ) -> Result<bool, ReadError> {
         let Some(horizon) = self.indexed_horizon(segment) else {
             return Ok(false);
         };
-        let Some(chosen) = merge::choose(&segment.layers(), layers_min) else {
+        let Some(chosen) = merge::choose(&segment.layers(), shared, layers_min) else {
             return Ok(false);
         };
         let writer = self.layer_writer();
@@ -314,7 +322,8 @@ impl PageStore {
         *manifest = next;
         self.damage_saved.store(true, Ordering::Release);
         segment.set_layers(layers);
-        old.iter().for_each(|layer| layer.make_obsolete());
+        let unnamed = old.iter().filter(|layer| !manifest.names(layer.number));
+        unnamed.for_each(|layer| layer.make_obsolete());
         Ok(new)
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use timeline::Path;
-use units::{Lsn, PageKey, Position};
+use units::{Lsn, PageKey, Position, SegmentId};
 use wire_format::log::LogAsked;
 use wire_format::message::{Member, Request, Response, VersionsAsked};
 use wire_format::{CatalogKey, EncodedBatch};
@@ -75,6 +75,13 @@ pub enum Read {
     Versions(VersionsAsked),
     /// The segment's share of the log.
     Log(LogAsked),
+    /// Every layer, for another segment of the node to name.
+    Layers {
+        /// That one.
+        heir: SegmentId,
+        /// Versions that only reads below this need may be missing, whatever was folded since the node's start.
+        floor: Lsn,
+    },
     /// These batches, oldest first, up to about so many bytes, at least one.
     Batches {
         /// Their names.

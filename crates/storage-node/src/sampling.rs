@@ -87,7 +87,7 @@ fn segments(node: &Node, scrape: &mut Scrape) {
 
 fn store(node: &Node, scrape: &mut Scrape) {
     let status = node.store.status();
-    let layer_bytes: u64 = status.layer_bytes.values().sum();
+    let layer_bytes = status.layer_file_bytes;
     scrape.set(&metrics::JOURNAL_BYTES, &[], status.journal_bytes);
     scrape.set(&metrics::TABLE_BYTES, &[], status.table_bytes);
     scrape.set(&metrics::LAYERS, &[], status.layers_count as u64);

@@ -50,7 +50,7 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
     let mut is_burst = false;
     while !*stop.borrow() {
         let status = node.store.status();
-        LOAD.hold(status.journal_bytes + status.layer_bytes.values().sum::<u64>());
+        LOAD.hold(status.journal_bytes + status.layer_file_bytes);
         if BURST_LOOK <= looked_at.elapsed() {
             let bytes = status.journal_offset.saturating_sub(offset);
             is_burst = BURST_BYTES_PER_SECOND * looked_at.elapsed().as_secs_f64() < bytes as f64;

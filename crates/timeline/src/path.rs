@@ -98,6 +98,13 @@ impl Path {
         self.visible_end(position.epoch).is_some_and(|end| position.lsn <= end)
     }
 
+    /// The position of an LSN along this history: with the reign that wrote there.
+    pub fn position_of(&self, lsn: Lsn) -> Position {
+        let later = self.0.partition_point(|branch| branch.parent.lsn < lsn);
+        let of = later.checked_sub(1).map(|at| self.0[at]);
+        of.map_or(Position::ZERO, |branch| Position::new(branch.epoch, lsn))
+    }
+
     /// What is left along this history of something that was true of everything up to `position`: up to where the timeline
     /// of its epoch was left. A timeline that is not on the path leaves nothing.
     pub fn reach(&self, position: Position) -> Position {

@@ -33,6 +33,7 @@ pub fn descriptor(volume: VolumeId, engine: EngineId, members: Vec<MemberDescrip
         group_blocks: geometry.group_blocks,
         stripe_blocks: geometry.stripe_blocks,
         segments: SegmentKinds::Full,
+        unmade: Vec::new(),
     }
 }
 

@@ -271,7 +271,14 @@ pub struct VolumeDescriptor {
     /// Which kinds of segments its groups have.
     #[serde(default, skip_serializing_if = "SegmentKinds::is_full")]
     pub segments: SegmentKinds,
+    /// Copies of a fork whose nodes were away when it was made. Where they are missing, the holder replaces them without waiting.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmade: Vec<Unmade>,
 }
+
+/// A copy that may never have been made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Unmade(#[serde(with = "text")] pub SegmentId);
 
 /// Version 1 names no engine, and has three fields that nothing ever read. The next opening's swap stores the result, whole or not
 /// at all.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use units::{SegmentId, VolumeId};
 
-use crate::descriptor::{MemberDescriptor, VolumeDescriptor};
+use crate::descriptor::{MemberDescriptor, Unmade, VolumeDescriptor};
 use crate::heat::HeatLimits;
 use crate::placement::{Lost, StorageNode};
 
@@ -89,7 +89,9 @@ impl Fleet {
         self.lost_since = descriptor.listed().filter_map(since).collect();
         let replace_after = self.control.as_ref().and_then(|report| report.replace_after);
         let is_overdue = |since: Duration| replace_after.is_some_and(|after| after <= now.saturating_sub(since));
-        let overdue = self.lost_since.iter().filter(|(_, since)| is_overdue(**since));
+        let is_unmade = |segment: SegmentId| descriptor.unmade.contains(&Unmade(segment));
+        let overdue = self.lost_since.iter();
+        let overdue = overdue.filter(|(segment, since)| is_overdue(**since) || is_unmade(**segment));
         Lost {
             overdue: overdue.map(|(segment, _)| *segment).collect(),
             copies: self.lost_since.keys().copied().collect(),

@@ -13,6 +13,7 @@ pub mod creation;
 pub mod descriptor;
 pub mod fleet;
 mod flush;
+pub mod fork;
 pub mod growth;
 pub mod heat;
 pub mod holder;

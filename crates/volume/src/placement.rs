@@ -73,6 +73,12 @@ impl StorageNode {
         (0 < self.disk_total_bytes).then(|| self.disk_total_bytes.saturating_sub(self.disk_used_bytes))
     }
 
+    /// Whether old versions have to give way: what is free would not do for a merge of what it holds, or of a fifth of its disk.
+    pub fn is_short_of_room(&self) -> bool {
+        let needed = DISK_FREE_BYTES_MIN + self.held_bytes.min(self.disk_total_bytes / 5);
+        self.is_alive && self.free_bytes().is_some_and(|free| free < needed)
+    }
+
     /// Whether it may get another copy.
     pub fn takes_copies(&self) -> bool {
         self.takes_its_own() && self.wish == Wish::Keep

@@ -5,7 +5,7 @@
 //! the catalog: the next reign goes on from those that its history sees.
 //!
 //! Invariants:
-//! - The floor is never above what was durable a window ago. Within a reign time is the monotonic clock's; between two reigns
+//! - The floor is never above what was durable a window ago, unless it gives way to a full disk. Within a reign time is the monotonic clock's; between two reigns
 //!   it is the wall clock's, and a wall clock that was set back stands still until it is where it was.
 //! - It is never below what was durable a window and a slack ago: see [`Retention::slack`]. Time without a writer is not
 //!   counted where nobody knows when during it the last log became durable: it only makes the floor lower.
@@ -19,6 +19,8 @@ use units::Lsn;
 
 /// The longest window: what Aurora offers for its backtrack.
 pub const WINDOW_MAX: Duration = Duration::from_secs(72 * 3600);
+/// The window of a new volume: an accident is noticed afterwards.
+pub const WINDOW_USUAL: Duration = Duration::from_secs(3600);
 /// Marks that are kept, at most.
 pub const MARKS_MAX: usize = 96;
 /// Marks within one window, about: the floor is by so much of the window lower than it could be.
@@ -134,6 +136,15 @@ impl Retention {
             .front()
             .filter(|_| 0 < old)
             .map_or(Lsn::ZERO, |mark| mark.durable)
+    }
+
+    /// A disk is nearly full: the oldest mark goes before its time. Answers with the floor.
+    pub fn give_way(&mut self) -> Lsn {
+        if 1 < self.marks.len() {
+            self.marks.pop_front();
+            self.is_saved = false;
+        }
+        self.marks.front().map_or(Lsn::ZERO, |mark| mark.durable)
     }
 
     /// The marks, if they are others than those that were taken last: they go with the next flush.

@@ -28,6 +28,8 @@ pub enum FeedRequest {
     Wake(GroupId),
     /// The only words of the agent, which is about to name another writer.
     Drain(Drain),
+    /// The only words of who makes a fork: the floor is to stay while the connection lasts. [`FeedEvent::Progress`] answers.
+    Pin,
 }
 
 /// The steps by which a writer makes way in order. Each ends within its limit.
@@ -150,7 +152,7 @@ pub struct FedFlush {
     pub records: Vec<(Lsn, Bytes)>,
 }
 
-layout! { enum FeedRequest { 0 => Hello { version, name, hold }, 1 => Standing(standing), 2 => Wake(group), 3 => Drain(step) } }
+layout! { enum FeedRequest { 0 => Hello { version, name, hold }, 1 => Standing(standing), 2 => Wake(group), 3 => Drain(step), 4 => Pin } }
 layout! { enum Drain { 0 => Finish, 1 => Hold } }
 layout! { enum Directive { 0 => Reload, 1 => Stall { session, percent, seconds } } }
 layout! { struct InstanceStanding { durable, replayed, hold, lag_us, feedback, pages_read, processor_permille } }

@@ -21,6 +21,7 @@ pub mod message;
 mod message_codec;
 pub mod reign;
 mod sent_page;
+mod status;
 pub mod versions;
 
 pub use batch::{Batch, CatalogEntry, Elsewhere, EncodedBatch, FlushHeader, Item};

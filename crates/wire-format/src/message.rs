@@ -13,6 +13,7 @@ use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
 use crate::log::{LogAsked, LogPart};
+pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
 pub use crate::versions::{VersionCursor, Versions, VersionsAsked};
 use crate::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
 
@@ -88,7 +89,8 @@ pub struct Standing {
 pub enum Request {
     /// Make a new segment, born with the creator's epoch as its promise. Repeating it is harmless. Without `copy_from` it is
     /// empty and whole, as in a new group. With it, it takes the place of a copy that is lost or damaged: it copies everything
-    /// from these members, acknowledges [`Position::ZERO`] and does not vouch until it is whole.
+    /// from these members, acknowledges [`Position::ZERO`] and does not vouch until it is whole. One that is its own only member
+    /// is unborn: it waits for [`Request::BeginSegment`], or for peers to copy.
     CreateSegment {
         volume: VolumeId,
         engine: EngineId,
@@ -190,6 +192,24 @@ pub enum Request {
     /// Begin to read everything at rest again, from the beginning, even if a pass is under way. Answered like
     /// [`Request::Status`]: [`ScrubStatus::asked`] then names the pass.
     Scrub,
+    /// Tell how much the segment has of the history of `path` up to `cut`, where a fork is to leave it.
+    TellReach { segment: SegmentId, path: Path, cut: Lsn },
+    /// Let `heir`, an unborn segment of a fork on the same node, name every layer of the segment, which has to be complete up to
+    /// `needed` along `path`. Repeating it is harmless.
+    ShareLayers {
+        segment: SegmentId,
+        heir: SegmentId,
+        path: Path,
+        needed: Lsn,
+    },
+    /// The unborn segment has everything up to where its timeline begins, but for versions below `floor`: it is whole from now on,
+    /// and these are its peers. Repeating it is harmless.
+    BeginSegment {
+        segment: SegmentId,
+        epoch: Epoch,
+        members: Vec<Member>,
+        floor: Lsn,
+    },
 }
 
 impl Request {
@@ -208,6 +228,9 @@ impl Request {
             | Request::ReadPages { segment, .. }
             | Request::ScanCatalog { segment, .. }
             | Request::ReadLog { segment, .. }
+            | Request::TellReach { segment, .. }
+            | Request::ShareLayers { segment, .. }
+            | Request::BeginSegment { segment, .. }
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
             Request::Status | Request::Scrub => None,
         }
@@ -245,118 +268,6 @@ pub struct Promised {
     pub durable: Position,
     /// Every batch above the asked position that it holds, complete or not, oldest first, of any timeline.
     pub held: Vec<HeldFlush>,
-}
-
-/// Health of one segment, in the answer to [`Request::Status`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SegmentStatus {
-    /// The segment.
-    pub segment: SegmentId,
-    /// Its volume.
-    pub volume: VolumeId,
-    /// Its group.
-    pub group: GroupId,
-    /// What it keeps.
-    pub kind: SegmentKind,
-    /// What it promised.
-    pub promised: Epoch,
-    /// Up to where it is complete.
-    pub complete: Position,
-    /// The durable position it knows.
-    pub durable: Position,
-    /// The announced floor under which it may fold versions: one that it remembers after a restart.
-    pub floor: Position,
-    /// Bytes in its layers.
-    pub layer_bytes: u64,
-    /// False once something that it held is lost or damaged. A segment that is only copying has lost nothing.
-    pub vouches: bool,
-    /// It lacks log that its peers no longer have, and takes what is missing from their layers.
-    pub stranded: bool,
-    /// It was born as a copy of others and is not whole yet: `complete` is [`Position::ZERO`], and it has no vote.
-    pub copying: bool,
-    /// Up to where it holds everything, whether that counts or not.
-    pub copied_through: Position,
-    /// Bytes taken from the layers of peers since it last began to, and about how many there are.
-    pub copied_bytes: u64,
-    /// See `copied_bytes`.
-    pub copied_bytes_expected: u64,
-    /// What it lost is being taken from its peers, or will be: it vouches again after that.
-    pub mending: bool,
-}
-
-/// In one word how a segment is.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SegmentHealth {
-    /// It has everything that is durable.
-    Complete,
-    /// It lacks something that is on its way.
-    CatchingUp,
-    /// It was born as a copy of others and is not whole yet.
-    Copying,
-    /// It lacks log that its peers no longer have, and takes what is missing from their layers.
-    Stranded,
-    /// Something that it held is lost, and is being taken from its peers.
-    Mending,
-    /// Something that it acknowledged is lost: it waits for a new segment to take its place.
-    Damaged,
-}
-
-impl SegmentStatus {
-    /// In one word.
-    pub fn health(&self) -> SegmentHealth {
-        match self {
-            SegmentStatus {
-                vouches: false,
-                mending: true,
-                ..
-            } => SegmentHealth::Mending,
-            SegmentStatus { vouches: false, .. } => SegmentHealth::Damaged,
-            SegmentStatus { copying: true, .. } => SegmentHealth::Copying,
-            SegmentStatus { stranded: true, .. } => SegmentHealth::Stranded,
-            status if status.complete.lsn < status.durable.lsn => SegmentHealth::CatchingUp,
-            _ => SegmentHealth::Complete,
-        }
-    }
-}
-
-/// What a node has read again of what it has at rest. Passes are numbered from one since it was started.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct ScrubStatus {
-    /// The last pass that was asked for, or begun by itself.
-    pub asked: u64,
-    /// The last pass that was done. A later one that was asked for ends one that is under way: it has no end of its own.
-    pub ended: u64,
-    /// When that was, in seconds since 1970; zero: there was none yet.
-    pub ended_at: u64,
-    /// A pass is under way.
-    pub is_under_way: bool,
-    /// Bytes read by the pass that is under way, or by the last one.
-    pub bytes: u64,
-    /// Bytes that there were to read when it began, about.
-    pub bytes_expected: u64,
-    /// Files found damaged, by whatever read them.
-    pub damaged: u64,
-    /// Of these, files whose content is whole again.
-    pub mended: u64,
-    /// Why the last pass could not read everything: the disk does not answer.
-    pub failed: Option<String>,
-}
-
-/// Health of a node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeStatus {
-    /// Its segments.
-    pub segments: Vec<SegmentStatus>,
-    /// Bytes in its journal.
-    pub journal_bytes: u64,
-    /// Bytes its memory tables hold.
-    pub memory_table_bytes: u64,
-    /// Pages served since the start.
-    pub pages_read: u64,
-    /// Why it takes no more log, if so: disk full, a failed sync.
-    pub stopped: Option<String>,
-    /// What became of what it has at rest.
-    pub scrub: ScrubStatus,
 }
 
 /// Why a segment does not do what it was asked.
@@ -443,10 +354,16 @@ pub enum Response {
         end: Position,
         previous: Position,
         boundary: Lsn,
+        written_at_us: u64,
         marks: Bytes,
     },
     /// How the node is.
     Status(NodeStatus),
     /// Refused.
     Refused(Refusal),
+    /// The segment has everything up to `complete`, the cut at most. Its last batch at or below the cut ends at `last`, which is the
+    /// cut if it has gone beyond that and forgotten the name.
+    Reach { complete: Lsn, last: Lsn },
+    /// The heir names the layers, durably. They may lack versions that only reads below `floor` need.
+    LayersShared { floor: Lsn },
 }

@@ -32,6 +32,9 @@ layout! {
         13 => TellStanding { segment },
         14 => ReadLog { segment, asked },
         16 => Scrub,
+        17 => TellReach { segment, path, cut },
+        18 => ShareLayers { segment, heir, path, needed },
+        19 => BeginSegment { segment, epoch, members, floor },
     }
 }
 
@@ -45,13 +48,15 @@ layout! {
         6 => Batches(batches),
         7 => Pages(pages with attached_pages),
         8 => Catalog(entries),
-        9 => FlushHeader { end, previous, boundary, marks },
+        9 => FlushHeader { end, previous, boundary, written_at_us, marks },
         10 => Status(status),
         11 => Refused(refusal),
         12 => SegmentRemoved,
         13 => Versions(versions),
         14 => Standing(standing),
         15 => Log(part),
+        16 => Reach { complete, last },
+        17 => LayersShared { floor },
     }
 }
 

@@ -95,6 +95,23 @@ fn requests() -> Vec<Request> {
             epoch,
             at: lsn(4000),
         },
+        Request::TellReach {
+            segment,
+            path: path(),
+            cut: lsn(4000),
+        },
+        Request::ShareLayers {
+            segment,
+            heir: segment,
+            path: path(),
+            needed: lsn(4000),
+        },
+        Request::BeginSegment {
+            segment,
+            epoch,
+            members: Vec::new(),
+            floor: lsn(2000),
+        },
         Request::Status,
         Request::Scrub,
     ]
@@ -221,7 +238,15 @@ fn responses() -> Vec<Response> {
             end: at(3, 5000),
             previous: at(1, 2000),
             boundary: Lsn::from_raw(4900),
+            written_at_us: 1_800_000_000_000_000,
             marks: marks().into(),
+        },
+        Response::Reach {
+            complete: Lsn::from_raw(5000),
+            last: Lsn::from_raw(4900),
+        },
+        Response::LayersShared {
+            floor: Lsn::from_raw(2000),
         },
         Response::Status(NodeStatus {
             segments: vec![status],

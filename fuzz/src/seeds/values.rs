@@ -141,6 +141,7 @@ pub(super) fn volume_descriptor() -> Vec<u8> {
         group_blocks: 1280,
         stripe_blocks: 128,
         segments: volume::SegmentKinds::Full,
+        unmade: vec![descriptor::Unmade(members()[0].segment)],
     };
     descriptor.to_text().into_bytes()
 }

@@ -23,6 +23,7 @@ impl Segment {
             | Request::ScanCatalog { .. }
             | Request::ReadFlushHeader { .. }
             | Request::ReadLog { .. }
+            | Request::ShareLayers { .. }
                 if self.is_tail() =>
             {
                 Err(Refusal::LogOnly)
@@ -111,6 +112,7 @@ impl Segment {
                     floor: higher(self.fold_point(), self.state.reads_from),
                 }))
             }
+            Request::ShareLayers { heir, path, needed, .. } => self.permit_sharing(*heir, path, *needed),
             Request::ReadLog { asked, .. } => self.permit_log(asked).map(Read::Log),
             Request::FetchBatches {
                 path,
@@ -193,7 +195,7 @@ impl Segment {
 
     /// No version above this was folded before the last start: that goes as far as a synced state remembers, and no further
     /// than the floor.
-    fn fold_point(&self) -> Position {
+    pub(crate) fn fold_point(&self) -> Position {
         if self.is_tail() {
             // It folds nothing.
             return Position::ZERO;
@@ -202,7 +204,7 @@ impl Segment {
         if complete.lsn < floor.lsn { complete } else { floor }
     }
 
-    fn require_vouching(&self) -> Result<(), Refusal> {
+    pub(crate) fn require_vouching(&self) -> Result<(), Refusal> {
         if self.state.copying {
             return Err(Refusal::NotComplete {
                 complete: Position::ZERO,
@@ -218,7 +220,7 @@ impl Segment {
     }
 
     /// Neither what waits for its sync, nor what a roll-back took again.
-    fn complete_and_synced(&self) -> Position {
+    pub(crate) fn complete_and_synced(&self) -> Position {
         self.readable_here().min(self.complete)
     }
 }

@@ -6,7 +6,6 @@
 //! - Its shell drops log only once a synced state says that it is discarded.
 //! - It gives log only to copies that have everything it discarded, and is asked for no page.
 
-use timeline::Path;
 use units::{Lsn, Position, SegmentKind};
 
 use crate::segment::Segment;
@@ -41,7 +40,7 @@ impl Segment {
             path.reach(self.chain.forgotten()),
         ];
         let lowest = bounds.into_iter().map(|position| position.lsn).min();
-        let bound = position_on(path, lowest.unwrap_or(Lsn::ZERO));
+        let bound = path.position_of(lowest.unwrap_or(Lsn::ZERO));
         let has_more = self.is_tail() && self.discarded_here().lsn < bound.lsn;
         if has_more {
             self.state.discarded = bound;
@@ -56,7 +55,7 @@ impl Segment {
         let needed_by_none = on_every_full.min(self.durable_here().lsn);
         let before = Lsn::from_raw(needed_by_none.raw().saturating_sub(1));
         if self.is_tail() && self.complete.lsn < before {
-            return position_on(&self.state.path, before);
+            return self.state.path.position_of(before);
         }
         self.complete
     }
@@ -67,11 +66,4 @@ impl Segment {
         let is_told = self.state.on_every_full != Position::ZERO;
         self.is_tail() && self.state.copying && !is_told && !self.gossip.has_asked_all(self.peers().len())
     }
-}
-
-/// The position of an LSN along a history: with the reign that wrote there.
-fn position_on(path: &Path, lsn: Lsn) -> Position {
-    let mut branches = path.branches().iter().rev();
-    let of = branches.find(|branch| branch.parent.lsn < lsn);
-    of.map_or(Position::ZERO, |branch| Position::new(branch.epoch, lsn))
 }

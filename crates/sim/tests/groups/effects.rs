@@ -185,6 +185,7 @@ impl World {
                     end: last.batch().position(),
                     previous: last.batch().previous,
                     boundary: header.boundary,
+                    written_at_us: header.written_at_us,
                     marks: header.marks.clone(),
                 }
             }

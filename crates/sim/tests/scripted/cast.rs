@@ -276,6 +276,7 @@ fn carry_out(batches: &[EncodedBatch], read: Read) -> Response {
                 end: last.position(),
                 previous: last.previous,
                 boundary: header.boundary,
+                written_at_us: header.written_at_us,
                 marks: header.marks.clone(),
             }
         }

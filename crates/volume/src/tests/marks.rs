@@ -37,6 +37,7 @@ fn marks() -> Response {
         end: position(1, 30),
         previous: position(1, 20),
         boundary: lsn(30),
+        written_at_us: 0,
         marks: Bytes::from_static(b"marks"),
     }
 }

@@ -252,6 +252,7 @@ fn the_parts_of_every_named_group_are_brought_to_four_copies() {
         end: position(1, 20),
         previous: position(1, 10),
         boundary: lsn(20),
+        written_at_us: 0,
         marks: bytes::Bytes::new(),
     };
     opener.hear(0, 1, header);

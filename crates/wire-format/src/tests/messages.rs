@@ -177,6 +177,21 @@ fn request() -> impl Strategy<Value = Request> {
                 },
             }
         ),
+        (segment(), path(), lsn()).prop_map(|(segment, path, cut)| Request::TellReach { segment, path, cut }),
+        (segment(), segment(), path(), lsn()).prop_map(|(segment, heir, path, needed)| Request::ShareLayers {
+            segment,
+            heir,
+            path,
+            needed
+        }),
+        (segment(), epoch(), prop::collection::vec(member(), 0..7), lsn()).prop_map(
+            |(segment, epoch, members, floor)| Request::BeginSegment {
+                segment,
+                epoch,
+                members,
+                floor
+            }
+        ),
         Just(Request::Status),
         Just(Request::Scrub),
     ]

@@ -170,14 +170,19 @@ pub(super) fn response() -> impl Strategy<Value = Response> {
         log_part().prop_map(Response::Log),
         prop::collection::vec(page, 0..3).prop_map(Response::Pages),
         prop::collection::vec(entry, 0..4).prop_map(Response::Catalog),
-        (position(), position(), lsn(), crate::tests::bytes(60)).prop_map(|(end, previous, boundary, marks)| {
-            Response::FlushHeader {
-                end,
-                previous,
-                boundary,
-                marks,
+        (lsn(), lsn()).prop_map(|(complete, last)| Response::Reach { complete, last }),
+        lsn().prop_map(|floor| Response::LayersShared { floor }),
+        (position(), position(), lsn(), any::<u64>(), crate::tests::bytes(60)).prop_map(
+            |(end, previous, boundary, written_at_us, marks)| {
+                Response::FlushHeader {
+                    end,
+                    previous,
+                    boundary,
+                    written_at_us,
+                    marks,
+                }
             }
-        }),
+        ),
         node_status().prop_map(Response::Status),
         refusal().prop_map(Response::Refused),
     ]
