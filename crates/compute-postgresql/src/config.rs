@@ -45,6 +45,12 @@ pub struct InstanceConfig {
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
+    /// What the control process knows a further cluster by. Not a setting.
+    #[serde(skip)]
+    pub cluster_key: Option<String>,
+    /// The cluster is stopped: the instance holds its volume, and starts no PostgreSQL. Not a setting.
+    #[serde(skip)]
+    pub is_keeper: bool,
     /// Where PostgreSQL's programs live, if the user named their folder; empty: where the system keeps them.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub postgresql_bin: PathBuf,
@@ -110,7 +116,9 @@ impl InstanceConfig {
             name: self.name.clone(),
             address: format!("{}:{}", self.listen_address, self.port),
             caller: Caller { credentials, addresses },
-            control_socket: self.control_socket.clone(),
+            control: Instance::control_of(&self.control_socket, self.cluster_key.clone()),
+            makes_volume: self.cluster_key.is_none(),
+            is_keeper: self.is_keeper,
             status_socket: self.status_socket(),
             storage: self.storage.clone(),
             segments: self.segments,

@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
+use control_plane::Client;
 use node_link::Caller;
 use serde::{Deserialize, Serialize};
-use volume::SegmentKinds;
+use volume::{SegmentKinds, ShipperLimits};
 
 use crate::topology::Topology;
 
@@ -44,8 +46,12 @@ pub struct Instance {
     pub address: String,
     /// Who it is to storage nodes.
     pub caller: Caller,
-    /// Socket of the control process.
-    pub control_socket: PathBuf,
+    /// The control process, for its cluster.
+    pub control: Client,
+    /// It makes an empty volume if the cluster has none. A further cluster gets its volume before its first instance.
+    pub makes_volume: bool,
+    /// It holds the volume of a stopped cluster, and starts no server.
+    pub is_keeper: bool,
     /// Where it tells its status.
     pub status_socket: PathBuf,
     /// The storage nodes of a new volume: two in each of three zones.
@@ -65,6 +71,11 @@ pub struct Instance {
 }
 
 impl Instance {
+    /// The control process behind a socket, for the cluster of this key.
+    pub fn control_of(socket: &Path, cluster_key: Option<String>) -> Client {
+        Client::new(socket).of_cluster(cluster_key)
+    }
+
     /// Where the writer of this name feeds readers.
     pub(crate) fn feed_socket(&self, writer: &str) -> PathBuf {
         feed_socket(&self.status_socket, writer)
@@ -122,6 +133,17 @@ pub struct Limits {
     pub hold_bytes_max: u64,
     /// How long a reader may take to replay the end of the log and take writes before it is started anew, in milliseconds.
     pub promotion_ms_max: u64,
+}
+
+impl Limits {
+    pub(crate) fn of_shipper(&self) -> ShipperLimits {
+        ShipperLimits {
+            window_bytes_max: self.window_bytes_max,
+            small_flushes_max: self.small_flushes_max,
+            full_lag_max: Duration::from_millis(self.full_lag_ms_max),
+            retained_bytes_max: self.retained_bytes_max,
+        }
+    }
 }
 
 impl Default for Limits {

@@ -15,6 +15,7 @@ use control_plane::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
 use units::{EngineId, Epoch, Lsn, PageKey, Position, SegmentId, VolumeId};
 use volume::descriptor::MemberDescriptor;
+use volume::retention::WINDOW_USUAL;
 use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeDescriptor, creation};
 use wire_format::{Item, Request, Response, SentPage};
 
@@ -111,6 +112,7 @@ fn new_descriptor(instance: &Instance, engine: EngineId) -> Result<VolumeDescrip
             Some(bytes) => (bytes / page_bytes) as u32,
             None => descriptor.stripe_blocks,
         },
+        retention_seconds: WINDOW_USUAL.as_secs(),
         ..descriptor
     })
 }

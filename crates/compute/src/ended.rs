@@ -9,6 +9,8 @@ pub enum Ended {
     Broken(String),
     /// The server does not start as things are, and says why: the next reign begins, but an operator has to put it right.
     Refused(String),
+    /// The cluster goes on from another place of its history: the next reign begins at once.
+    Backtracked,
     /// Another instance has the volume: no other reign begins.
     Replaced(String),
     /// Something is wrong that another reign would find again: the process ends, and the agent says so.

@@ -37,7 +37,7 @@ async fn named_address(instance: &Instance, control: &Client, status: &SharedSta
 }
 
 /// Waits for the metadata store: without it no reign begins.
-async fn patiently<T>(
+pub(crate) async fn patiently<T>(
     status: &SharedStatus,
     mut ask: impl AsyncFnMut() -> Result<T, ControlError>,
 ) -> Result<T, Ended> {

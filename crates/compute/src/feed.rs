@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, WriteHalf};
 use tokio::sync::{Notify, oneshot, watch};
@@ -30,6 +30,7 @@ use crate::config::{Instance, READERS_MAX};
 use crate::database::ReplayProgress;
 use crate::groups::Groups;
 use crate::log::Records;
+use crate::pin::PIN_LIMIT;
 use crate::socket::{accept, hear, listen};
 use crate::system::now_us;
 use crate::task::Task;
@@ -67,6 +68,8 @@ struct Shared {
     topology: Rc<Topology>,
     /// Tells the reign that a reader has moved on, or that the agent waits.
     heard: Notify,
+    /// Each pin has a clone.
+    pins: Rc<()>,
     lease: Duration,
     began: Instant,
 }
@@ -137,6 +140,7 @@ impl Feed {
             news: watch::Sender::new(()),
             topology: instance.topology.clone(),
             heard: Notify::new(),
+            pins: Rc::default(),
             lease,
             began: Instant::now(),
         });
@@ -227,7 +231,7 @@ impl Feed {
         self.shared.note(WRITER, standing);
     }
 
-    /// The highest floor that the readers permit.
+    /// The highest floor that readers and pins permit.
     pub(crate) fn held(&self) -> Lsn {
         let (state, durable) = (&mut *self.shared.state.borrow_mut(), *self.shared.durable.borrow());
         for reader in state.holds.lapse(self.shared.began.elapsed(), durable) {
@@ -238,7 +242,11 @@ impl Feed {
         }
         let held = state.holds.lowest();
         state.forget(held);
-        held
+        if 1 < Rc::strong_count(&self.shared.pins) {
+            Lsn::ZERO
+        } else {
+            held
+        }
     }
 
     /// Takes what has changed, before any log goes to a group that is new. `starting_point` is asked if a new reader waits.
@@ -294,6 +302,14 @@ impl Shared {
             self.heard.notify_one();
             answer.changed().await.map_err(io::Error::other)?;
             return events.write_all(&encode_fed(&FeedEvent::Drained)).await;
+        }
+        if let Ok(FeedRequest::Pin) = hello {
+            let _pin = self.pins.clone();
+            let (durable, floor) = (*self.durable.borrow(), self.state.borrow().floor);
+            events
+                .write_all(&encode_fed(&FeedEvent::Progress { durable, floor }))
+                .await?;
+            return timeout(PIN_LIMIT, requests.read(&mut [0])).await?.map(drop);
         }
         let (name, hold) = match hello.and_then(|hello| self.admit(hello)) {
             Ok(reader) => reader,
@@ -384,7 +400,9 @@ impl Shared {
                     self.heard.notify_one();
                 }
                 FeedRequest::Wake(group) => self.groups.want(group),
-                FeedRequest::Hello { .. } | FeedRequest::Drain(_) => return Err(io::Error::other("a second greeting")),
+                FeedRequest::Hello { .. } | FeedRequest::Drain(_) | FeedRequest::Pin => {
+                    return Err(io::Error::other("a second greeting"));
+                }
             }
         }
     }

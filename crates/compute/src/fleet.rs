@@ -9,6 +9,7 @@ use control_plane::Client;
 use control_plane::message::{self, StorageWish};
 use node_link::{Caller, NodeLink};
 use tokio::time::{Instant, timeout};
+use volume::VolumeDescriptor;
 use volume::fleet::{ControlReport, Fleet, SegmentReport};
 use volume::heat::HeatLimits;
 use volume::placement::{StorageNode, Wish};
@@ -38,6 +39,8 @@ pub(crate) struct FleetWatch {
     pub(crate) fleet: RefCell<Fleet>,
     /// The nodes in the control process's own words.
     pub(crate) registry: RefCell<Vec<message::StorageNode>>,
+    /// The order for a backtrack that waited when the control process was last asked.
+    pub(crate) backtrack: Cell<Option<u64>>,
 }
 
 impl FleetWatch {
@@ -50,6 +53,7 @@ impl FleetWatch {
             is_control_asked: Cell::new(false),
             fleet: RefCell::default(),
             registry: RefCell::default(),
+            backtrack: Cell::new(None),
         });
         let weak = Rc::downgrade(&watch);
         tokio::task::spawn_local(async move {
@@ -156,8 +160,18 @@ impl FleetWatch {
             heat: told.heat.as_ref().map(heat_limits),
             retention_seconds: told.retention_seconds,
         });
+        self.backtrack.set(told.backtrack);
         self.registry.replace(told.nodes);
     }
+}
+
+/// Whether a node with a copy of the volume is about to run out of disk.
+pub fn is_short_of_room(nodes: &[message::StorageNode], descriptor: &VolumeDescriptor) -> bool {
+    let mut short = nodes
+        .iter()
+        .filter_map(storage_node)
+        .filter(StorageNode::is_short_of_room);
+    short.any(|node| descriptor.listed().any(|copy| copy.node == node.name))
 }
 
 async fn ask_node(watch: Weak<FleetWatch>, name: String, link: Rc<NodeLink>) {

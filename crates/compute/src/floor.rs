@@ -16,10 +16,19 @@ use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::system::now_us;
 
+/// Between two looks at the disks. A window has some 32 steps to give.
+const DISKS_PAUSE: Duration = Duration::from_secs(2);
+
 /// The floor, and the window that it keeps.
 pub(crate) struct Floor {
     retention: Retention,
     began: Instant,
+    /// When the disks were last looked at.
+    looked_at: Duration,
+    /// One of them is nearly full, and the window gives way.
+    pub(crate) gives_way: bool,
+    /// How far it has.
+    given: Lsn,
 }
 
 impl Floor {
@@ -36,6 +45,9 @@ impl Floor {
         Floor {
             retention: Retention::resume(window, marks, now_us().unsigned_abs(), branch),
             began: Instant::now(),
+            looked_at: Duration::ZERO,
+            gives_way: false,
+            given: Lsn::ZERO,
         }
     }
 
@@ -48,7 +60,25 @@ impl Floor {
         }
         let elapsed = self.began.elapsed();
         self.retention.observe(elapsed, durable);
-        self.retention.floor(elapsed, durable).min(needed)
+        self.retention.floor(elapsed, durable).max(self.given).min(needed)
+    }
+
+    /// While a disk `is_short_of_room`, the window gives way step by step.
+    pub(crate) fn watch_disks(&mut self, is_short_of_room: impl FnOnce() -> bool) {
+        if self.began.elapsed() < self.looked_at + DISKS_PAUSE {
+            return;
+        }
+        self.looked_at = self.began.elapsed();
+        let gives_way = !self.retention.window().is_zero() && is_short_of_room();
+        if gives_way && !self.gives_way {
+            tracing::warn!(
+                "retention.give_way: a storage node's disk is nearly full, and old versions go before their time"
+            );
+        }
+        self.gives_way = gives_way;
+        if gives_way {
+            self.given = self.retention.give_way();
+        }
     }
 
     /// The window that is kept.

@@ -70,6 +70,7 @@ pub(crate) async fn run<'a, D: Database>(
             never = subscription.run(&mut writer_named) => match never {},
             Err(ended) = follow(database, &subscription, &standby, status) => Err(ended),
             promoted = promoting => promoted,
+            () = subscription.left.notified() => Err(Ended::Backtracked),
             _ = stop.wait_for(|stop| *stop) => Err(Ended::Stopped),
         };
         {
@@ -97,6 +98,13 @@ pub(crate) async fn run<'a, D: Database>(
             Ended::Unusable(why) => return Err(why),
             Ended::Broken(why) | Ended::Replaced(why) => (why, false),
             Ended::Refused(why) => (why, true),
+            Ended::Backtracked => {
+                pauses = Pauses::default();
+                (
+                    "the cluster goes on from another place of its history".to_owned(),
+                    false,
+                )
+            }
         };
         if is_named {
             tracing::warn!(%why, "reader.promote: it starts anew as the writer");

@@ -8,9 +8,11 @@
 //! |---|---|
 //! | [`database`] | all that it asks of an engine |
 //! | `process`, `reign`, `epoch`, `pauses` | one reign from its epoch to its end, and when the next one begins |
-//! | `creation` | a new volume |
+//! | `keeping` | a reign without a server, for a cluster that is stopped |
+//! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
+//! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
 //! | `open`, `shipping`, `holding` | the state machines of `volume`, carried out |
-//! | `copies`, `fleet`, `metadata` | connections to the copies, to all storage nodes, to the metadata store |
+//! | `copies`, [`fleet`], `metadata` | connections to the copies, to all storage nodes, to the metadata store |
 //! | [`catalog`], [`route`] | sizes of forks, and which groups get a log record |
 //! | [`state`], [`log`] | catalog, pages and log, read without a server |
 //! | [`broker`], `read_ahead`, [`pages`], `groups` | pages for backends |
@@ -21,6 +23,7 @@
 //! | `floor` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
 
+mod backtrack;
 pub mod broker;
 pub mod catalog;
 pub mod config;
@@ -33,17 +36,21 @@ mod epoch;
 #[cfg(test)]
 mod fake_node;
 mod feed;
-mod fleet;
+pub mod fleet;
 mod floor;
 mod following;
+pub mod fork;
 mod groups;
 mod holding;
+mod keeping;
 pub mod log;
 mod metadata;
 pub mod metrics;
+pub mod moments;
 mod open;
 pub mod pages;
 mod pauses;
+pub mod pin;
 mod process;
 mod promotion;
 mod read_ahead;
@@ -155,8 +162,17 @@ async fn reigns<D: Database>(
     loop {
         let began = Instant::now();
         REIGNS.increment();
-        let (why, is_refused) = match process.reign(promoted.take(), stop.clone()).await {
+        let ended = match process.instance.is_keeper {
+            true => process.keep(stop.clone()).await,
+            false => process.reign(promoted.take(), stop.clone()).await,
+        };
+        let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),
+            Ended::Backtracked => {
+                let status = &mut *process.status.borrow_mut();
+                (status.state, status.role, status.postmaster_pid) = (InstanceState::Starting, None, None);
+                continue;
+            }
             Ended::Replaced(why) => {
                 tracing::error!(%why, "instance.replaced");
                 return Err(InstanceError::Replaced(why));

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use units::{Epoch, GroupId};
 use volume::fleet::{Identities, Pace};
 use volume::holder::Holder;
-use volume::{FlushParts, Opened, Shipper, ShipperLimits, VolumeDescriptor};
+use volume::{FlushParts, Opened, Shipper, VolumeDescriptor};
 
 use crate::catalog::Catalog;
 use crate::config::Instance;
@@ -43,6 +43,8 @@ pub(crate) struct Process<'a, D> {
     pub(crate) status: SharedStatus,
     /// How far the last reign came.
     pub(crate) stage: Cell<Stage>,
+    /// The last order for a backtrack that this process has carried out or refused: the control process's report may be older.
+    pub(crate) settled_backtrack: Cell<u64>,
 }
 
 /// An open volume in which the reign's first flush is durable.
@@ -58,7 +60,7 @@ pub(crate) struct Held {
 impl<'a, D: Database> Process<'a, D> {
     /// Begins to watch the storage nodes.
     pub(crate) fn new(instance: &'a Instance, database: &'a D, status: SharedStatus) -> Process<'a, D> {
-        let control = Client::new(&instance.control_socket);
+        let control = instance.control.clone();
         Process {
             watch: FleetWatch::start(&control, &instance.caller),
             instance,
@@ -66,11 +68,12 @@ impl<'a, D: Database> Process<'a, D> {
             control,
             status,
             stage: Cell::new(Stage::Opening),
+            settled_backtrack: Cell::new(0),
         }
     }
 
     /// Takes an epoch and opens the volume, which it makes first if there is none.
-    async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
+    pub(crate) async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
         let Process {
             instance,
             control,
@@ -81,6 +84,11 @@ impl<'a, D: Database> Process<'a, D> {
         let began = Instant::now();
         let mut taken = epoch::take(instance, control, status).await?;
         if taken.descriptor.is_none() {
+            if !instance.makes_volume {
+                return Err(Ended::Unusable(
+                    "the cluster has no volume: its making broke off".to_owned(),
+                ));
+            }
             creation::create(instance, self.database, control, status, &taken).await?;
             taken = epoch::take(instance, control, status).await?;
         }
@@ -137,13 +145,7 @@ impl<'a, D: Database> Process<'a, D> {
         let (restored, flush) = restore(end).await?;
 
         let floor = Floor::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
-        let shipper_limits = ShipperLimits {
-            window_bytes_max: limits.window_bytes_max,
-            small_flushes_max: limits.small_flushes_max,
-            full_lag_max: Duration::from_millis(limits.full_lag_ms_max),
-            retained_bytes_max: limits.retained_bytes_max,
-        };
-        let mut shipping = Shipping::new(Shipper::of(opened, shipper_limits), copies)?;
+        let mut shipping = Shipping::new(Shipper::of(opened, limits.of_shipper()), copies)?;
         let end = flush.end;
         shipping.submit(flush)?;
         if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {

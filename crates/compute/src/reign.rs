@@ -15,6 +15,7 @@ use crate::database::{Database, Received, Server, VolumeEnd};
 use crate::ended::Ended;
 use crate::epoch;
 use crate::feed::Feed;
+use crate::fleet::is_short_of_room;
 use crate::floor::Floor;
 use crate::holding::Holding;
 use crate::pages::PageSource;
@@ -76,6 +77,7 @@ impl<D: Database> Process<'_, D> {
     /// Everything up to the moment at which the server is started.
     async fn begin(&self) -> Result<(Held, D::Server), Ended> {
         epoch::claim(self.instance, &self.control, &self.status).await?;
+        self.settle_backtrack().await?;
         self.database.check_settings()?;
         let restore = async |end: VolumeEnd<'_>| {
             self.status.borrow_mut().activity = "making the data directory".to_owned();
@@ -187,13 +189,16 @@ impl<D: Database> Reign<'_, D> {
     }
 
     fn tick(&mut self) -> Result<(), Ended> {
+        self.process.yield_to_backtrack()?;
         let durable = self.source.durable();
         let needed = self
             .source
             .lowest_read_point()
             .min(self.server.log_needed_from(durable))
             .min(self.feed.held());
-        let floor = self.floor.tick(self.holding.holder.descriptor(), durable, needed);
+        let (descriptor, nodes) = (self.holding.holder.descriptor(), &self.process.watch.registry);
+        self.floor.watch_disks(|| is_short_of_room(&nodes.borrow(), descriptor));
+        let floor = self.floor.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
         self.holding
@@ -228,6 +233,7 @@ impl<D: Database> Reign<'_, D> {
         status.groups = catalog.stripes.groups_count() as u64;
         status.free_bytes = catalog.stripes.free_blocks() * page_bytes;
         status.retention_seconds = self.floor.window_seconds();
+        status.retention_gives_way = self.floor.gives_way;
         status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
         status.pages_read = self.source.pages_read.get();
         self.feed.note_own(InstanceStanding {

@@ -97,6 +97,9 @@ pub struct InstanceStatus {
     /// For how long old versions of pages are kept.
     #[serde(default)]
     pub retention_seconds: u64,
+    /// Less is kept, since a storage node's disk is nearly full.
+    #[serde(default)]
+    pub retention_gives_way: bool,
     /// Below this LSN neither versions nor log are kept.
     #[serde(default)]
     pub floor_lsn: Option<String>,

@@ -12,7 +12,6 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use control_plane::Client;
 use node_link::NodeLink;
 use timeline::Path;
 use tokio::io::AsyncWriteExt;
@@ -77,6 +76,8 @@ pub(crate) struct Subscription<'a> {
     pub(crate) silence: RefCell<Option<String>>,
     /// Tells that this instance is to be the writer.
     pub(crate) named: Notify,
+    /// Tells that a backtrack has given the cluster another volume.
+    pub(crate) left: Notify,
     /// Tells that the server is to read its settings anew.
     pub(crate) reloading: Notify,
     /// Until when replay is to stand still, and for how many percent of each second.
@@ -108,6 +109,7 @@ impl Subscription<'_> {
             durable: Cell::new(Position::ZERO),
             silence: RefCell::default(),
             named: Notify::new(),
+            left: Notify::new(),
             reloading: Notify::new(),
             stall: Cell::new(None),
             heard_at: Cell::new(Instant::now()),
@@ -126,7 +128,7 @@ impl Subscription<'_> {
     }
 
     async fn follow_writers(&self) -> Infallible {
-        let (control, mut writer) = (Client::new(&self.instance.control_socket), None);
+        let (control, mut writer) = (&self.instance.control, None);
         loop {
             match control.writer().await {
                 Ok(named) => writer = named,
@@ -142,9 +144,24 @@ impl Subscription<'_> {
                 if self.silence.replace(Some(why.clone())).as_ref() != Some(&why) {
                     tracing::info!(%why, "feed.end");
                 }
+                // The writer lives, and the two disagree.
+                if error.kind() == io::ErrorKind::Other && self.has_left_volume().await {
+                    self.left.notify_one();
+                }
             }
             sleep((self.heard_at.get().elapsed() / 32).clamp(CALL_PAUSE_MIN, HEARTBEAT)).await;
         }
+    }
+
+    /// Whether the cluster has another volume by now than the one that this reader knows.
+    async fn has_left_volume(&self) -> bool {
+        let known = self.view.borrow().as_ref().map(|view| view.descriptor.volume);
+        let stored = self.instance.control.read().await;
+        let stored = stored.inspect_err(|error| tracing::debug!(%error, "feed.compare")).ok();
+        let present = stored.and_then(|stored| VolumeDescriptor::parse(&stored.descriptor?).ok());
+        known
+            .zip(present)
+            .is_some_and(|(known, present)| known != present.volume)
     }
 
     async fn listen_to(&self, writer: &str) -> io::Result<()> {

@@ -6,7 +6,10 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use crate::message::{ControlAnswer, ControlRequest, Heartbeat, Instance, Roster, StorageWish, StoredVolume};
+use crate::message::{
+    Backtrack, ControlAnswer, ControlRequest, Discarded, Heartbeat, Histories, Instance, Leaving, Roster, StorageWish,
+    StoredVolume,
+};
 
 /// How long one answer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -34,6 +37,12 @@ pub enum ControlError {
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
+    /// The key of the further cluster that it asks for.
+    cluster: Option<String>,
+}
+
+fn other_answer(answer: &ControlAnswer) -> ControlError {
+    ControlError::Failed(format!("an answer to another question: {answer:?}"))
 }
 
 impl Client {
@@ -41,7 +50,13 @@ impl Client {
     pub fn new(socket: &Path) -> Client {
         Client {
             socket: socket.to_owned(),
+            cluster: None,
         }
+    }
+
+    /// The same for the further cluster of this key; for the first cluster without one.
+    pub fn of_cluster(self, cluster: Option<String>) -> Client {
+        Client { cluster, ..self }
     }
 
     async fn ask(&self, request: &ControlRequest) -> Result<ControlAnswer, ControlError> {
@@ -62,7 +77,13 @@ impl Client {
 
     async fn ask_once(&self, request: &ControlRequest) -> std::io::Result<ControlAnswer> {
         let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
-        let mut line = serde_json::to_vec(request)?;
+        let mut line = match self.cluster.clone() {
+            Some(cluster) => {
+                let request = Box::new(request.clone());
+                serde_json::to_vec(&ControlRequest::Of { cluster, request })?
+            }
+            None => serde_json::to_vec(request)?,
+        };
         line.push(b'\n');
         stream.write_all(&line).await?;
         let mut answer = String::new();
@@ -75,9 +96,7 @@ impl Client {
     async fn volume(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {
         match self.ask(request).await? {
             ControlAnswer::Volume(volume) => Ok(volume),
-            other => Err(ControlError::Failed(format!(
-                "an answer to another question: {other:?}"
-            ))),
+            other => Err(other_answer(&other)),
         }
     }
 
@@ -122,9 +141,7 @@ impl Client {
     pub async fn writer(&self) -> Result<Option<Instance>, ControlError> {
         match self.ask(&ControlRequest::Writer).await? {
             ControlAnswer::Writer(writer) => Ok(writer),
-            other => Err(ControlError::Failed(format!(
-                "an answer to another question: {other:?}"
-            ))),
+            other => Err(other_answer(&other)),
         }
     }
 
@@ -142,9 +159,7 @@ impl Client {
     pub async fn storage(&self) -> Result<Roster, ControlError> {
         match self.ask(&ControlRequest::Storage).await? {
             ControlAnswer::Storage(fleet) => Ok(fleet),
-            other => Err(ControlError::Failed(format!(
-                "an answer to another question: {other:?}"
-            ))),
+            other => Err(other_answer(&other)),
         }
     }
 
@@ -161,5 +176,77 @@ impl Client {
     /// Forgets a storage node that is no more.
     pub async fn forget_storage(&self, name: String) -> Result<(), ControlError> {
         self.ask(&ControlRequest::ForgetStorage { name }).await.map(|_| ())
+    }
+
+    /// The cluster exists from now on.
+    pub async fn add_cluster(&self) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::AddCluster).await.map(drop)
+    }
+
+    /// The cluster is no more. Repeating it is harmless.
+    pub async fn remove_cluster(&self) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::RemoveCluster).await.map(drop)
+    }
+
+    /// Every epoch that is taken from now on lies above `through`.
+    pub async fn skip_epochs(&self, through: u64) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::SkipEpochs { through }).await.map(drop)
+    }
+
+    /// Keeps the plan of a fork; [`ControlError::Refused`] if a later epoch was taken, as for the next two.
+    pub async fn plan_fork(&self, epoch: u64, plan: String) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::PlanFork { epoch, plan }).await.map(drop)
+    }
+
+    /// Makes the planned fork the cluster's volume. An unreachable process may have done it.
+    pub async fn adopt_fork(
+        &self,
+        epoch: u64,
+        descriptor: String,
+        leaving: Option<Leaving>,
+    ) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::AdoptFork {
+            epoch,
+            descriptor,
+            leaving,
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Discards the planned fork, and refuses the order for a backtrack.
+    pub async fn abandon_fork(&self, epoch: u64, why: String) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::AbandonFork { epoch, why }).await.map(drop)
+    }
+
+    /// Orders a backtrack; [`ControlError::Refused`] while another one waits.
+    pub async fn order_backtrack(&self, order: Backtrack) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::OrderBacktrack(order)).await.map(drop)
+    }
+
+    /// The cluster's volumes.
+    pub async fn histories(&self) -> Result<Histories, ControlError> {
+        match self.ask(&ControlRequest::Histories).await? {
+            ControlAnswer::Histories(histories) => Ok(*histories),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// Discards a volume that the cluster has left; [`ControlError::Refused`] while a backtrack waits.
+    pub async fn discard_left(&self, number: u64) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::DiscardLeft { number }).await.map(drop)
+    }
+
+    /// The discarded volumes of all clusters.
+    pub async fn discarded(&self) -> Result<Vec<Discarded>, ControlError> {
+        match self.ask(&ControlRequest::Discarded).await? {
+            ControlAnswer::Discarded(discarded) => Ok(discarded),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    /// Forgets a discarded volume of which nothing is left.
+    pub async fn forget_discarded(&self, number: u64) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::ForgetDiscarded { number }).await.map(drop)
     }
 }

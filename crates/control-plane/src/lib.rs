@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`config`] | its configuration |
 //! | `store` | the one file, `metadata.redb` |
+//! | `cluster` | one cluster's entries in it |
 //! | `registry` | the storage nodes: who there is, who is silent, what is wanted of them |
 //! | [`message`] | what is asked and answered, one line of JSON each |
 //! | `server` | the socket |
@@ -14,6 +15,7 @@
 //! | [`client`] | for everybody else |
 
 pub mod client;
+mod cluster;
 pub mod config;
 pub mod message;
 pub mod metrics;
@@ -23,6 +25,7 @@ mod server;
 mod store;
 
 pub use client::{Client, ControlError};
+pub use cluster::LEFT_VOLUMES_MAX;
 pub use config::ControlConfig;
 pub use server::{CONNECTIONS_MAX, SILENCE_MAX, run};
 pub use store::{FORMAT_VERSION, StoreError};

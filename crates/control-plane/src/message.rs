@@ -65,6 +65,116 @@ pub enum ControlRequest {
         /// Its name.
         name: String,
     },
+    /// A request of a further cluster. All others are the first cluster's.
+    Of {
+        /// The cluster's key: letters and digits, never used again.
+        cluster: String,
+        /// What it asks.
+        request: Box<ControlRequest>,
+    },
+    /// The cluster exists from now on, without a volume.
+    AddCluster,
+    /// The cluster is no more, and its volumes are discarded.
+    RemoveCluster,
+    /// Give no epoch up to this one any more: a volume that is restored has them in its history.
+    SkipEpochs {
+        /// The last of them.
+        through: u64,
+    },
+    /// Keep the plan of a fork, before any of its segments is made. Only the holder of the taken epoch may.
+    PlanFork {
+        /// The fork's first epoch.
+        epoch: u64,
+        /// Its descriptor as it is to be.
+        plan: String,
+    },
+    /// The planned fork is the cluster's volume from now on. That fulfils an order for a backtrack.
+    AdoptFork {
+        /// The fork's first epoch, which is the taken one.
+        epoch: u64,
+        /// Its descriptor.
+        descriptor: String,
+        /// Of the volume before it, if there is one.
+        leaving: Option<Leaving>,
+    },
+    /// Discard the planned fork, if there is one. That refuses an order for a backtrack.
+    AbandonFork {
+        /// The taken epoch.
+        epoch: u64,
+        /// For the operator.
+        why: String,
+    },
+    /// Keep this order until the holder of an epoch has carried it out or refused it.
+    OrderBacktrack(Backtrack),
+    /// Which volumes has the cluster?
+    Histories,
+    /// Discard a volume that the cluster has left.
+    DiscardLeft {
+        /// [`LeftVolume::number`].
+        number: u64,
+    },
+    /// Which volumes are discarded?
+    Discarded,
+    /// No storage node has anything of a discarded volume any more.
+    ForgetDiscarded {
+        /// [`Discarded::number`].
+        number: u64,
+    },
+}
+
+/// An order to go on from another place of the cluster's histories.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Backtrack {
+    /// The store gives each order one of its own.
+    pub number: u64,
+    /// The identity of the cluster's volume, or of one that it has left.
+    pub volume: String,
+    /// The reign that wrote the last flush which is to stay,
+    pub epoch: u64,
+    /// and its end.
+    pub lsn: u64,
+}
+
+/// When and where a backtrack left a volume.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Leaving {
+    /// The writer's wall clock, in microseconds since 1970.
+    pub at_us: u64,
+    /// The recovered end of its log.
+    pub end: u64,
+    /// Where the next volume went on.
+    pub to: u64,
+}
+
+/// A volume that was the cluster's until a backtrack. Nobody writes to it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LeftVolume {
+    /// Later ones have higher numbers.
+    pub number: u64,
+    /// Its last descriptor.
+    pub descriptor: String,
+    /// When and where.
+    pub leaving: Leaving,
+}
+
+/// All volumes of a cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Histories {
+    /// The one that it has now.
+    pub present: StoredVolume,
+    /// Those that it has left, oldest first.
+    pub left: Vec<LeftVolume>,
+    /// Why the last order for a backtrack was not carried out.
+    pub refusal: Option<String>,
+}
+
+/// A volume whose segments are to be removed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Discarded {
+    /// Its own.
+    pub number: u64,
+    /// Its last descriptor, or its plan.
+    pub descriptor: String,
 }
 
 /// What a storage node says of itself.
@@ -129,7 +239,7 @@ pub struct StorageNode {
     pub sync_us: Option<u64>,
 }
 
-/// All storage nodes.
+/// All storage nodes, and what operators want of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Roster {
     /// The nodes, by name.
@@ -142,6 +252,9 @@ pub struct Roster {
     /// For how long old versions are to be kept; `None`: nobody has asked for anything else than what the descriptor says.
     #[serde(default)]
     pub retention_seconds: Option<u64>,
+    /// The number of the order for a backtrack, if one waits.
+    #[serde(default)]
+    pub backtrack: Option<u64>,
 }
 
 /// When copies move away from full and slow disks by themselves: one at a time, and only where another disk is clearly better.
@@ -183,6 +296,9 @@ pub struct StoredVolume {
     /// What the volume is to be, while it is being made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<String>,
+    /// The order for a backtrack, if one waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backtrack: Option<Backtrack>,
 }
 
 /// An instance, and where its clients go.
@@ -206,6 +322,10 @@ pub enum ControlAnswer {
     Writer(Option<Instance>),
     /// The storage nodes.
     Storage(Roster),
+    /// The cluster's volumes.
+    Histories(Box<Histories>),
+    /// The discarded volumes of all clusters.
+    Discarded(Vec<Discarded>),
     /// Done.
     Done,
     /// It could not be done.

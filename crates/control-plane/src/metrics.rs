@@ -8,9 +8,9 @@ telemetry::metrics! {
     /// The metadata store.
     pub CONTROL;
     /// Requests that were understood, by what they ask.
-    pub(crate) REQUESTS: CounterBy<12> = CounterBy::new("control_requests_total", &["request"], [
+    pub(crate) REQUESTS: CounterBy<15> = CounterBy::new("control_requests_total", &["request"], [
         "read", "plan", "create", "take_epoch", "compare_and_swap", "set_writer", "writer", "heartbeat", "storage",
-        "wish", "forget_storage", "set_retention"
+        "wish", "forget_storage", "set_retention", "cluster", "fork", "histories"
     ]);
     /// Changes that were not made, since the descriptor was changed meanwhile or another epoch is taken: plans, creations and
     /// compare-and-swaps that came too late.
@@ -47,6 +47,18 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::Wish { .. } => 9,
         ControlRequest::ForgetStorage { .. } => 10,
         ControlRequest::SetRetention { .. } => 11,
+        ControlRequest::AddCluster | ControlRequest::RemoveCluster => 12,
+        ControlRequest::SkipEpochs { .. }
+        | ControlRequest::PlanFork { .. }
+        | ControlRequest::AdoptFork { .. }
+        | ControlRequest::AbandonFork { .. }
+        | ControlRequest::OrderBacktrack(_) => 13,
+        ControlRequest::Histories
+        | ControlRequest::DiscardLeft { .. }
+        | ControlRequest::Discarded
+        | ControlRequest::ForgetDiscarded { .. } => 14,
+        // What it holds is counted.
+        ControlRequest::Of { .. } => return,
     };
     REQUESTS.add(at, 1);
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Cluster;
 use crate::config::ControlConfig;
 use crate::message::{Heartbeat, Roster, StorageNode, StorageWish};
-use crate::store::{Store, StoreError};
+use crate::store::{Store, StoreError, json, parsed};
 
 /// A node that was heard of so lately is there. Heartbeats come every second.
 const ALIVE_LIMIT: Duration = Duration::from_secs(4);
@@ -49,7 +50,6 @@ struct Load {
 pub(crate) struct Registry {
     nodes: BTreeMap<String, Node>,
     config: ControlConfig,
-    retention_seconds: Option<u64>,
 }
 
 impl Registry {
@@ -57,17 +57,10 @@ impl Registry {
     pub(crate) fn load(store: &Store, config: ControlConfig) -> Result<Registry, StoreError> {
         let mut nodes = BTreeMap::new();
         for (name, text) in store.storage()? {
-            let kept = serde_json::from_str(&text).map_err(|error| StoreError::StorageNode {
-                name: name.clone(),
-                error: error.to_string(),
-            })?;
+            let kept = parsed(&name, &text)?;
             nodes.insert(name, Node::new(kept));
         }
-        Ok(Registry {
-            nodes,
-            config,
-            retention_seconds: store.retention_seconds()?,
-        })
+        Ok(Registry { nodes, config })
     }
 
     /// Time passes.
@@ -129,11 +122,18 @@ impl Registry {
         Ok(())
     }
 
-    /// For how long old versions are to be kept.
-    pub(crate) fn set_retention(&mut self, store: &Store, seconds: u64) -> Result<(), StoreError> {
-        store.set_retention_seconds(seconds)?;
-        self.retention_seconds = Some(seconds);
-        Ok(())
+    /// How all of them are, and what is wanted of one cluster. A node that is drained is so for all clusters.
+    pub(crate) fn roster_of(&self, cluster: &Cluster<'_>) -> Result<Roster, StoreError> {
+        let mut roster = self.fleet();
+        let is_own = |node: &&mut StorageNode| !cluster.is_first() && node.wish != StorageWish::Drain;
+        for node in roster.nodes.iter_mut().filter(is_own) {
+            node.wish = cluster.wish(&node.name)?;
+        }
+        Ok(Roster {
+            retention_seconds: cluster.retention_seconds()?,
+            backtrack: cluster.backtrack()?.map(|order| order.number),
+            ..roster
+        })
     }
 
     /// How all of them are.
@@ -157,7 +157,8 @@ impl Registry {
             nodes: self.nodes.iter().map(one).collect(),
             replace_after_ms: replace_after.map(millis),
             heat: self.config.heat.clone(),
-            retention_seconds: self.retention_seconds,
+            retention_seconds: None,
+            backtrack: None,
         }
     }
 }
@@ -174,6 +175,5 @@ impl Node {
 }
 
 fn keep(store: &Store, name: &str, kept: &Kept) -> Result<(), StoreError> {
-    let text = serde_json::to_string(kept).expect("a node's entry has only strings");
-    store.keep_storage(name, &text)
+    store.keep_storage(name, &json(kept))
 }

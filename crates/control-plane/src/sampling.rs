@@ -20,7 +20,7 @@ pub(crate) fn look_up(store: &Store, registry: &Registry, scrape: &mut Scrape) {
     for (state, count) in by_state {
         scrape.set(&metrics::STORAGE_NODES, &[state], count);
     }
-    match store.read() {
+    match store.first_cluster().read() {
         Ok(volume) => {
             let record_bytes = volume.descriptor.map_or(0, |descriptor| descriptor.len());
             scrape.set(&metrics::RECORD_BYTES, &[], record_bytes as u64);

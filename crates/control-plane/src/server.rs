@@ -12,8 +12,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::cluster::Cluster;
 use crate::config::ControlConfig;
-use crate::message::{ControlAnswer, ControlRequest};
+use crate::message::{ControlAnswer, ControlRequest, StorageWish};
 use crate::metrics::{self, CONFLICTS, CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
 use crate::sampling;
@@ -82,12 +83,12 @@ pub(crate) async fn serve(
     limits: Limits,
 ) -> Result<(), ServeError> {
     let store = Store::open(file)?;
-    if let Some(writer) = store.writer()?
+    if let Some(writer) = store.first_cluster().writer()?
         && let Some(address) = config.instances.get(&writer.name)
         && *address != writer.address
     {
         tracing::info!(name = %writer.name, %address, "writer.set: it listens elsewhere now");
-        store.set_writer(&writer.name, address)?;
+        store.first_cluster().set_writer(&writer.name, address)?;
     }
     let registry = RefCell::new(Registry::load(&store, config)?);
     let state = Rc::new(State { store, registry });
@@ -156,7 +157,7 @@ async fn converse(stream: UnixStream, state: &State, silence_max: Duration) -> s
             return Ok(());
         }
         let answer = match serde_json::from_str::<ControlRequest>(&line) {
-            Ok(request) => answer(state, request).unwrap_or_else(|error| {
+            Ok(request) => answer(state, &state.store.first_cluster(), request).unwrap_or_else(|error| {
                 FAILURES.increment();
                 tracing::error!(%error, "control.store");
                 ControlAnswer::Failed(error.to_string())
@@ -172,10 +173,10 @@ async fn converse(stream: UnixStream, state: &State, silence_max: Duration) -> s
     }
 }
 
-fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, StoreError> {
+fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Result<ControlAnswer, StoreError> {
     let store = &state.store;
     let outcome = |done: bool| -> Result<ControlAnswer, StoreError> {
-        let volume = store.read()?;
+        let volume = cluster.read()?;
         Ok(if done {
             ControlAnswer::Volume(volume)
         } else {
@@ -186,10 +187,10 @@ fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, Store
     metrics::count(&request);
     match request {
         ControlRequest::Read => outcome(true),
-        ControlRequest::Plan { plan } => outcome(store.plan(&plan)?),
-        ControlRequest::Create { epoch, descriptor } => outcome(store.create(epoch, &descriptor)?),
+        ControlRequest::Plan { plan } => outcome(cluster.plan(&plan)?),
+        ControlRequest::Create { epoch, descriptor } => outcome(cluster.create(epoch, &descriptor)?),
         ControlRequest::TakeEpoch => {
-            store.take_epoch()?;
+            cluster.take_epoch()?;
             let answer = outcome(true)?;
             if let ControlAnswer::Volume(volume) = &answer {
                 tracing::info!(epoch = volume.epoch, "epoch.take");
@@ -200,22 +201,25 @@ fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, Store
             epoch,
             revision,
             descriptor,
-        } => outcome(store.compare_and_swap(epoch, revision, &descriptor)?),
+        } => outcome(cluster.compare_and_swap(epoch, revision, &descriptor)?),
         ControlRequest::SetWriter { name, address } => {
-            store.set_writer(&name, &address)?;
+            cluster.set_writer(&name, &address)?;
             tracing::info!(%name, %address, "writer.set");
             Ok(ControlAnswer::Done)
         }
-        ControlRequest::Writer => Ok(ControlAnswer::Writer(store.writer()?)),
+        ControlRequest::Writer => Ok(ControlAnswer::Writer(cluster.writer()?)),
         ControlRequest::Heartbeat(heartbeat) => {
             let is_taken = state.registry.borrow_mut().heard(store, heartbeat)?;
             Ok(done_or(is_taken, || "there are too many storage nodes".to_owned()))
         }
-        ControlRequest::Storage => Ok(ControlAnswer::Storage(state.registry.borrow().fleet())),
+        ControlRequest::Storage => Ok(ControlAnswer::Storage(state.registry.borrow().roster_of(cluster)?)),
         ControlRequest::SetRetention { seconds } => {
-            state.registry.borrow_mut().set_retention(store, seconds)?;
+            cluster.set_retention_seconds(seconds)?;
             tracing::info!(seconds, "retention.set");
             Ok(ControlAnswer::Done)
+        }
+        ControlRequest::Wish { name, wish } if !cluster.is_first() && wish != StorageWish::Drain => {
+            cluster.set_wish(&name, &wish).map(|()| ControlAnswer::Done)
         }
         ControlRequest::Wish { name, wish } => {
             tracing::info!(%name, ?wish, "storage.wish");
@@ -227,7 +231,34 @@ fn answer(state: &State, request: ControlRequest) -> Result<ControlAnswer, Store
             tracing::info!(%name, "storage.forget");
             Ok(ControlAnswer::Done)
         }
+        ControlRequest::Of { cluster, request } => answer_further(state, &cluster, *request),
+        ControlRequest::AddCluster => cluster.add().map(|()| ControlAnswer::Done),
+        ControlRequest::RemoveCluster => Ok(done_or(cluster.remove()?, || "the first cluster stays".to_owned())),
+        ControlRequest::SkipEpochs { through } => store.skip_epochs(through).map(|()| ControlAnswer::Done),
+        ControlRequest::PlanFork { epoch, plan } => outcome(cluster.plan_fork(epoch, &plan)?),
+        ControlRequest::AdoptFork {
+            epoch,
+            descriptor,
+            leaving,
+        } => outcome(cluster.adopt_fork(epoch, &descriptor, leaving)?),
+        ControlRequest::AbandonFork { epoch, why } => outcome(cluster.abandon_fork(epoch, &why)?),
+        ControlRequest::OrderBacktrack(order) => outcome(cluster.order_backtrack(order)?),
+        ControlRequest::Histories => Ok(ControlAnswer::Histories(cluster.histories()?.into())),
+        ControlRequest::DiscardLeft { number } => outcome(cluster.discard_left(number)?),
+        ControlRequest::Discarded => Ok(ControlAnswer::Discarded(store.discarded()?)),
+        ControlRequest::ForgetDiscarded { number } => store.forget_discarded(number).map(|()| ControlAnswer::Done),
     }
+}
+
+/// A cluster that was removed gets no entries again, whoever still asks for it.
+fn answer_further(state: &State, key: &str, request: ControlRequest) -> Result<ControlAnswer, StoreError> {
+    let cluster = state.store.cluster(key);
+    let is_plain = !key.is_empty() && key.bytes().all(|letter| letter.is_ascii_alphanumeric());
+    let needs_none = matches!(request, ControlRequest::AddCluster | ControlRequest::RemoveCluster);
+    if is_plain && (needs_none || cluster.exists()?) {
+        return answer(state, &cluster, request);
+    }
+    Ok(ControlAnswer::Failed(format!("there is no cluster {key:?}")))
 }
 
 fn done_or(is_done: bool, why: impl FnOnce() -> String) -> ControlAnswer {

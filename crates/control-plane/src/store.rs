@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use crate::message::{Instance, StoredVolume};
 use crate::metrics::SYNC_SECONDS;
 
 /// Version of what is in the file.
@@ -16,13 +17,6 @@ const TEXTS: TableDefinition<'_, &str, &str> = TableDefinition::new("texts");
 /// The storage nodes: name and entry.
 const STORAGE: TableDefinition<'_, &str, &str> = TableDefinition::new("storage");
 const VERSION: &str = "format_version";
-const REVISION: &str = "revision";
-const EPOCH: &str = "epoch";
-const DESCRIPTOR: &str = "record";
-const PLAN: &str = "plan";
-const WRITER_NAME: &str = "writer_name";
-const WRITER_ADDRESS: &str = "writer_address";
-const RETENTION_SECONDS: &str = "retention_seconds";
 
 /// Why the store cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -43,10 +37,10 @@ pub enum StoreError {
         "the metadata store has format version {0}, this build reads version {FORMAT_VERSION}; pg_dump with the other build moves the data"
     )]
     Version(u64),
-    /// What it keeps of a storage node is not what this program writes.
+    /// What it keeps of a storage node, or of a cluster, is not what this program writes.
     #[error("metadata store: its entry of {name} cannot be understood: {error}")]
-    StorageNode {
-        /// The node.
+    Entry {
+        /// Of what.
         name: String,
         /// Why.
         error: String,
@@ -74,7 +68,7 @@ fn make(file: &Path) -> Result<(), StoreError> {
     let store = Store {
         database: Database::create(&new).map_err(database)?,
     };
-    store.change(|numbers, _| numbers.insert(VERSION, FORMAT_VERSION).map(|_| ()).map_err(database))?;
+    store.change(|change| change.set_number(VERSION, FORMAT_VERSION))?;
     drop(store);
     File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
     std::fs::rename(&new, file).map_err(io(file))
@@ -89,6 +83,69 @@ fn sync_name(file: &Path) -> Result<(), StoreError> {
             .map_err(io(folder))?;
     }
     Ok(())
+}
+
+/// The value of an entry in JSON.
+pub(crate) fn parsed<T: DeserializeOwned>(name: &str, text: &str) -> Result<T, StoreError> {
+    serde_json::from_str(text).map_err(|error| StoreError::Entry {
+        name: name.to_owned(),
+        error: error.to_string(),
+    })
+}
+
+/// The inverse.
+pub(crate) fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("an entry has only strings, numbers and lists")
+}
+
+/// A change that is being made.
+pub(crate) struct Change<'a> {
+    numbers: redb::Table<'a, &'static str, u64>,
+    texts: redb::Table<'a, &'static str, &'static str>,
+}
+
+impl Change<'_> {
+    /// Zero if there is none.
+    pub(crate) fn number(&self, name: &str) -> Result<u64, StoreError> {
+        Ok(self
+            .numbers
+            .get(name)
+            .map_err(database)?
+            .map_or(0, |value| value.value()))
+    }
+
+    pub(crate) fn set_number(&mut self, name: &str, value: u64) -> Result<(), StoreError> {
+        self.numbers.insert(name, value).map(drop).map_err(database)
+    }
+
+    /// Adds one to a number, and answers with the sum.
+    pub(crate) fn count(&mut self, name: &str) -> Result<u64, StoreError> {
+        let next = self.number(name)? + 1;
+        self.set_number(name, next).map(|()| next)
+    }
+
+    pub(crate) fn has_text(&self, name: &str) -> Result<bool, StoreError> {
+        Ok(self.texts.get(name).map_err(database)?.is_some())
+    }
+
+    /// Answers with the text that was there.
+    pub(crate) fn replace_text(&mut self, name: &str, text: &str) -> Result<Option<String>, StoreError> {
+        let before = self.texts.insert(name, text).map_err(database)?;
+        Ok(before.map(|text| text.value().to_owned()))
+    }
+
+    pub(crate) fn take_text(&mut self, name: &str) -> Result<Option<String>, StoreError> {
+        let before = self.texts.remove(name).map_err(database)?;
+        Ok(before.map(|text| text.value().to_owned()))
+    }
+
+    /// Removes every number and text whose name begins so.
+    pub(crate) fn remove_under(&mut self, prefix: &str) -> Result<(), StoreError> {
+        self.numbers
+            .retain(|name, _| !name.starts_with(prefix))
+            .map_err(database)?;
+        self.texts.retain(|name, _| !name.starts_with(prefix)).map_err(database)
+    }
 }
 
 /// The store. Every change is synced before it returns.
@@ -115,27 +172,24 @@ impl Store {
         }
     }
 
-    fn change<T>(
+    /// Makes all of a change, or none of it.
+    pub(crate) fn change<T>(
         &self,
-        change: impl FnOnce(
-            &mut redb::Table<'_, &'static str, u64>,
-            &mut redb::Table<'_, &'static str, &'static str>,
-        ) -> Result<T, StoreError>,
+        change: impl FnOnce(&mut Change<'_>) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let mut transaction = self.database.begin_write().map_err(database)?;
         transaction.set_durability(Durability::Immediate).map_err(database)?;
-        let outcome = {
-            let mut numbers = transaction.open_table(NUMBERS).map_err(database)?;
-            let mut texts = transaction.open_table(TEXTS).map_err(database)?;
-            change(&mut numbers, &mut texts)?
-        };
+        let outcome = change(&mut Change {
+            numbers: transaction.open_table(NUMBERS).map_err(database)?,
+            texts: transaction.open_table(TEXTS).map_err(database)?,
+        })?;
         let began = Instant::now();
         transaction.commit().map_err(database)?;
         SYNC_SECONDS.observe_duration(began.elapsed());
         Ok(outcome)
     }
 
-    fn number(&self, name: &str) -> Result<Option<u64>, StoreError> {
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, StoreError> {
         let transaction = self.database.begin_read().map_err(database)?;
         match transaction.open_table(NUMBERS) {
             Ok(table) => Ok(table.get(name).map_err(database)?.map(|value| value.value())),
@@ -144,7 +198,7 @@ impl Store {
         }
     }
 
-    fn text(&self, name: &str) -> Result<Option<String>, StoreError> {
+    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, StoreError> {
         let transaction = self.database.begin_read().map_err(database)?;
         match transaction.open_table(TEXTS) {
             Ok(table) => Ok(table.get(name).map_err(database)?.map(|value| value.value().to_owned())),
@@ -153,91 +207,23 @@ impl Store {
         }
     }
 
-    pub(crate) fn read(&self) -> Result<StoredVolume, StoreError> {
-        Ok(StoredVolume {
-            revision: self.number(REVISION)?.unwrap_or(0),
-            epoch: self.number(EPOCH)?.unwrap_or(0),
-            descriptor: self.text(DESCRIPTOR)?,
-            plan: self.text(PLAN)?,
-        })
-    }
-
-    /// `false`: there is a volume already. A plan that is there stays.
-    pub(crate) fn plan(&self, plan: &str) -> Result<bool, StoreError> {
-        self.change(|_, texts| {
-            if texts.get(DESCRIPTOR).map_err(database)?.is_some() {
-                return Ok(false);
+    /// The texts whose names begin so, each with the rest of its name.
+    pub(crate) fn texts_under(&self, prefix: &str) -> Result<Vec<(String, String)>, StoreError> {
+        let transaction = self.database.begin_read().map_err(database)?;
+        let mut found = Vec::new();
+        for entry in transaction
+            .open_table(TEXTS)
+            .map_err(database)?
+            .range(prefix..)
+            .map_err(database)?
+        {
+            let (name, text) = entry.map_err(database)?;
+            match name.value().strip_prefix(prefix) {
+                Some(rest) => found.push((rest.to_owned(), text.value().to_owned())),
+                None => break,
             }
-            if texts.get(PLAN).map_err(database)?.is_none() {
-                texts.insert(PLAN, plan).map_err(database)?;
-            }
-            Ok(true)
-        })
-    }
-
-    /// `false`: there is a volume already, or another epoch is taken.
-    pub(crate) fn create(&self, epoch: u64, descriptor: &str) -> Result<bool, StoreError> {
-        self.change(|numbers, texts| {
-            let taken = numbers.get(EPOCH).map_err(database)?.map_or(0, |value| value.value());
-            if texts.get(DESCRIPTOR).map_err(database)?.is_some() || taken != epoch {
-                return Ok(false);
-            }
-            texts.insert(DESCRIPTOR, descriptor).map_err(database)?;
-            texts.remove(PLAN).map_err(database)?;
-            let revision = numbers
-                .get(REVISION)
-                .map_err(database)?
-                .map_or(0, |value| value.value());
-            numbers.insert(REVISION, revision + 1).map_err(database)?;
-            Ok(true)
-        })
-    }
-
-    pub(crate) fn take_epoch(&self) -> Result<(), StoreError> {
-        self.change(|numbers, _| {
-            for name in [EPOCH, REVISION] {
-                let next = numbers.get(name).map_err(database)?.map_or(0, |value| value.value()) + 1;
-                numbers.insert(name, next).map_err(database)?;
-            }
-            Ok(())
-        })
-    }
-
-    /// `false`: it is not at this revision any more, or another epoch is taken.
-    pub(crate) fn compare_and_swap(&self, epoch: u64, revision: u64, descriptor: &str) -> Result<bool, StoreError> {
-        self.change(|numbers, texts| {
-            let is = |name: &'static str| -> Result<u64, StoreError> {
-                Ok(numbers.get(name).map_err(database)?.map_or(0, |value| value.value()))
-            };
-            if is(EPOCH)? != epoch || is(REVISION)? != revision {
-                return Ok(false);
-            }
-            texts.insert(DESCRIPTOR, descriptor).map_err(database)?;
-            numbers.insert(REVISION, revision + 1).map_err(database)?;
-            Ok(true)
-        })
-    }
-
-    pub(crate) fn writer(&self) -> Result<Option<Instance>, StoreError> {
-        let (name, address) = (self.text(WRITER_NAME)?, self.text(WRITER_ADDRESS)?);
-        Ok(name.zip(address).map(|(name, address)| Instance { name, address }))
-    }
-
-    pub(crate) fn set_writer(&self, name: &str, address: &str) -> Result<(), StoreError> {
-        self.change(|_, texts| {
-            texts.insert(WRITER_NAME, name).map_err(database)?;
-            texts.insert(WRITER_ADDRESS, address).map_err(database)?;
-            Ok(())
-        })
-    }
-
-    /// For how long an operator wants old versions to be kept.
-    pub(crate) fn retention_seconds(&self) -> Result<Option<u64>, StoreError> {
-        self.number(RETENTION_SECONDS)
-    }
-
-    pub(crate) fn set_retention_seconds(&self, seconds: u64) -> Result<(), StoreError> {
-        self.change(|numbers, _| numbers.insert(RETENTION_SECONDS, seconds).map(|_| ()).map_err(database))
+        }
+        Ok(found)
     }
 
     /// Every storage node's name and entry.

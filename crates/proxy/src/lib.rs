@@ -70,6 +70,9 @@ pub struct ProxyConfig {
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
+    /// What the control process knows a further cluster by. Not a setting.
+    #[serde(skip)]
+    pub cluster_key: Option<String>,
     /// The folder of the instances, by whose files the writer's PostgreSQL is known. Not a setting.
     #[serde(skip)]
     pub instances: PathBuf,
@@ -146,7 +149,7 @@ pub async fn run(
     })?;
     tracing::info!(address = %config.listen, "proxy.start");
     let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
-    let control = Client::new(&config.control_socket);
+    let control = Client::new(&config.control_socket).of_cluster(config.cluster_key.clone());
     let asking = Arc::<Notify>::default();
     let following = tokio::spawn(follow_writer(control, told, config.writer_file, asking.clone()));
     let handovers = Arc::<Handovers>::default();

@@ -246,6 +246,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
         idle_ms_max: 3_000,
         listen: address.clone(),
         control_socket: folder.join("nobody.sock"),
+        cluster_key: None,
         instances: instances.0.clone(),
         connections_max: 1,
         hold_ms_max: 10_000,

@@ -1,0 +1,89 @@
+//! A backtrack: the cluster leaves its volume for a fork of it, or of one that it has left before.
+//!
+//! The order stands in the metadata store. A writer that finds it ends its reign, and carries it out before the next one: it opens the
+//! volume, so that its end is recovered and recorded, and makes the fork. One change of the store then adopts the fork, keeps the
+//! volume as a left one, and fulfils the order. Whatever dies before that leaves the order, and a plan that the next attempt discards.
+
+use control_plane::message::{Backtrack, Leaving};
+use units::{Epoch, Lsn, Position};
+use volume::VolumeDescriptor;
+
+use crate::database::Database;
+use crate::ended::{Ended, broken};
+use crate::epoch::patiently;
+use crate::fork::{Forking, ForkingError};
+use crate::process::Process;
+use crate::system::now_us;
+
+impl<D: Database> Process<'_, D> {
+    /// Ends the reign if a backtrack is ordered.
+    pub(crate) fn yield_to_backtrack(&self) -> Result<(), Ended> {
+        match self.watch.backtrack.get() {
+            Some(number) if self.settled_backtrack.get() < number => Err(Ended::Backtracked),
+            _ => Ok(()),
+        }
+    }
+
+    /// Carries out the order for a backtrack, or refuses it, if there is one.
+    pub(crate) async fn settle_backtrack(&self) -> Result<(), Ended> {
+        let stored = patiently(&self.status, async || self.control.read().await).await?;
+        let Some(order) = stored.backtrack else {
+            // The report may be of an order that another writer has settled.
+            let reported = self.watch.backtrack.get().unwrap_or(0);
+            self.settled_backtrack.update(|settled| settled.max(reported));
+            return Ok(());
+        };
+        let (opened, ..) = self.open().await?;
+        self.status.borrow_mut().activity = "going to another place of the history".to_owned();
+        let histories = patiently(&self.status, async || self.control.histories().await).await?;
+        if histories.present.backtrack.as_ref() != Some(&order) {
+            return Err(Ended::Broken("another writer has settled the backtrack".to_owned()));
+        }
+        let left = histories
+            .left
+            .iter()
+            .map(|left| VolumeDescriptor::parse(&left.descriptor));
+        let mut volumes = left
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|error| broken("a left volume", &error))?;
+        volumes.push(opened.descriptor.clone());
+        let leaving = Leaving {
+            at_us: now_us().unsigned_abs(),
+            end: opened.branch.raw(),
+            to: order.lsn,
+        };
+        self.fork_for(&order, &volumes, &opened.descriptor, leaving).await?;
+        self.settled_backtrack.set(order.number);
+        Ok(())
+    }
+
+    async fn fork_for(
+        &self,
+        order: &Backtrack,
+        volumes: &[VolumeDescriptor],
+        present: &VolumeDescriptor,
+        leaving: Leaving,
+    ) -> Result<(), Ended> {
+        let cut = Position::new(Epoch::from_raw(order.epoch), Lsn::from_raw(order.lsn));
+        let source = volumes.iter().find(|volume| volume.volume.to_string() == order.volume);
+        // An epoch of its own: the volume that is left has a timeline of the last one.
+        let epoch = crate::epoch::take(self.instance, &self.control, &self.status)
+            .await?
+            .epoch;
+        let mut forking = Forking::new(&self.control, &self.instance.caller, Epoch::from_raw(epoch));
+        let why = match source {
+            None => "that history is not kept any more".to_owned(),
+            Some(source) => match forking.share(source, present, cut, Some(leaving)).await {
+                Ok(fork) => {
+                    tracing::warn!(left = %present.volume, volume = %fork.volume, %cut, "volume.backtrack");
+                    return Ok(());
+                }
+                Err(ForkingError::Fork(why)) => why.to_string(),
+                Err(error) => return Err(broken("the backtrack", &error)),
+            },
+        };
+        tracing::error!(%why, "volume.backtrack: it is refused, and the cluster goes on where it was");
+        let refused = self.control.abandon_fork(epoch, why).await;
+        refused.map_err(|error| broken("refuse the backtrack", &error))
+    }
+}

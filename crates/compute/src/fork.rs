@@ -1,0 +1,185 @@
+//! A [`Fork`], carried out: its questions on one connection a node, and its plan in the metadata store.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use control_plane::message::Leaving;
+use control_plane::{Client, ControlError};
+use node_link::{Caller, NodeLink};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use units::{Epoch, Position, VolumeId};
+use volume::VolumeDescriptor;
+use volume::fleet::Identities;
+use volume::fork::{Fork, ForkError, Question, Step};
+use wire_format::{Member, Request, Response};
+
+use crate::system::random_bytes;
+
+/// How long a step goes on without any progress while too few have answered,
+const SILENCE_LIMIT: Duration = Duration::from_secs(10);
+/// and how long the last nodes are waited for after that: one that is left out has to copy its peers.
+const LAST_NODES_LIMIT: Duration = Duration::from_secs(1);
+/// Before a question is asked again.
+const PAUSE: Duration = Duration::from_millis(5);
+/// A node that takes no connection for so long is away.
+const CONNECT_LIMIT: Duration = Duration::from_millis(300);
+
+/// Why a fork was not made.
+#[derive(Debug, thiserror::Error)]
+pub enum ForkingError {
+    /// It cannot be made as things are.
+    #[error(transparent)]
+    Fork(#[from] ForkError),
+    /// The metadata store is away, or another epoch was taken.
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    /// The system gives no random bytes.
+    #[error("there are no identities for a new volume: {0}")]
+    Identities(String),
+}
+
+/// A connection to a node.
+#[derive(Clone)]
+struct Node {
+    link: NodeLink,
+    since: Instant,
+    /// One segment shares its layers at a time, so that the node's other reading thread is free for pages.
+    sharing: Rc<Semaphore>,
+}
+
+/// Makes one fork for the holder of `epoch`, which is the fork's first.
+pub struct Forking<'a> {
+    control: &'a Client,
+    caller: &'a Caller,
+    epoch: Epoch,
+    nodes: BTreeMap<String, Node>,
+}
+
+impl<'a> Forking<'a> {
+    /// `control` is that of the cluster that is to get the fork, and has just given `epoch`.
+    pub fn new(control: &'a Client, caller: &'a Caller, epoch: Epoch) -> Forking<'a> {
+        Forking {
+            control,
+            caller,
+            epoch,
+            nodes: BTreeMap::new(),
+        }
+    }
+
+    /// Makes the cluster's next volume out of the layers of `source` (see [`Fork::of`]). After an error its plan may be left.
+    pub async fn share(
+        &mut self,
+        source: &VolumeDescriptor,
+        placed: &VolumeDescriptor,
+        cut: Position,
+        leaving: Option<Leaving>,
+    ) -> Result<VolumeDescriptor, ForkingError> {
+        let (volume, mut identities) = identities()?;
+        let mut fork = Fork::of(source, placed, cut, (volume, self.epoch), &mut identities)?;
+        self.create(&mut fork).await?;
+        self.take(&mut fork, Step::Reach).await?;
+        self.take(&mut fork, Step::Share).await?;
+        self.adopt(fork, leaving).await
+    }
+
+    /// Plans a fork that the caller fills (see [`Fork::plan`]), and makes its unborn segments.
+    pub async fn prepare(&mut self, like: &VolumeDescriptor, cut: Position) -> Result<Fork, ForkingError> {
+        let (volume, mut identities) = identities()?;
+        let mut fork = Fork::plan(like, cut, (volume, self.epoch), &mut identities)?;
+        self.create(&mut fork).await?;
+        Ok(fork)
+    }
+
+    async fn create(&mut self, fork: &mut Fork) -> Result<(), ForkingError> {
+        self.control
+            .plan_fork(self.epoch.raw(), fork.planned().to_text())
+            .await?;
+        Ok(self.take(fork, Step::Create).await?)
+    }
+
+    /// Begins a fork that is filled, and makes it the cluster's volume. `leaving` tells of the one before it.
+    pub async fn adopt(&mut self, mut fork: Fork, leaving: Option<Leaving>) -> Result<VolumeDescriptor, ForkingError> {
+        fork.is_enough(Step::Share)?;
+        self.take(&mut fork, Step::Begin).await?;
+        let descriptor = fork.finish()?;
+        self.control
+            .adopt_fork(self.epoch.raw(), descriptor.to_text(), leaving)
+            .await?;
+        Ok(descriptor)
+    }
+
+    /// The connection to a member's node.
+    pub fn link(&mut self, member: &Member) -> NodeLink {
+        self.node(member).link
+    }
+
+    fn node(&mut self, member: &Member) -> Node {
+        let connect = || Node {
+            link: NodeLink::start(self.caller, &member.node, &member.address, Rc::default(), |_| ()),
+            since: Instant::now(),
+            sharing: Rc::new(Semaphore::new(1)),
+        };
+        self.nodes.entry(member.node.clone()).or_insert_with(connect).clone()
+    }
+
+    /// Asks until every question is answered, or enough are and the other nodes are away or slow.
+    async fn take(&mut self, fork: &mut Fork, step: Step) -> Result<(), ForkError> {
+        let (began, mut progressed_at) = (Instant::now(), Instant::now());
+        let (mut asking, mut asked) = (JoinSet::new(), Vec::new());
+        let mut open_count = usize::MAX;
+        loop {
+            let open = fork.questions(step);
+            if open.len() < std::mem::replace(&mut open_count, open.len()) {
+                progressed_at = Instant::now();
+            }
+            let mut is_awaited = false;
+            for Question { member, request } in open {
+                let node = self.node(&member);
+                is_awaited |= node.link.is_connected() || node.since.elapsed() < CONNECT_LIMIT;
+                if node.link.is_connected() && !asked.contains(&member.segment) {
+                    asked.push(member.segment);
+                    asking.spawn_local(async move { (member.segment, node.ask(&request).await, request) });
+                }
+            }
+            let (enough, silence) = (fork.is_enough(step), progressed_at.elapsed());
+            match enough {
+                Ok(()) if !is_awaited || LAST_NODES_LIMIT < silence => break,
+                Err(error @ ForkError::Folded { .. }) if LAST_NODES_LIMIT < silence => return Err(error),
+                Err(error) if SILENCE_LIMIT < silence => return Err(error),
+                _ => {}
+            }
+            sleep(PAUSE).await;
+            while let Some(joined) = asking.try_join_next() {
+                let (segment, response, request) =
+                    joined.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+                asked.retain(|open| *open != segment);
+                match response {
+                    Some(Response::Refused(refusal)) => tracing::debug!(%segment, %refusal, ?step, "fork.ask"),
+                    Some(response) => fork.answered(&request, &response),
+                    None => {}
+                }
+            }
+        }
+        tracing::info!(?step, unanswered = open_count, took = ?began.elapsed(), "fork.step");
+        Ok(())
+    }
+}
+
+impl Node {
+    /// `None`: the connection broke.
+    async fn ask(&self, request: &Request) -> Option<Response> {
+        let _turn = match request {
+            Request::ShareLayers { .. } => self.sharing.acquire().await.ok(),
+            _ => None,
+        };
+        self.link.call(request.clone()).await.ok()
+    }
+}
+
+fn identities() -> Result<(VolumeId, Identities), ForkingError> {
+    let random = || random_bytes().map_err(|why| ForkingError::Identities(format!("{why:?}")));
+    Ok((VolumeId::from_bytes(random()?), Identities::from_seed(random()?)))
+}

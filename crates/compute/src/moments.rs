@@ -1,0 +1,171 @@
+//! Where a fork can leave a volume: the flush of a time or of an LSN, found in the headers that group 0 keeps.
+
+use std::time::Duration;
+
+use node_link::Caller;
+use units::{GroupId, Lsn, Position};
+use volume::VolumeDescriptor;
+use volume::descriptor::DescriptorError;
+use wire_format::{Request, Response};
+
+use crate::log::{LogError, LogReader};
+use crate::state::said;
+
+/// How long a question may take, with all copies tried.
+const QUESTION_LIMIT: Duration = Duration::from_secs(5);
+/// How long the other copies may take to tell their floors after the first.
+const STANDINGS_LIMIT: Duration = Duration::from_millis(200);
+/// Places that are looked at from the end backwards, before the search halves. A clock that was set back shows a time twice, and
+/// the later one counts if its log is at least so large a part of what is kept.
+const PROBES: u64 = 256;
+
+/// Why a place was not found.
+#[derive(Debug, thiserror::Error)]
+pub enum MomentError {
+    /// It lies before all that is kept, of which this is the first.
+    #[error("it is not kept any more")]
+    TooEarly(Flush),
+    /// It lies behind the end of the log.
+    #[error("the log ends at {0}")]
+    TooLate(Lsn),
+    /// No copy tells.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The volume's timelines are no path.
+    #[error(transparent)]
+    Descriptor(#[from] DescriptorError),
+}
+
+/// A flush that ends with a record: a fork can leave there.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Flush {
+    /// Its end.
+    pub end: Position,
+    /// The writer's wall clock, in microseconds since 1970.
+    pub written_at_us: u64,
+}
+
+/// The part of a volume's history that is kept.
+pub struct Moments {
+    log: LogReader,
+    /// The reign that group 0 knows.
+    epoch: units::Epoch,
+    floor: Lsn,
+    end: Lsn,
+}
+
+impl Moments {
+    /// Of a volume that is durable up to `end`.
+    pub async fn of(descriptor: &VolumeDescriptor, end: Lsn, caller: &Caller) -> Result<Moments, MomentError> {
+        let path = descriptor.path()?;
+        // Below the second timeline the volume is being made.
+        let made = path.branches().get(1).map_or(end, |second| second.parent.lsn);
+        let (epoch, mut log) = (path.epoch(), LogReader::new(descriptor, path, caller, QUESTION_LIMIT));
+        let standings = log.standings(GroupId::LEAD, STANDINGS_LIMIT).await?;
+        let floor = standings.iter().map(|standing| standing.floor.lsn).fold(made, Lsn::max);
+        Ok(Moments {
+            log,
+            epoch,
+            floor: floor.min(end),
+            end,
+        })
+    }
+
+    /// The last flush.
+    pub async fn last(&mut self) -> Result<Flush, MomentError> {
+        self.at_or_below(self.end).await
+    }
+
+    /// The first flush that is kept.
+    pub async fn first(&mut self) -> Result<Flush, MomentError> {
+        let floor = self.floor;
+        let below = |flush: &Flush| flush.end.lsn < floor;
+        let first = self.at_or_below(floor).await?;
+        if !below(&first) {
+            return Ok(first);
+        }
+        let (_, first) = self.narrow((first, floor), self.end, below).await?;
+        self.at_or_below(first).await
+    }
+
+    /// The last flush that ends at or below an LSN.
+    pub async fn of_lsn(&mut self, lsn: Lsn) -> Result<Flush, MomentError> {
+        if self.end < lsn {
+            return Err(MomentError::TooLate(self.end));
+        }
+        let first = self.first().await?;
+        match lsn < first.end.lsn {
+            true => Err(MomentError::TooEarly(first)),
+            false => self.at_or_below(lsn).await,
+        }
+    }
+
+    /// The last flush that was written at or before a time.
+    pub async fn of_time(&mut self, at_us: u64) -> Result<Flush, MomentError> {
+        let is_early = |flush: &Flush| flush.written_at_us <= at_us;
+        let first = self.first().await?;
+        let step = (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES).max(1);
+        let (mut probe, mut late) = (self.end, self.end);
+        loop {
+            let flush = self.at_or_below(probe).await?;
+            if is_early(&flush) {
+                return Ok(self.narrow((flush, probe), late, is_early).await?.0);
+            }
+            if flush.end.lsn <= first.end.lsn {
+                return Err(MomentError::TooEarly(first));
+            }
+            late = flush.end.lsn;
+            probe = Lsn::from_raw(late.raw().saturating_sub(step)).max(first.end.lsn);
+        }
+    }
+
+    /// The last flush that `is_early`, and the end of the next one. The flush at `low` is early, and that at `high` is not.
+    async fn narrow(
+        &mut self,
+        (mut early, mut low): (Flush, Lsn),
+        mut high: Lsn,
+        is_early: impl Fn(&Flush) -> bool,
+    ) -> Result<(Flush, Lsn), MomentError> {
+        while low.advanced_by(1) < high {
+            let middle = Lsn::from_raw(low.raw().midpoint(high.raw()));
+            match self.at_or_below(middle).await? {
+                flush if is_early(&flush) => (early, low) = (flush, middle),
+                flush => high = flush.end.lsn,
+            }
+        }
+        Ok((early, high))
+    }
+
+    /// Flushes in the middle of a long record are passed over.
+    async fn at_or_below(&mut self, mut at: Lsn) -> Result<Flush, MomentError> {
+        let (group, epoch) = (GroupId::LEAD, self.epoch);
+        loop {
+            let told = self.log.group(group)?.ask(
+                "the header of a flush",
+                |copy| Request::ReadFlushHeader {
+                    segment: copy.segment,
+                    epoch,
+                    at,
+                },
+                |response| match response {
+                    Response::FlushHeader {
+                        end,
+                        boundary,
+                        written_at_us,
+                        ..
+                    } => Ok((Flush { end, written_at_us }, boundary)),
+                    other => Err(said(other)),
+                },
+            );
+            match told.await.map_err(|error| LogError::Unreachable { group, error })? {
+                (flush, boundary) if flush.end.lsn <= boundary || boundary < self.floor => {
+                    return Ok(Flush {
+                        end: Position::new(flush.end.epoch, boundary.min(flush.end.lsn)),
+                        ..flush
+                    });
+                }
+                (_, boundary) => at = boundary,
+            }
+        }
+    }
+}
