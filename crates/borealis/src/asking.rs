@@ -9,14 +9,14 @@ use anyhow::{Context, Result};
 use bytes::BytesMut;
 use compute::status::InstanceStatus;
 use control_plane::Client;
-use node_link::{Credentials, Secret, handshake};
+use node_link::{Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use volume::VolumeDescriptor;
 use wire_format::message::NodeStatus;
 use wire_format::{Request, Response};
 
-use crate::layout::{Cluster, Layout};
+use crate::layout::{Cluster, Layout, Stage};
 
 /// How long one daemon may take for its answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -47,33 +47,50 @@ pub async fn instance_status(layout: &Layout, name: &str) -> Option<InstanceStat
 pub fn credentials(layout: &Layout, cluster: &Cluster) -> Result<Credentials> {
     Ok(Credentials {
         cluster: cluster.cluster.parse().map_err(|error| anyhow::anyhow!("{error}"))?,
-        secret: Secret::read(&layout.secret_file("cluster")).map_err(anyhow::Error::msg)?,
+        secret: Secret::read(&layout.cluster_secret_file()).map_err(anyhow::Error::msg)?,
         name: "command line".to_owned(),
+    })
+}
+
+/// The same, with where they listen.
+pub fn caller(layout: &Layout) -> Result<Caller> {
+    Ok(Caller {
+        credentials: credentials(layout, &Cluster::load(layout)?)?,
+        addresses: layout.addresses(),
     })
 }
 
 /// Asks a storage node something that it answers with its status; `None`: it does not.
 pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -> Option<NodeStatus> {
+    match ask_node_all(credentials, port, std::slice::from_ref(request))
+        .await?
+        .pop()
+    {
+        Some(Response::Status(status)) => Some(status),
+        _ => None,
+    }
+}
+
+/// Asks a storage node several things at once; `None`: it does not answer all of them.
+pub async fn ask_node_all(credentials: &Credentials, port: u16, requests: &[Request]) -> Option<Vec<Response>> {
     let ask = async {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
         handshake::greet(&mut stream, credentials).await?;
-        for part in handshake::request_frame(1, request) {
-            stream.write_all(&part).await?;
-        }
-        let mut buffer = BytesMut::new();
-        loop {
+        let frames = (1..)
+            .zip(requests)
+            .flat_map(|(number, request)| handshake::request_frame(number, request));
+        stream.write_all(&frames.collect::<Vec<_>>().concat()).await?;
+        let (mut buffer, mut responses) = (BytesMut::new(), Vec::new());
+        while responses.len() < requests.len() {
             if let Some((_, response)) = handshake::take_response(&mut buffer)? {
-                return Ok::<_, std::io::Error>(response);
-            }
-            if stream.read_buf(&mut buffer).await? == 0 {
+                responses.push(response);
+            } else if stream.read_buf(&mut buffer).await? == 0 {
                 return Err(std::io::ErrorKind::UnexpectedEof.into());
             }
         }
+        Ok::<_, std::io::Error>(responses)
     };
-    match tokio::time::timeout(ANSWER_LIMIT, ask).await {
-        Ok(Ok(Response::Status(status))) => Some(status),
-        _ => None,
-    }
+    tokio::time::timeout(ANSWER_LIMIT, ask).await.ok()?.ok()
 }
 
 /// The volume's descriptor; `None` before there is a volume.
@@ -84,9 +101,29 @@ pub async fn descriptor(control: &Client) -> Result<Option<VolumeDescriptor>> {
     descriptor.context("the volume's descriptor")
 }
 
+/// The copies on a node that the volume of each cluster has, for those clusters that have a volume.
+pub async fn copies_of_clusters(layout: &Layout, node: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
+    let mut copies = Vec::new();
+    for (layout, cluster) in layout.clusters()? {
+        let descriptor = match descriptor(&layout.control()).await {
+            // The control process may not know it yet, or not any more.
+            Err(_) if matches!(cluster.stage(), Stage::Unfinished | Stage::Removed) => None,
+            read => read?,
+        };
+        copies.extend(descriptor.map(|descriptor| (layout, copies_on(&descriptor, node))));
+    }
+    Ok(copies)
+}
+
 /// The copies on a node, of every list, by their identities.
-pub fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
+fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
     let members = descriptor.groups.iter().flat_map(|group| group.all_members());
     let on_node = members.filter(|member| member.node == name);
     on_node.map(|member| member.segment.to_string()).collect()
+}
+
+/// How many copies of all clusters a node has.
+pub async fn copies_count(layout: &Layout, node: &str) -> Result<usize> {
+    let copies = copies_of_clusters(layout, node).await?;
+    Ok(copies.iter().map(|(_, copies)| copies.len()).sum())
 }

@@ -1,5 +1,7 @@
 //! What a cluster's directory looks like.
 
+mod further;
+
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,10 +12,13 @@ use node_link::Addresses;
 use serde::{Deserialize, Serialize};
 
 use crate::place::Place;
+#[cfg(test)]
+pub use further::CLUSTERS_MAX;
+pub use further::{FIRST_NAME, Further, Stage};
 
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 
@@ -30,6 +35,8 @@ pub const DIRECTORY_BYTES_MAX: usize = SOCKET_PATH_BYTES_MAX - SOCKET_LONGEST.le
 #[derive(Clone, Debug)]
 pub struct Layout {
     directory: PathBuf,
+    /// Of a further cluster: the directory with the storage nodes, the control process and the agent; and its name and key.
+    further: Option<(PathBuf, String, String)>,
 }
 
 /// `DIR/cluster.json`: what the cluster is made of.
@@ -63,6 +70,15 @@ pub struct Cluster {
     /// The directory, as it was when the cluster was started last: a copy is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
+    /// It runs no PostgreSQL and has no endpoints until `cluster start`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
+    /// What only further clusters have. Their storage nodes are the first cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub further: Option<Further>,
+    /// Where it was loaded from.
+    #[serde(skip)]
+    pub layout: Option<Layout>,
 }
 
 /// A range of ports.
@@ -176,7 +192,10 @@ impl Cluster {
                 layout.directory().display()
             );
         }
-        serde_json::from_str(&text).with_context(|| format!("{} cannot be understood", path.display()))
+        let cluster =
+            serde_json::from_str(&text).with_context(|| format!("{} cannot be understood", path.display()))?;
+        let layout = Some(layout.clone());
+        Ok(Cluster { layout, ..cluster })
     }
 
     /// Writes it.
@@ -232,7 +251,10 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
 impl Layout {
     /// The layout of a directory.
     pub fn new(directory: PathBuf) -> Layout {
-        Layout { directory }
+        Layout {
+            directory,
+            further: None,
+        }
     }
 
     /// The directory.
@@ -277,7 +299,7 @@ impl Layout {
 
     /// Where the storage nodes listen: the cluster's file is read whenever a link asks.
     pub fn addresses(&self) -> Addresses {
-        let layout = self.clone();
+        let layout = self.home();
         Addresses::known_to(move |node| match Cluster::load(&layout) {
             Ok(cluster) => {
                 let entry = cluster.storage.iter().find(|entry| entry.name == node);
@@ -326,7 +348,7 @@ impl Layout {
 
     /// Held locked by the one agent, for as long as it lives.
     pub fn agent_lock(&self) -> PathBuf {
-        self.directory.join("run/agent.lock")
+        self.home().directory.join("run/agent.lock")
     }
 
     /// A daemon's pid and start time.
@@ -336,7 +358,7 @@ impl Layout {
 
     /// The agent's socket.
     pub fn agent_socket(&self) -> PathBuf {
-        self.directory.join("run/agent.sock")
+        self.home().directory.join("run/agent.sock")
     }
 
     /// Where the cluster endpoint remembers who the writer is.
@@ -346,7 +368,7 @@ impl Layout {
 
     /// The control process's socket.
     pub fn control_socket(&self) -> PathBuf {
-        self.directory.join("run/control.sock")
+        self.home().directory.join("run/control.sock")
     }
 
     /// Where an instance tells its status.
@@ -356,7 +378,12 @@ impl Layout {
 
     /// The metadata store.
     pub fn metadata_file(&self) -> PathBuf {
-        self.directory.join("control/metadata.redb")
+        self.home().directory.join("control/metadata.redb")
+    }
+
+    /// What the daemons of all clusters in the directory know each other by.
+    pub fn cluster_secret_file(&self) -> PathBuf {
+        self.home().secret_file("cluster")
     }
 
     /// A secret.
@@ -406,7 +433,7 @@ mod tests {
             volume::descriptor::DESCRIPTOR_VERSION,
             u32::from(wire_format::BATCH_VERSION),
         ];
-        assert_eq!(formats, [4, 1, 5, 2, 1], "raise the directory's version, too");
+        assert_eq!(formats, [5, 1, 5, 2, 1], "raise the directory's version, too");
         assert_eq!(control_plane::FORMAT_VERSION, 1, "raise the directory's version, too");
     }
 

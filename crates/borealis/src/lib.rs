@@ -30,7 +30,7 @@ mod surface;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::surface::daemon::Kind;
@@ -44,6 +44,9 @@ struct Arguments {
     /// The cluster's directory [default: /var/lib/borealis as root, otherwise ~/.local/share/borealis].
     #[arg(long, global = true, value_name = "DIR")]
     dir: Option<PathBuf>,
+    /// Which cluster of the directory [default: main]
+    #[arg(long, global = true, value_name = "NAME")]
+    cluster: Option<String>,
     #[command(subcommand)]
     command: Command,
 }
@@ -110,6 +113,16 @@ enum Command {
         /// 0, or a time such as 90s, 10m or 72h.
         #[arg(value_name = "TIME", value_parser = command::values::retention)]
         time: Option<u64>,
+    },
+    /// Go back to an earlier second of the retention window, or forward again.
+    Backtrack(command::backtrack::BacktrackArguments),
+    /// Make a further cluster, as another one is or was, without copying it.
+    Clone(command::clone::CloneArguments),
+    /// Show, stop, start or remove the clusters of the directory.
+    #[command(after_help = command::cluster::HELP)]
+    Cluster {
+        #[command(subcommand)]
+        what: command::cluster::ClusterCommand,
     },
     /// Show what keeps PostgreSQL from starting, and what has changed since it started last; or put that back.
     #[command(after_help = command::settings::HELP)]
@@ -227,8 +240,13 @@ pub fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<ExitCode> {
     let directory = arguments.dir.map_or_else(default_directory, Ok)?;
-    let layout = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
+    let home = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
+    let layout = home.named(arguments.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
     match arguments.command {
+        Command::Up(_) | Command::Down | Command::Agent if !layout.is_home() => bail!(
+            "that is for all clusters of the directory\nhint:  `borealis cluster start {0}` and `borealis cluster stop {0}` are for one",
+            layout.name()
+        ),
         Command::Up(up) => command::up::run(&layout, up),
         Command::Down => command::down::run(&layout),
         Command::Status { json } => command::status::run(&layout, json),
@@ -240,9 +258,12 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
             ZoneCommand::Fail { zone } => command::order(&layout, Verb::AzFail, &zone),
             ZoneCommand::Restore { zone } => command::order(&layout, Verb::AzRestore, &zone),
         },
-        Command::Storage { what } => command::storage::run(&layout, what),
+        Command::Storage { what } => command::storage::run(&home, what),
         Command::Log { what } => command::log::run(&layout, what),
         Command::Retention { time } => command::retention::run(&layout, time),
+        Command::Backtrack(arguments) => command::backtrack::run(&layout, arguments),
+        Command::Clone(arguments) => command::clone::run(&layout, arguments),
+        Command::Cluster { what } => command::cluster::run(&layout, what),
         Command::Settings { what } => command::settings::run(&layout, what),
         Command::Reader { what } => command::reader::run(&layout, what),
         Command::Clients { tied, json } => command::clients::run(&layout, tied, json),

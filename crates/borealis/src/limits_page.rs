@@ -18,7 +18,7 @@ use storage_node::StorageConfig;
 use volume::stripes::{Geometry, STRIPES_BEYOND_SIZE};
 
 use crate::agent::failover::BEHIND_MAX;
-use crate::layout::{DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
+use crate::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
 
 /// With it in the environment the pages are written, not compared: `cargo xtask limits`.
 const RENEW: &str = "BOREALIS_RENEW_LIMITS_PAGE";
@@ -320,6 +320,12 @@ fn fixed() -> String {
             "another node gets it",
         ),
         ("readers", READERS_MAX.to_string(), "refused"),
+        ("further clusters of a directory", CLUSTERS_MAX.to_string(), "refused"),
+        (
+            "histories that backtracks have left",
+            control_plane::LEFT_VOLUMES_MAX.to_string(),
+            "the oldest goes",
+        ),
         ("custom endpoints", ENDPOINTS_MAX.to_string(), "refused"),
         (
             "log that the next writer lacks",

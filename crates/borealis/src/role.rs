@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
-use control_plane::Client;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use supervision::Process;
 use tokio::signal::unix::{SignalKind, signal};
@@ -121,7 +120,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 // A stopped copy is repaired, a wrong one spreads.
                 telemetry::end_on_panic();
                 let config = configuration::of_storage(layout, &cluster, name)?;
-                let control = Client::new(&layout.control_socket());
+                let control = layout.control();
                 tokio::task::spawn_local(heartbeat::run(control, config.clone()));
                 apart(storage_node::run(
                     config,

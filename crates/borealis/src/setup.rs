@@ -2,11 +2,11 @@
 
 pub mod arrival;
 pub mod configuration;
+pub mod further;
 pub mod ports;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::files::remove_file;
+use crate::files::{remove_file, remove_folder};
 use crate::layout::{Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
 
@@ -122,7 +122,7 @@ pub fn create(
     FOLDERS
         .iter()
         .try_for_each(|folder| make_folder(&directory.join(folder)))?;
-    write_secret(&layout.secret_file("cluster"), &random_hex(32)?)?;
+    write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
     write_secret(&layout.secret_file("password"), &random_hex(12)?)?;
     fs::write(directory.join("pg_hba.conf"), HBA)?;
     fs::write(directory.join("pg_ident.conf"), "")?;
@@ -139,6 +139,9 @@ pub fn create(
         metrics: BTreeMap::new(),
         ports,
         place: Some(Place::of(directory)?),
+        is_stopped: false,
+        further: None,
+        layout: None,
     };
     for (zone, number) in ZONES.iter().zip(1..) {
         let port = ports::next(&cluster)?;
@@ -184,13 +187,7 @@ fn clear(directory: &Path) -> Result<()> {
         return Ok(());
     }
     for name in FOLDERS.iter().filter(|name| !OURS_ALREADY.contains(name)) {
-        let folder = directory.join(name);
-        match fs::remove_dir_all(&folder) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(error).with_context(|| format!("remove {}", folder.display()));
-            }
-            _ => {}
-        }
+        remove_folder(&directory.join(name))?;
     }
     Ok(())
 }
@@ -238,13 +235,7 @@ pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: &str) -> Result
 
 /// Deletes what a daemon that is no more has left: its folder below `parent`, and its settings.
 pub fn remove_daemon(layout: &Layout, parent: &str, name: &str) -> Result<()> {
-    let folder = layout.directory().join(parent).join(name);
-    match fs::remove_dir_all(&folder) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(error).with_context(|| format!("remove {}", folder.display()));
-        }
-        _ => {}
-    }
+    remove_folder(&layout.directory().join(parent).join(name))?;
     remove_file(&layout.config_file(name))
 }
 

@@ -31,7 +31,7 @@ const DEMOTIONS_MAX: u32 = 20;
 
 /// What daemons are started with.
 pub(crate) struct Launcher {
-    program: PathBuf,
+    pub(super) program: PathBuf,
     /// The page cache's memory, and a file without a name for its second tier, each with the variable that tells where it is. Kept
     /// here, they outlive writers, and the writer that takes over from one on this host has them; they are gone with the agent.
     cache: Vec<(&'static str, OwnedFd)>,
@@ -221,8 +221,8 @@ impl Component {
         let errors = std::fs::File::create(layout.error_file(&self.name)).context("its file for standard error")?;
         let child = launcher
             .command(self.kind)
-            .args(["role", &word(&self.kind), &self.name, "--dir"])
-            .arg(layout.directory())
+            .args(["role", &word(&self.kind), &self.name])
+            .args(layout.arguments())
             .envs(supervision::ALLOCATOR)
             .current_dir(layout.directory())
             .stdin(Stdio::null())

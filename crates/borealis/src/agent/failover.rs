@@ -72,7 +72,7 @@ pub(super) async fn after_death(agent: &RefCell<Agent>) {
 
 /// Finishes a failover that broke off after the reader was named.
 pub(super) async fn finish(agent: &RefCell<Agent>) {
-    let control = Client::new(&agent.borrow().layout.control_socket());
+    let control = agent.borrow().layout.control();
     let before = agent.borrow().cluster.writer().map(|writer| writer.name.clone());
     // Without the control process no reader learns of its name either.
     let Ok(Some(named)) = control.writer().await else {
@@ -177,7 +177,7 @@ async fn require_fit(agent: &RefCell<Agent>, name: &str) -> Result<InstanceStatu
 }
 
 async fn to_reader(agent: &RefCell<Agent>, reader: &InstanceEntry) -> Result<()> {
-    let control = Client::new(&agent.borrow().layout.control_socket());
+    let control = agent.borrow().layout.control();
     name_writer(&control, reader).await?;
     change_roles(&mut agent.borrow_mut(), &reader.name)
 }
@@ -222,7 +222,7 @@ async fn to_new_instance(agent: &RefCell<Agent>) -> Result<Answer> {
     let old = old.context("there is no instance")?.name.clone();
     let entry = setup::configure_successor(&layout, &cluster, &old)?;
     // Control first: an instance that finds another one named retires.
-    name_writer(&Client::new(&layout.control_socket()), &entry).await?;
+    name_writer(&layout.control(), &entry).await?;
     let mut agent = agent.borrow_mut();
     for instance in agent.cluster.instances.iter_mut() {
         instance.retired |= instance.name == old;

@@ -1,5 +1,8 @@
 //! The agent: keeps every daemon of a host running. Its children outlive it; the agent that follows adopts them.
 
+mod birth;
+mod clusters;
+mod collection;
 mod component;
 pub mod failover;
 pub mod metrics;
@@ -8,6 +11,7 @@ mod readers;
 mod storage;
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,7 +26,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-use crate::layout::{Cluster, Layout};
+use crate::layout::{Cluster, Layout, Stage};
 use crate::role::metrics_address;
 use crate::setup;
 use crate::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
@@ -44,7 +48,7 @@ pub const ORDER_BYTES_MAX: u64 = 64 << 10;
 /// How long a command may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
 
-/// The agent's state.
+/// The agent's state of one cluster.
 pub(crate) struct Agent {
     pub(crate) layout: Layout,
     /// Its program is asked for once: a running program whose file is replaced has no path any more.
@@ -56,10 +60,14 @@ pub(crate) struct Agent {
     pub(crate) going_down: bool,
     /// A new writer is being named.
     pub(crate) failing_over: bool,
+    /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
+    switching: bool,
+    /// The first cluster's state has those of the further ones.
+    further: Vec<Rc<RefCell<Agent>>>,
 }
 
 impl Agent {
-    fn new(layout: &Layout) -> Result<Agent> {
+    fn new(layout: &Layout, program: PathBuf) -> Result<Agent> {
         let cluster = Cluster::load(layout)?;
         if !cluster.is_current() {
             bail!(
@@ -68,17 +76,19 @@ impl Agent {
         }
         let mut agent = Agent {
             layout: layout.clone(),
-            launcher: Launcher::new(
-                std::env::current_exe().context("the program's own path")?,
-                layout.directory(),
-            ),
+            launcher: Launcher::new(program, layout.directory()),
             components: Vec::new(),
             began: Instant::now(),
             going_down: false,
             failing_over: false,
+            switching: false,
+            further: Vec::new(),
             cluster,
         };
-        agent.add(Kind::Control, "control");
+        if layout.is_home() {
+            agent.add(Kind::Control, "control");
+            agent.choose_metrics_address("agent");
+        }
         let storage: Vec<String> = agent.cluster.storage.iter().map(|node| node.name.clone()).collect();
         storage.iter().for_each(|name| agent.add(Kind::Storage, name));
         for instance in agent.cluster.instances.clone() {
@@ -88,7 +98,6 @@ impl Agent {
             }
         }
         agent.add(Kind::Proxy, "proxy");
-        agent.choose_metrics_address("agent");
         Ok(agent)
     }
 
@@ -111,6 +120,8 @@ impl Agent {
     /// Starts what is dead and shall live. `true`: the writer has died, and a failover to a reader has begun.
     fn look(&mut self) -> bool {
         let (has_readers, mut begins_failover) = (self.cluster.readers().next().is_some(), false);
+        let (stage, is_held) = (self.cluster.stage(), self.going_down || self.switching);
+        let serves = stage == Stage::Ready && !self.cluster.is_stopped && !is_held;
         let now = self.began.elapsed();
         let (mut retired, mut without_port) = (Vec::new(), false);
         for component in &mut self.components {
@@ -129,13 +140,19 @@ impl Agent {
                 .find(|instance| instance.name == component.name);
             let is_retired = entry.is_some_and(|instance| instance.retired);
             let is_writer = entry.is_some_and(|instance| !instance.retired && !instance.reader);
-            if is_writer && has_readers && ended == Some(End::Died) && !component.stopped && !self.going_down {
+            if is_writer && has_readers && ended == Some(End::Died) && !component.stopped && serves {
                 begins_failover = !std::mem::replace(&mut self.failing_over, true);
             }
+            let is_wanted = match component.kind {
+                Kind::Control | Kind::Storage => !self.going_down,
+                // That of a stopped cluster keeps the volume.
+                _ if is_writer => matches!(stage, Stage::Newborn | Stage::Ready) && !is_held && !self.failing_over,
+                _ => serves,
+            };
             // Among readers a writer that was replaced returns as one of them.
             if (ended == Some(End::Replaced) && !has_readers) || (is_retired && !component.is_alive()) {
                 retired.push(component.name.clone());
-            } else if !(self.going_down || is_writer && self.failing_over) {
+            } else if is_wanted {
                 component.start_if_due(&self.layout, &self.cluster, &self.launcher, now);
                 without_port |= component.has_lost_its_port(now);
             }
@@ -168,7 +185,8 @@ impl Agent {
 
     /// Everything was stopped, as it was told.
     fn is_done(&self) -> bool {
-        self.going_down && self.components.iter().all(|component| !component.is_alive())
+        let is_done = |further: &Rc<RefCell<Agent>>| further.borrow().is_done();
+        self.going_down && !self.components.iter().any(Component::is_alive) && self.further.iter().all(is_done)
     }
 
     pub(crate) fn store(&self) {
@@ -198,7 +216,9 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
 }
 
 async fn serve(layout: &Layout) -> Result<()> {
-    let agent = Rc::new(RefCell::new(Agent::new(layout)?));
+    let program = std::env::current_exe().context("the program's own path")?;
+    let agent = Rc::new(RefCell::new(Agent::new(layout, program)?));
+    clusters::adopt_all(&agent)?;
     // Without it a copy that is made from now on is not told from a good one. That is no reason to leave the cluster down.
     if let Err(error) = mark_running(layout) {
         tracing::error!("directory.mark: {error:#}");
@@ -223,6 +243,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     });
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
+    tokio::task::spawn_local(collection::run(agent.clone()));
     loop {
         tokio::select! {
             never = &mut measured => match never {},
@@ -257,17 +278,25 @@ async fn serve(layout: &Layout) -> Result<()> {
     }
 }
 
-fn look(agent: &Rc<RefCell<Agent>>) {
-    if agent.borrow_mut().look() {
-        let agent = agent.clone();
-        tokio::task::spawn_local(async move { failover::after_death(&agent).await });
+/// The states of all clusters, the first one's first.
+fn all(first: &Rc<RefCell<Agent>>) -> Vec<Rc<RefCell<Agent>>> {
+    [first].into_iter().chain(&first.borrow().further).cloned().collect()
+}
+
+fn look(first: &Rc<RefCell<Agent>>) {
+    for agent in all(first) {
+        if agent.borrow_mut().look() {
+            tokio::task::spawn_local(async move { failover::after_death(&agent).await });
+        }
     }
 }
 
-async fn finish_failovers(agent: Rc<RefCell<Agent>>) {
+async fn finish_failovers(first: Rc<RefCell<Agent>>) {
     loop {
-        if agent.borrow().cluster.readers().next().is_some() {
-            failover::finish(&agent).await;
+        for agent in all(&first) {
+            if agent.borrow().cluster.readers().next().is_some() {
+                failover::finish(&agent).await;
+            }
         }
         tokio::time::sleep(ROLES_PAUSE).await;
     }
@@ -282,7 +311,7 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, has_place: boo
         _ if !has_place => Answer::Failed(format!(
             "{ORDERS_MAX} orders are being carried out\nhint:  wait until one is done, and try again"
         )),
-        Ok(order) => orders::carry_out(agent, &order)
+        Ok(order) => clusters::carry_out(agent, &order)
             .await
             .unwrap_or_else(|error| Answer::Failed(format!("{error:#}"))),
         Err(error) => Answer::Failed(format!("the order cannot be understood: {error}")),
@@ -295,8 +324,16 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, has_place: boo
 
 /// How the daemons are just now.
 fn look_up(agent: &Agent, scrape: &mut Scrape) {
+    agent
+        .further
+        .iter()
+        .for_each(|further| look_up(&further.borrow(), scrape));
     for component in &agent.components {
-        let labels = [component.name.as_str(), &word(&component.kind)];
+        let name = match agent.layout.is_home() {
+            true => component.name.clone(),
+            false => format!("{}/{}", agent.layout.name(), component.name),
+        };
+        let labels = [name.as_str(), &word(&component.kind)];
         scrape.set(&metrics::DAEMON_UP, &labels, u64::from(component.is_alive()));
         let is_failing = component.is_failing(agent.began.elapsed());
         scrape.set(&metrics::DAEMON_FAILING, &labels, u64::from(is_failing));

@@ -53,10 +53,13 @@ pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
         Verb::StorageAdd => storage::add(agent, name),
         Verb::StorageRemove => storage::remove(agent, name).await,
         Verb::Down => down(agent).await,
+        Verb::ClusterAdd | Verb::ClusterStart | Verb::ClusterStop | Verb::ClusterRemove => {
+            bail!("that is an order for the whole directory")
+        }
     }
 }
 
-fn list(agent: &Agent) -> Vec<Listed> {
+pub(super) fn list(agent: &Agent) -> Vec<Listed> {
     let listed = |component: &super::Component| Listed {
         name: component.name.clone(),
         pid: component.process().map(|process| process.pid()),
@@ -239,23 +242,31 @@ fn zone(agent: &Shared, zone: &str, fail: bool) -> Result<Answer> {
     Ok(Answer::Done(format!("zone {zone} is {what}: {names}")))
 }
 
-async fn down(agent: &Shared) -> Result<Answer> {
-    agent.borrow_mut().going_down = true;
-    for kind in Kind::IN_ORDER_OF_STOPPING {
-        let running: Vec<(Process, Duration)> = {
-            let agent = agent.borrow();
-            let of_kind = agent.components.iter().filter(|component| component.kind == kind);
-            of_kind
-                .filter_map(|component| Some((component.process()?, limit_of(&agent, &component.name))))
-                .collect()
-        };
+async fn down(first: &Shared) -> Result<Answer> {
+    let agents = super::all(first);
+    agents.iter().for_each(|agent| agent.borrow_mut().going_down = true);
+    end_all(&agents, &Kind::IN_ORDER_OF_STOPPING).await?;
+    Ok(Answer::Done("everything is stopped; the data is kept".to_owned()))
+}
+
+/// Ends the daemons of these clusters, one kind after the other.
+pub(super) async fn end_all(agents: &[Shared], kinds: &[Kind]) -> Result<()> {
+    for kind in kinds {
+        let mut running: Vec<(Process, Duration)> = Vec::new();
+        for agent in agents.iter().map(|agent| agent.borrow()) {
+            let of_kind = agent.components.iter().filter(|component| component.kind == *kind);
+            running.extend(
+                of_kind.filter_map(|component| Some((component.process()?, limit_of(&agent, &component.name)))),
+            );
+        }
         for (process, _) in &running {
             process.signal(Signal::TERM)?;
             process.signal_tree(Signal::CONT)?;
         }
+        let began = Instant::now();
         for (process, limit) in running {
-            end(process, limit).await?;
+            end(process, limit.saturating_sub(began.elapsed())).await?;
         }
     }
-    Ok(Answer::Done("everything is stopped; the data is kept".to_owned()))
+    Ok(())
 }

@@ -11,7 +11,7 @@ use crate::surface::order::Answer;
 /// As long as a label in a host's name.
 const NAME_BYTES_MAX: usize = 63;
 
-fn change<T>(agent: &mut Agent, change: impl FnOnce(&mut Cluster) -> Result<T>) -> Result<T> {
+pub(super) fn change<T>(agent: &mut Agent, change: impl FnOnce(&mut Cluster) -> Result<T>) -> Result<T> {
     let mut cluster = agent.cluster.clone();
     let outcome = change(&mut cluster)?;
     cluster.store(&agent.layout)?;

@@ -1,11 +1,10 @@
 //! More storage nodes, and fewer.
 
 use anyhow::{Context, Result, bail};
-use control_plane::Client;
 use control_plane::message::StorageWish;
 
 use super::orders::{Shared, stop};
-use crate::asking::{copies_on, descriptor};
+use crate::asking::{copies_count, descriptor};
 use crate::setup;
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
@@ -26,7 +25,7 @@ pub(super) fn add(agent: &Shared, zone: &str) -> Result<Answer> {
 /// Ends one that holds no copies.
 pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
     let layout = agent.borrow().layout.clone();
-    let control = Client::new(&layout.control_socket());
+    let control = layout.control();
     let cannot_tell =
         "it is not known whether it holds copies\nhint:  `borealis start control` starts the control process";
     // First, so that it gets no copy while it is looked at. One that was never heard of is not known, and has none.
@@ -38,10 +37,10 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
             .await
             .context(cannot_tell)?;
     }
-    let Some(descriptor) = descriptor(&control).await.context(cannot_tell)? else {
+    if descriptor(&control).await.context(cannot_tell)?.is_none() {
         bail!("the volume is being made\nhint:  try again when `borealis status` shows it");
-    };
-    let copies = copies_on(&descriptor, name).len();
+    }
+    let copies = copies_count(&layout, name).await.context(cannot_tell)?;
     if copies != 0 {
         if let Some(known) = known {
             control

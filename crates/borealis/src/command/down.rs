@@ -49,7 +49,7 @@ fn wait_for_the_end(agent: Process) {
 
 /// Stops what an agent that died left behind. No new one: that would first start what is missing.
 fn without_agent(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
-    let left = super::up::living(layout)?;
+    let left = living_of_all(layout)?;
     if left.is_empty() {
         at_rest(layout, cluster)?;
         println!("the cluster in {} is not running", layout.directory().display());
@@ -63,11 +63,19 @@ fn without_agent(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
             .filter(|(name, _)| name.starts_with(&word(&kind)) || is_reader(name));
         end(&of_kind.map(|(_, process)| *process).collect::<Vec<_>>(), limit)?;
     }
-    if super::up::living(layout)?.is_empty() {
+    if living_of_all(layout)?.is_empty() {
         at_rest(layout, cluster)?;
     }
     println!("everything is stopped; the data is kept");
     Ok(ExitCode::SUCCESS)
+}
+
+fn living_of_all(layout: &Layout) -> Result<Vec<(String, Process)>> {
+    let mut living = Vec::new();
+    for (layout, _) in layout.clusters()? {
+        living.extend(super::up::living(&layout)?);
+    }
+    Ok(living)
 }
 
 /// Whatever became of the daemons, nobody writes any more: the directory may be copied.

@@ -8,13 +8,10 @@ use anyhow::{Context, Result, anyhow};
 use clap::Subcommand;
 use compute::log::LogError;
 use compute_postgresql::log_export::{ExportError, Exported, export};
-use control_plane::Client;
-use node_link::Caller;
-use tokio::task::LocalSet;
 use units::Lsn;
 
-use crate::asking::credentials;
-use crate::layout::{Cluster, Layout};
+use crate::asking::caller;
+use crate::layout::Layout;
 
 /// How often the command says how far the export is.
 const TELLING_PAUSE: Duration = Duration::from_secs(1);
@@ -40,14 +37,9 @@ pub enum LogCommand {
 /// Does it.
 pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
     let LogCommand::Export { from, to, into } = what;
-    let cluster = Cluster::load(layout)?;
-    let caller = Caller {
-        credentials: credentials(layout, &cluster)?,
-        addresses: layout.addresses(),
-    };
-    let control = Client::new(&layout.control_socket());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let exported = LocalSet::new().block_on(&runtime, async {
+    let caller = caller(layout)?;
+    let control = layout.control();
+    let exported = super::block_on(async {
         let descriptor = crate::asking::descriptor(&control).await?;
         let descriptor = descriptor.context("there is no volume yet")?;
         let mut told = Instant::now();

@@ -1,10 +1,15 @@
 //! What a person asks for.
 
+pub mod backtrack;
 pub mod clients;
+pub mod clone;
+pub mod cluster;
 pub mod down;
 pub mod endpoint;
 pub mod environment;
 pub mod log;
+pub mod moment;
+mod places;
 pub mod psql;
 pub mod reader;
 pub mod retention;
@@ -42,13 +47,17 @@ fn give(layout: &Layout, order: &Order) -> Result<Answer> {
         Ok(stream) => stream,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => bail!(
             "the cluster in {} is not running\nhint:  `borealis up` starts it",
-            layout.directory().display()
+            layout.home().directory().display()
         ),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => bail!(layout.of_somebody_else()),
         Err(error) => return Err(error).with_context(|| format!("ask the agent on {}", socket.display())),
     };
     stream.set_read_timeout(Some(ANSWER_LIMIT))?;
-    let mut line = serde_json::to_vec(order)?;
+    let cluster = (!layout.is_home()).then(|| layout.name().to_owned());
+    let mut line = serde_json::to_vec(&Order {
+        cluster,
+        ..order.clone()
+    })?;
     line.push(b'\n');
     stream.write_all(&line)?;
     let mut answer = String::new();
@@ -61,14 +70,23 @@ fn give(layout: &Layout, order: &Order) -> Result<Answer> {
 /// An order that is answered with a sentence.
 pub fn order(layout: &Layout, verb: Verb, name: &str) -> Result<ExitCode> {
     Cluster::load(layout)?;
-    match ask_agent(layout, verb, name)? {
-        Answer::Done(text) => {
-            println!("{text}");
-            Ok(ExitCode::SUCCESS)
-        }
+    println!("{}", done(layout, &Order::new(verb, name))?);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// That sentence.
+fn done(layout: &Layout, order: &Order) -> Result<String> {
+    match give(layout, order)? {
+        Answer::Done(text) => Ok(text),
         Answer::Failed(what) => bail!("{what}"),
         _ => bail!("an answer to another order"),
     }
+}
+
+/// Runs what has tasks of its own, on this thread.
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, work)
 }
 
 /// Versions of this build and of what it reads.
@@ -88,7 +106,12 @@ pub fn logs(layout: &Layout, name: &str, follow: bool) -> Result<ExitCode> {
         "writer" => cluster.writer().context("no instance is the writer")?.name.clone(),
         name => name.to_owned(),
     };
-    let path = layout.log_file(&name);
+    let is_common = ["agent", "control"].contains(&name.as_str()) || name.starts_with("storage-");
+    let path = if is_common {
+        layout.home().log_file(&name)
+    } else {
+        layout.log_file(&name)
+    };
     let mut file = match File::open(&path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use compute::status::Role;
-use control_plane::Client;
 
 use crate::asking::instance_status_blocking;
 use crate::layout::{Cluster, Layout};
@@ -25,7 +24,7 @@ pub fn run(layout: &Layout, seconds: Option<u64>) -> Result<ExitCode> {
 }
 
 fn show(layout: &Layout) -> Result<()> {
-    let control = Client::new(&layout.control_socket());
+    let control = layout.control();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let descriptor = runtime.block_on(crate::asking::descriptor(&control))?;
     let descriptor = descriptor.context("there is no volume yet")?;
@@ -35,7 +34,7 @@ fn show(layout: &Layout) -> Result<()> {
 
 /// Asks for another window. When this returns the volume's descriptor has it, unless there is no writer just now.
 pub fn set(layout: &Layout, seconds: u64) -> Result<()> {
-    let control = Client::new(&layout.control_socket());
+    let control = layout.control();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let asked = runtime.block_on(control.set_retention(seconds));
     asked.context("ask the control process for another retention window")?;
@@ -59,11 +58,11 @@ fn kept_seconds(layout: &Layout) -> Result<Option<u64>> {
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
     Ok(status
-        .filter(|status| status.role == Some(Role::Writer))
+        .filter(|status| status.role == Some(Role::Writer) || (cluster.is_stopped && status.epoch.is_some()))
         .map(|status| status.retention_seconds))
 }
 
-fn words(seconds: u64) -> String {
+pub(super) fn words(seconds: u64) -> String {
     match seconds {
         0 => "old versions are not kept".to_owned(),
         _ if seconds.is_multiple_of(3600) => format!("old versions are kept for {}h", seconds / 3600),

@@ -24,6 +24,8 @@ use crate::surface::status::{Agent, Control, Endpoints, Instance, Proxy, Quorums
 struct Known<'a> {
     layout: &'a Layout,
     cluster: &'a Cluster,
+    /// The directory's first cluster, which has the storage nodes.
+    first: &'a Cluster,
     listed: &'a [Listed],
 }
 
@@ -37,7 +39,11 @@ impl Known<'_> {
     }
 
     fn metrics(&self, name: &str) -> Option<String> {
-        self.cluster.metrics.get(name).cloned()
+        let is_own = name == "proxy" || self.cluster.instances.iter().any(|instance| instance.name == name);
+        if is_own { self.cluster } else { self.first }
+            .metrics
+            .get(name)
+            .cloned()
     }
 
     async fn collect(&self) -> Result<Status> {
@@ -45,11 +51,11 @@ impl Known<'_> {
         let durable = writer
             .as_ref()
             .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
-        let control = control_plane::Client::new(&self.layout.control_socket());
+        let control = self.layout.control();
         // Without it, what the nodes say of themselves has to do.
         let descriptor = descriptor(&control).await.ok().flatten();
         let (mut storage, mut missing, mut counting) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (node, told) in self.cluster.storage.iter().zip(self.ask_nodes().await?) {
+        for (node, told) in self.first.storage.iter().zip(self.ask_nodes().await?) {
             let held = told.iter().flat_map(|told| &told.segments);
             // One that stopped acknowledging, or does not vouch for what it acknowledged, counts for no quorum.
             let takes_log = told.as_ref().is_some_and(|told| told.stopped.is_none());
@@ -114,6 +120,7 @@ impl Known<'_> {
             agent: Agent {
                 metrics: self.metrics("agent"),
             },
+            clusters: super::cluster::listed(self.layout).await?,
         })
     }
 
@@ -143,7 +150,10 @@ impl Known<'_> {
                 role,
                 promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
                 process_pid: self.pid(&entry.name),
-                state: State::of(listed, own.as_ref().map(|own| own.state)),
+                state: State::of(
+                    listed.filter(|_| !self.cluster.is_stopped),
+                    own.as_ref().map(|own| own.state),
+                ),
                 address: format!("127.0.0.1:{}", entry.port),
                 metrics: self.metrics(&entry.name),
                 ..own.unwrap_or_default()
@@ -156,7 +166,7 @@ impl Known<'_> {
     async fn ask_nodes(&self) -> Result<Vec<Option<NodeStatus>>> {
         let credentials = credentials(self.layout, self.cluster)?;
         let (mut asked, mut told) = (Vec::new(), Vec::new());
-        for node in &self.cluster.storage {
+        for node in &self.first.storage {
             let lives = self
                 .daemon(&node.name)
                 .is_some_and(|one| one.pid.is_some() && !one.paused);
@@ -198,6 +208,7 @@ fn volume_of(writer: InstanceStatus) -> Volume {
         free_bytes: Some(writer.free_bytes),
         changes: Some(writer.changes),
         retention_seconds: Some(writer.retention_seconds),
+        retention_gives_way: Some(writer.retention_gives_way),
         floor_lsn: writer.floor_lsn,
         log_bytes_shipped: Some(writer.log_bytes_shipped),
         log_bytes_received: Some(writer.log_bytes_received),
@@ -212,6 +223,7 @@ fn storage_of(told: NodeStatus, members: &BTreeSet<SegmentId>, durable: Option<L
     // Group 0 takes part in everything; a copy of another group ends where that was last written.
     let furthest = whole
         .iter()
+        .filter(|segment| members.contains(&segment.segment))
         .max_by_key(|segment| (segment.group == units::GroupId::LEAD, segment.complete));
     let complete = furthest.map(|segment| segment.complete.lsn);
     let lag_bytes = durable
@@ -276,8 +288,13 @@ fn quorums(descriptor: Option<&VolumeDescriptor>, counting: &BTreeSet<SegmentId>
 
 /// The daemons that live without an agent.
 fn left_behind(layout: &Layout) -> Result<Vec<Listed>> {
-    let living = super::up::living(layout)?.into_iter();
+    let mut living = super::up::living(layout)?;
+    if !layout.is_home() {
+        let is_common = |(name, _): &(String, _)| name == "control" || name.starts_with("storage-");
+        living.extend(super::up::living(&layout.home())?.into_iter().filter(is_common));
+    }
     Ok(living
+        .into_iter()
         .map(|(name, process)| Listed {
             name,
             pid: Some(process.pid()),
@@ -301,6 +318,7 @@ pub fn run(layout: &Layout, as_json: bool) -> Result<ExitCode> {
     let known = Known {
         layout,
         cluster: &cluster,
+        first: &Cluster::load(&layout.home())?,
         listed: &listed,
     };
     let status = runtime.block_on(known.collect()).context("collect the status")?;

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
 use control_plane::message::{Roster, StorageWish};
 
-use crate::asking::{copies_on, descriptor, instance_status};
+use crate::asking::{copies_count, copies_of_clusters, instance_status};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
 use crate::surface::order::Verb;
@@ -94,9 +94,9 @@ pub enum StorageCommand {
 pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
     let cluster = Cluster::load(layout)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let control = Client::new(&layout.control_socket());
+    let control = layout.control();
     match command {
-        StorageCommand::List { json } => runtime.block_on(list(&cluster, &control, json)),
+        StorageCommand::List { json } => runtime.block_on(list(layout, &cluster, &control, json)),
         StorageCommand::Add { zone } => order(layout, Verb::StorageAdd, zone.as_deref().unwrap_or_default()),
         StorageCommand::Replace { name, no_wait } => {
             check_name(&cluster, &name)?;
@@ -110,7 +110,13 @@ pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
         }
         StorageCommand::Keep { name } => {
             check_name(&cluster, &name)?;
-            runtime.block_on(wish(&control, &name, StorageWish::Keep))?;
+            runtime.block_on(async {
+                wish(&control, &name, StorageWish::Keep).await?;
+                for (further, _) in copies_of_clusters(layout, &name).await?.iter().skip(1) {
+                    wish(&further.control(), &name, StorageWish::Keep).await?;
+                }
+                anyhow::Ok(())
+            })?;
             println!("{name} keeps what it has");
             Ok(ExitCode::SUCCESS)
         }
@@ -148,15 +154,12 @@ async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
     })
 }
 
-async fn list(cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
+async fn list(layout: &Layout, cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
     let fleet = fleet(control).await?;
-    let descriptor = descriptor(control).await?;
     let mut nodes = Vec::new();
     for entry in &cluster.storage {
         let known = fleet.nodes.iter().find(|node| node.name == entry.name);
-        let copies = descriptor
-            .as_ref()
-            .map_or(0, |descriptor| copies_on(descriptor, &entry.name).len());
+        let copies = copies_count(layout, &entry.name).await?;
         nodes.push(ListedNode {
             name: entry.name.clone(),
             zone: entry.zone.clone(),
@@ -237,30 +240,45 @@ fn table(all: &StorageList) -> String {
 }
 
 async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
-    let descriptor = descriptor(control).await?.context("there is no volume yet")?;
-    let copies = copies_on(&descriptor, name);
-    if copies.is_empty() {
+    let mut ordered = copies_of_clusters(layout, name).await?;
+    ensure!(!ordered.is_empty(), "there is no volume yet");
+    ordered.retain(|(_, copies)| !copies.is_empty());
+    if ordered.is_empty() {
         println!("{name} holds no copies: there is nothing to replace");
         return Ok(ExitCode::SUCCESS);
     }
-    wish(control, name, StorageWish::Replace(copies.iter().cloned().collect())).await?;
+    for (layout, copies) in &ordered {
+        wish(
+            &layout.control(),
+            name,
+            StorageWish::Replace(copies.iter().cloned().collect()),
+        )
+        .await?;
+    }
+    let copies: BTreeSet<&String> = ordered.iter().flat_map(|(_, copies)| copies).collect();
     if !waits {
         println!("the copies of {name} are being replaced; `borealis status` shows how far it is");
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let descriptor = self::descriptor(control)
-            .await?
-            .context("there is no volume any more")?;
-        if copies_on(&descriptor, name).is_disjoint(&copies) {
-            return Ok(Some(format!("the copies of {name} are replaced")));
+        let mut is_back = false;
+        for (layout, held) in copies_of_clusters(layout, name).await? {
+            if held.iter().any(|copy| copies.contains(copy)) {
+                let fleet = fleet(&layout.control()).await?;
+                if !fleet
+                    .nodes
+                    .iter()
+                    .any(|node| node.name == name && node.wish == StorageWish::Keep)
+                {
+                    return Ok(None);
+                }
+                is_back = true;
+            }
         }
-        let fleet = fleet(control).await?;
-        let is_over = fleet
-            .nodes
-            .iter()
-            .any(|node| node.name == name && node.wish == StorageWish::Keep);
-        Ok(is_over.then(|| format!("{name} came back, and keeps its copies")))
+        Ok(Some(match is_back {
+            true => format!("{name} came back, and keeps its copies"),
+            false => format!("the copies of {name} are replaced"),
+        }))
     })
     .await
 }
@@ -272,8 +290,7 @@ async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Re
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let descriptor = self::descriptor(control).await?;
-        let is_empty = descriptor.is_none_or(|descriptor| copies_on(&descriptor, name).is_empty());
+        let is_empty = copies_count(layout, name).await? == 0;
         Ok(is_empty.then(|| format!("{name} holds no copies any more; `borealis storage remove {name}` ends it")))
     })
     .await
@@ -294,11 +311,14 @@ async fn watch(
             println!("{outcome}");
             return Ok(ExitCode::SUCCESS);
         }
-        let cluster = Cluster::load(layout)?;
-        let status = match cluster.writer() {
-            Some(writer) => instance_status(layout, &writer.name).await.unwrap_or_default(),
-            None => InstanceStatus::default(),
-        };
+        let mut status = InstanceStatus::default();
+        for (layout, cluster) in layout.clusters()? {
+            if let Some(writer) = cluster.writer() {
+                let told = instance_status(&layout, &writer.name).await.unwrap_or_default();
+                status.changes.extend(told.changes);
+                status.without_spare.extend(told.without_spare);
+            }
+        }
         let lines = progress(&status.changes, name);
         if !lines.is_empty() {
             heard_at = Instant::now();

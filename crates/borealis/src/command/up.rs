@@ -64,7 +64,7 @@ pub struct UpArguments {
     /// Whether copies move away from full and slow disks by themselves: on, off [default: on]
     #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
     heat: Option<bool>,
-    /// For how long old versions of pages, and the log, are kept: 10m, 72h, 0 [default: as before, or 0]
+    /// For how long old versions of pages, and the log, are kept: 10m, 72h, 0 [default: as before, or 1h]
     #[arg(long, value_name = "TIME", value_parser = retention)]
     retention: Option<u64>,
     /// Disk for the writer's page cache beside its memory, such as 100GB [default: as before, or 0]
@@ -208,9 +208,10 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     let cluster = Cluster::load(layout)?;
     let started = cluster
         .readers()
-        .filter(|reader| !cluster.stopped.contains(&reader.name));
+        .filter(|reader| !cluster.is_stopped && !cluster.stopped.contains(&reader.name));
     reader::wait_for_readers(layout, started.map(|reader| reader.name.as_str()))?;
     reader::print_endpoint(layout)?;
+    super::cluster::wait_for_further(layout)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -294,7 +295,7 @@ fn is_starting(layout: &Layout) -> bool {
     let status = cluster
         .writer()
         .and_then(|writer| instance_status_blocking(layout, &writer.name));
-    status.is_none_or(|status| status.state != InstanceState::Available)
+    !cluster.is_stopped && status.is_none_or(|status| status.state != InstanceState::Available)
 }
 
 fn check_port(port: u16) -> Result<()> {
@@ -394,6 +395,10 @@ fn wait_until_ready(layout: &Layout, interrupted: impl Fn() -> bool) -> Result<b
             if let Some(failure) = &status.failure {
                 // Nobody but a person can put that right.
                 bail!("{failure}");
+            }
+            if cluster.is_stopped && status.state == InstanceState::Stopped {
+                println!("{0} is stopped until `borealis cluster start {0}`", layout.name());
+                return Ok(true);
             }
             if status.state == InstanceState::Available && answers(cluster.port)? {
                 return Ok(true);

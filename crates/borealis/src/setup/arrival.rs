@@ -11,8 +11,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use supervision::Process;
 
-use super::{FOLDERS, configuration, make_folder, random_hex, write_secret};
+use super::{FOLDERS, configuration, further, make_folder, ports, random_hex, write_secret};
 use crate::layout::{Cluster, FORMAT_VERSION, Layout};
 use crate::place::{Place, copied_while_running, mark, shared, unmark};
 
@@ -56,12 +57,34 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
         // Pid files, sockets, and who the writer was.
         clear(&directory.join("run"))?;
         restore_rights(layout)?;
-        write_secret(&layout.secret_file("cluster"), &random_hex(32)?)?;
+        write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
+    }
+    for (layout, further) in layout.clusters()?.into_iter().skip(1) {
+        take_further_over(&layout, further, arrival)?;
     }
     cluster.place = Some(place);
     // Version 4 names the engine in the volume's descriptor and in each segment's state. The daemons add that with their next write.
+    // Version 5 may have further clusters, layers that several segments name, and images beside deltas: nothing that is there changes.
     cluster.format_version = FORMAT_VERSION;
     Ok(arrival)
+}
+
+fn take_further_over(layout: &Layout, mut cluster: Cluster, arrival: Arrival) -> Result<()> {
+    further::prepare(layout)?;
+    if arrival != Arrival::None {
+        clear(&layout.directory().join("run"))?;
+        restore_rights(layout)?;
+    }
+    if arrival == Arrival::Copied {
+        if ports::is_taken(cluster.port) {
+            cluster.port = ports::next(&cluster)?;
+        }
+        ports::replace_taken_endpoints(&mut cluster)?;
+    }
+    let runs = |name: &str| Process::from_file(&layout.pid_file(name), layout.directory()).is_some();
+    ports::replace_taken(&mut cluster, runs)?;
+    cluster.format_version = FORMAT_VERSION;
+    cluster.store(layout)
 }
 
 impl Arrival {

@@ -65,7 +65,7 @@ pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Stor
         directory: layout.directory().join(&settings.directory),
         listen: entry.address(),
         cluster: cluster.cluster.clone(),
-        cluster_secret_file: layout.secret_file("cluster"),
+        cluster_secret_file: layout.cluster_secret_file(),
         addresses: layout.addresses(),
         ..settings
     })
@@ -80,9 +80,11 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         directory: layout.directory().to_owned(),
         port: entry.port,
         cluster: cluster.cluster.clone(),
-        cluster_secret_file: layout.secret_file("cluster"),
+        cluster_secret_file: layout.cluster_secret_file(),
         password_file: layout.secret_file("password"),
         control_socket: layout.control_socket(),
+        cluster_key: layout.key(),
+        is_keeper: cluster.is_stopped,
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
         storage: first_nodes(&cluster.storage),
         addresses: layout.addresses(),
@@ -131,6 +133,7 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     Ok(ProxyConfig {
         listen: format!("127.0.0.1:{}", cluster.port),
         control_socket: layout.control_socket(),
+        cluster_key: layout.key(),
         instances: layout.directory().join("instances"),
         writer_file: within(settings.writer_file),
         handover_socket: within(settings.handover_socket),

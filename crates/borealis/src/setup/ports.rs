@@ -4,9 +4,9 @@ use std::fs;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-use crate::layout::{Cluster, Ports};
+use crate::layout::{Cluster, Layout, Ports};
 
 /// Lowest port given to a daemon where nobody says which ones are.
 pub const PORT_MIN: u16 = 15_000;
@@ -30,7 +30,7 @@ fn usual_ports(local_port_range: &str) -> Ports {
 pub fn next(cluster: &Cluster) -> Result<u16> {
     let usual = || usual_ports(&fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default());
     let Ports { first, last } = cluster.ports.unwrap_or_else(usual);
-    let taken = of(cluster);
+    let taken = of_all(cluster)?;
     let mut random = [0; 4];
     getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("random bytes: {error}"))?;
     let count = u32::from(last - first) + 1;
@@ -48,11 +48,36 @@ pub fn next(cluster: &Cluster) -> Result<u16> {
 
 /// The port behind the cluster endpoint's if that is free, or else any.
 pub fn beside_endpoint(cluster: &Cluster) -> Result<u16> {
-    let beside = cluster
-        .port
-        .checked_add(1)
-        .filter(|port| !of(cluster).contains(port) && !is_taken(*port));
-    beside.map_or_else(|| next(cluster), Ok)
+    first_free(cluster, cluster.port, 1)
+}
+
+/// For the endpoint of a further cluster: the first port behind the first cluster's that is free, or else any.
+pub fn behind(cluster: &Cluster, first: u16) -> Result<u16> {
+    first_free(cluster, first, 200)
+}
+
+fn first_free(cluster: &Cluster, behind: u16, count: usize) -> Result<u16> {
+    let taken = of_all(cluster)?;
+    let mut ports = (behind..=u16::MAX).skip(1).take(count);
+    let free = ports.find(|port| !taken.contains(port) && !is_taken(*port));
+    free.map_or_else(|| next(cluster), Ok)
+}
+
+/// The port that a person names, unless another cluster of the directory or another program has it.
+pub fn require_free(cluster: &Cluster, port: u16) -> Result<u16> {
+    let is_free = !of_all(cluster)?.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
+    ensure!(
+        is_free,
+        "port {port} is not to be had\nhint:  choose another with --port"
+    );
+    Ok(port)
+}
+
+/// Ports that belong to any cluster of the directory.
+fn of_all(cluster: &Cluster) -> Result<Vec<u16>> {
+    let stored = cluster.layout.as_ref().map(Layout::clusters).transpose()?;
+    let others = stored.iter().flatten().map(|(_, other)| other);
+    Ok(others.chain([cluster]).flat_map(of).collect())
 }
 
 /// Gives other ports to the further endpoints of a copy, where its original or another program has theirs.

@@ -21,6 +21,25 @@ pub struct Order {
     /// Of an endpoint that is added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members: Option<Selection>,
+    /// The further cluster that it is for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// Of a cluster that is added.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new: Option<NewCluster>,
+}
+
+/// How a further cluster is to be.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NewCluster {
+    /// The cluster whose settings it gets.
+    pub like: String,
+    /// What it is made of, in words.
+    pub origin: String,
+    /// Its subscriptions and scheduled jobs run.
+    pub with_jobs: bool,
+    /// Of its cluster endpoint, if a person named one.
+    pub port: Option<u16>,
 }
 
 impl Order {
@@ -31,6 +50,8 @@ impl Order {
             name: name.to_owned(),
             tier: None,
             members: None,
+            cluster: None,
+            new: None,
         }
     }
 }
@@ -54,6 +75,11 @@ pub enum Verb {
     ReaderRemove,
     EndpointAdd,
     EndpointRemove,
+    /// Make the folder of an unfinished cluster.
+    ClusterAdd,
+    ClusterStart,
+    ClusterStop,
+    ClusterRemove,
     Down,
 }
 

@@ -2,6 +2,7 @@
 //! while it does not answer, and a field of the type `()` always is.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use serde::Serialize;
@@ -19,6 +20,38 @@ pub struct Status {
     pub control: Control,
     pub proxy: Proxy,
     pub agent: Agent,
+    /// All clusters of the directory.
+    pub clusters: Vec<ListedCluster>,
+}
+
+/// One cluster of the directory; `cluster list --json` prints a list of them.
+#[derive(Debug, Serialize)]
+pub struct ListedCluster {
+    pub name: String,
+    pub state: ClusterState,
+    /// The cluster endpoint's URL.
+    pub endpoint: String,
+    pub port: u16,
+    /// Where its settings and logs are.
+    pub directory: PathBuf,
+    /// What a further cluster was made as, in words.
+    pub origin: Option<String>,
+}
+
+/// How a cluster is, in one word.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClusterState {
+    Available,
+    Starting,
+    /// By `cluster stop`.
+    Stopped,
+    /// Its writer does not answer.
+    Down,
+    /// It is being made, or that broke off.
+    Unfinished,
+    /// It is being removed.
+    Removed,
 }
 
 /// The volume, as the metadata store and the writer know it.
@@ -34,6 +67,8 @@ pub struct Volume {
     pub quorum: Quorums,
     pub changes: Option<Vec<ChangeStatus>>,
     pub retention_seconds: Option<u64>,
+    /// Less is kept than that, since a disk is nearly full.
+    pub retention_gives_way: Option<bool>,
     pub floor_lsn: Option<String>,
     pub log_bytes_shipped: Option<u64>,
     pub log_bytes_received: Option<u64>,

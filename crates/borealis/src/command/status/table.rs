@@ -128,6 +128,16 @@ pub(super) fn of(status: &Status) -> String {
     if let Some(hint) = quorum.hint.as_deref() {
         out += &format!("hint:  {hint}\n");
     }
+    if volume.retention_gives_way == Some(true) {
+        out += "a storage node's disk is nearly full: old versions go before their time\n";
+    }
+    if 1 < status.clusters.len() {
+        let clusters = status
+            .clusters
+            .iter()
+            .map(|one| format!("{} ({})", one.name, word(&one.state)));
+        out += &format!("clusters: {}\n", clusters.collect::<Vec<_>>().join(", "));
+    }
     out.extend(volume.changes.iter().flatten().map(moving));
     out.push('\n');
     out += &format!(

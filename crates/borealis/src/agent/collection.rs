@@ -1,0 +1,107 @@
+//! What nobody needs any more goes: clusters whose removal broke off, volumes that were left a window ago, and the segments of
+//! discarded volumes.
+//!
+//! Invariant: the agent has a segment removed only if the metadata store calls its volume discarded.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use compute::fleet::is_short_of_room;
+use compute::system::now_us;
+use volume::VolumeDescriptor;
+use wire_format::{Request, Response};
+
+use super::clusters::finish_removal;
+use super::orders::Shared;
+use crate::asking::{ask_node, ask_node_all, credentials};
+use crate::layout::{Cluster, Layout, Stage};
+
+const PAUSE: Duration = Duration::from_secs(2);
+/// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.
+const REMEMBERED_FOR: Duration = Duration::from_secs(120);
+
+/// Runs for as long as the agent does.
+pub(super) async fn run(first: Shared) {
+    let mut seen_at = BTreeMap::new();
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        for agent in super::all(&first) {
+            let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
+            let collected = match stage {
+                Stage::Removed => finish_removal(&first, &layout).await,
+                Stage::Ready => discard_left(&layout).await,
+                Stage::Unfinished | Stage::Newborn => Ok(()),
+            };
+            // Mostly the control process is away, which status shows. The next round tries again.
+            collected.unwrap_or_else(|error| tracing::debug!(cluster = layout.name(), "cluster.collect: {error:#}"));
+        }
+        let (layout, cluster) = (first.borrow().layout.clone(), first.borrow().cluster.clone());
+        let removed = remove_discarded(&layout, &cluster, &mut seen_at).await;
+        removed.unwrap_or_else(|error| tracing::debug!("volume.collect: {error:#}"));
+    }
+}
+
+/// Discards the oldest volume that the cluster has left, if that was a window ago or a disk is nearly full.
+async fn discard_left(layout: &Layout) -> Result<()> {
+    let control = layout.control();
+    let histories = control.histories().await?;
+    let (Some(oldest), Some(present)) = (histories.left.first(), &histories.present.descriptor) else {
+        return Ok(());
+    };
+    let present = VolumeDescriptor::parse(present)?;
+    let kept_until_us = oldest.leaving.at_us + 1_000_000 * present.retention_seconds;
+    let is_expired = kept_until_us <= now_us().unsigned_abs();
+    if is_expired || is_short_of_room(&control.storage().await?.nodes, &present) {
+        control.discard_left(oldest.number).await?;
+        tracing::warn!(
+            cluster = layout.name(),
+            is_expired,
+            "volume.discard: a history that a backtrack left is not kept any more"
+        );
+    }
+    Ok(())
+}
+
+/// A discarded volume is forgotten once every node has told that it has nothing of it.
+async fn remove_discarded(layout: &Layout, cluster: &Cluster, seen_at: &mut BTreeMap<u64, Instant>) -> Result<()> {
+    let control = layout.control();
+    let mut volumes = BTreeMap::new();
+    for discarded in control.discarded().await? {
+        volumes.insert(VolumeDescriptor::parse(&discarded.descriptor)?.volume, discarded.number);
+        seen_at.entry(discarded.number).or_insert_with(Instant::now);
+    }
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    let (credentials, mut is_all_gone) = (credentials(layout, cluster)?, true);
+    for node in &cluster.storage {
+        let status = ask_node(&credentials, node.port, &Request::Status).await;
+        let held = status.iter().flat_map(|status| &status.segments);
+        let removals = held
+            .filter(|held| volumes.contains_key(&held.volume))
+            .map(|held| Request::RemoveSegment {
+                segment: held.segment,
+                epoch: held.promised,
+            });
+        let removals: Vec<Request> = removals.collect();
+        is_all_gone &= status.is_some() && removals.is_empty();
+        if !removals.is_empty() {
+            let answers = ask_node_all(&credentials, node.port, &removals)
+                .await
+                .unwrap_or_default();
+            let removed = answers
+                .iter()
+                .filter(|answer| **answer == Response::SegmentRemoved)
+                .count();
+            tracing::info!(node = node.name, removed, asked = removals.len(), "volume.collect");
+        }
+    }
+    for number in volumes.into_values().filter(|_| is_all_gone) {
+        if REMEMBERED_FOR <= seen_at[&number].elapsed() {
+            control.forget_discarded(number).await?;
+            seen_at.remove(&number);
+        }
+    }
+    Ok(())
+}
