@@ -152,7 +152,7 @@ fn fill(store: &PageStore, bytes: u64) -> Position {
             },
         );
         while store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}
-        if bytes <= store.status().layer_bytes[&SEGMENT] {
+        if bytes <= store.layer_bytes(SEGMENT) {
             break;
         }
     }
@@ -255,7 +255,7 @@ fn main() {
     let source = open(&directory.join("source"));
     let through = fill(&source, mebibytes << 20);
     let status = source.status();
-    let bytes = status.layer_bytes[&SEGMENT];
+    let bytes = status.layer_file_bytes;
     println!("{} layers, {} MiB", status.layers_count, bytes >> 20);
     let rate = |bytes: u64, elapsed: Duration| bytes as f64 / 1e6 / elapsed.as_secs_f64();
 
@@ -279,11 +279,7 @@ fn main() {
         println!("{name}: {per_gigabyte:.2} s of a processor for a gigabyte, {rate:.0} MB/s");
     }
     let layers = target.status();
-    println!(
-        "{} layers, {} MiB",
-        layers.layers_count,
-        layers.layer_bytes[&SEGMENT] >> 20
-    );
+    println!("{} layers, {} MiB", layers.layers_count, layers.layer_file_bytes >> 20);
     let read = |store: &PageStore| store.read_pages(SEGMENT, &path(), through.lsn, FORK.page(0), 100);
     assert!(
         read(&source).expect("pages") == read(&target).expect("pages"),

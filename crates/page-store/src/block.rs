@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use units::Position;
 use wire_format::CodecError;
 use wire_format::codec::Reader;
 
@@ -47,6 +48,12 @@ impl Block {
     /// Bytes of memory it takes, about.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.bytes.len() + size_of_val(&*self.keys)
+    }
+
+    /// Where its first version stands.
+    pub(crate) fn first_position(&self) -> Option<Position> {
+        let first = entries(self.bytes.clone()).next().expect(CHECKED);
+        first.map(|(_, version)| version.position)
     }
 
     /// Calls `add` with every version of the keys `first` to `last`, both included.

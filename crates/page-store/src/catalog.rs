@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
-use timeline::Path;
-use units::Lsn;
+use units::Position;
 use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::error::ReadError;
-use crate::key::{Key, Value, Version};
-use crate::segment_store::{SegmentStore, order};
+use crate::key::{Key, Value, Version, order};
+use crate::layer::BlockCache;
+use crate::search::{Depth, Search, View};
+use crate::segment_store::SegmentStore;
 
 /// Distinct keys taken from each source at once.
 const KEYS_AT_ONCE: usize = 4096;
+/// Versions of one key that are read in a row. The size of a growing table has millions in a long window: they are searched.
+const VERSIONS_SCANNED_MAX: usize = 256;
 /// Bytes of one answer, about, and of what is taken from each source at once: an answer has to fit into a frame, however
 /// long values are.
 pub(crate) const BYTES_MAX: usize = 8 << 20;
@@ -22,18 +25,18 @@ const ENTRY_BYTES: usize = CatalogKey::NAME_BYTES_MAX + 24;
 /// At most `most` entries with a value, in key order after `after`, until they come to [`BYTES_MAX`]. None: the end.
 pub(crate) fn scan(
     segment: &SegmentStore,
-    path: &Path,
-    read_point: Lsn,
+    view: View<'_>,
     after: Option<&CatalogKey>,
     most: usize,
+    cache: &BlockCache,
 ) -> Result<Vec<CatalogEntry>, ReadError> {
     let mut found = Vec::new();
     let mut after = after.cloned();
     let mut bytes = 0;
     while found.len() < most && bytes < BYTES_MAX {
-        let (part, last) = part(segment, after.as_ref())?;
+        let (part, last) = part(segment, view, after.as_ref(), cache)?;
         for (key, mut versions) in part {
-            versions.retain(|version| version.position.lsn <= read_point && path.sees(version.position));
+            versions.retain(|version| view.sees(version.position));
             order(&mut versions);
             let newest = versions.pop();
             if let Some(Version {
@@ -56,7 +59,7 @@ pub(crate) fn scan(
             None => break,
         }
     }
-    segment.check_not_folded(read_point)?;
+    segment.check_not_folded(view.read_point)?;
     Ok(found)
 }
 
@@ -70,8 +73,13 @@ struct Taken {
 
 type Part = BTreeMap<CatalogKey, Vec<Version>>;
 
-/// All versions of a run of keys, and the last key of the run unless it reaches the end.
-fn part(segment: &SegmentStore, after: Option<&CatalogKey>) -> Result<(Part, Option<CatalogKey>), ReadError> {
+/// Versions of a run of keys, among them the newest that the view sees of each; and the last key of the run unless it reaches the end.
+fn part(
+    segment: &SegmentStore,
+    view: View<'_>,
+    after: Option<&CatalogKey>,
+    cache: &BlockCache,
+) -> Result<(Part, Option<CatalogKey>), ReadError> {
     let mut keys = Part::new();
     let mut last: Option<CatalogKey> = None;
     let from = match after {
@@ -116,14 +124,35 @@ fn part(segment: &SegmentStore, after: Option<&CatalogKey>) -> Result<(Part, Opt
             }
         }
     }
+    let mut searched = Vec::new();
     for layer in segment.layers().iter() {
-        let mut taken = Taken::default();
+        let (mut taken, mut in_a_row) = (Taken::default(), (None, 0));
         let mut scan = layer.scan(Some(&from))?;
         while let Some((Key::Catalog(key), version)) = scan.next()? {
+            if in_a_row.0.as_ref() != Some(&key) {
+                in_a_row = (Some(key.clone()), 0);
+            }
+            in_a_row.1 += 1;
+            if in_a_row.1 == VERSIONS_SCANNED_MAX {
+                scan.skip_blocks_of(&Key::Catalog(key.clone()))?;
+                searched.push((key.clone(), layer.clone()));
+            }
             if !take(&mut taken, key, version) {
                 break;
             }
         }
+    }
+    for (key, layer) in searched {
+        let Some(versions) = keys.get_mut(&key) else { continue };
+        let mut search = Search {
+            key: &Key::Catalog(key),
+            after: Position::ZERO,
+            view: Some(view),
+            depth: Depth::Newest,
+            found: Vec::new(),
+        };
+        layer.search(&mut search, cache)?;
+        versions.append(&mut search.found);
     }
     if let Some(last) = &last {
         keys.retain(|key, _| key <= last);

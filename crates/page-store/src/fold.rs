@@ -1,4 +1,4 @@
-//! What may be dropped of one key's versions when they are written anew.
+//! What may be dropped of one key's versions when they are written anew, and which images are added.
 
 use units::{ForkKey, Lsn, PageKey};
 use wire_format::versions::Extent;
@@ -6,10 +6,14 @@ use wire_format::versions::Extent;
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::horizon::Horizon;
-use crate::key::{Key, Value, Version};
+use crate::key::{Key, Value, Version, order};
 use crate::log_index::{RANGES_WITH_A_HEADER, Range};
 use crate::read::{Reading, Truncations};
-use crate::segment_store::{SegmentStore, order};
+use crate::segment_store::SegmentStore;
+
+/// So many times the longest chain below the fold point lie between two images above it: in deltas, and in bytes.
+const DELTAS_BETWEEN_IMAGES: usize = 8;
+const BYTES_BETWEEN_IMAGES: usize = 4;
 
 /// Folds the versions of one key after the other, with what consecutive keys share remembered.
 pub(crate) struct Folder<'a> {
@@ -81,6 +85,9 @@ impl<'a> Folder<'a> {
             Key::Truncation(_) | Key::DatabaseDrop { .. } => keep_reaching_lower(&mut versions, old),
             Key::Page(_) | Key::Unreadable => {}
         }
+        if let Key::Page(page) = key {
+            self.add_images(*page, &mut versions);
+        }
         versions
     }
 
@@ -106,6 +113,42 @@ impl<'a> Folder<'a> {
             self.truncations = Some((fork, self.reading.truncations(self.segment, fork, fold_point)?));
         }
         Ok(&self.truncations.as_ref().expect("it was set just now").1)
+    }
+
+    /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies.
+    fn add_images(&self, page: PageKey, versions: &mut Vec<Version>) {
+        let path = &self.horizon.path;
+        let (after, through) = (self.horizon.fold_point(), self.horizon.gapless_point());
+        let (deltas_max, bytes_max) = (
+            DELTAS_BETWEEN_IMAGES * self.config.chain_deltas_max,
+            BYTES_BETWEEN_IMAGES * self.config.chain_bytes_max,
+        );
+        let (mut due, mut deltas, mut bytes) = (Vec::new(), 0, 0);
+        let is_final = |version: &&Version| version.position.lsn <= through && path.sees(version.position);
+        for version in versions.iter().take_while(is_final) {
+            (deltas, bytes) = (deltas + 1, bytes + version.bytes());
+            if version.is_base() {
+                due.pop_if(|last| *last == version.position);
+                (deltas, bytes) = (0, 0);
+            } else if after < version.position.lsn && (deltas_max <= deltas || bytes_max <= bytes) {
+                due.push(version.position);
+                (deltas, bytes) = (0, 0);
+            }
+        }
+        if due.is_empty() {
+            return;
+        }
+        match self.reading.pages_at(self.segment, page, &due) {
+            Ok(pages) => {
+                versions.extend(due.into_iter().zip(pages).map(|(position, page)| Version {
+                    position,
+                    value: Value::Image(page.into()),
+                }));
+                order(versions);
+            }
+            // A reader that asks for the page gets the same error.
+            Err(error) => tracing::debug!(segment = %self.segment.id, %page, %error, "store.fold: no images are added"),
+        }
     }
 
     /// Makes one image of a long chain of deltas.

@@ -7,6 +7,9 @@ use crate::journal_files::Held;
 use crate::key::Version;
 use crate::layer::Layer;
 
+/// A floor that is so much log behind is held by a window.
+const WINDOW_BYTES_MIN: u64 = 64 << 20;
+
 /// How far a segment's log may be folded, collected and recycled.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Horizon {
@@ -57,6 +60,13 @@ impl Horizon {
     pub(crate) fn needs_no_journal(&self, held: &Held) -> bool {
         let is_discarded = self.discarded.is_some_and(|through| held.highest_lsn <= through.lsn);
         is_discarded && !held.has_pieces
+    }
+
+    /// Notes in a new layer whether a retention window, and not only the lag of the floor, has kept its versions from being folded.
+    pub(crate) fn mark_history(&self, layer: &mut Layer) {
+        let fold_point = self.fold_point();
+        let has_window = fold_point.advanced_by(WINDOW_BYTES_MIN) <= self.gapless_point();
+        layer.keeps_history = has_window && fold_point < layer.extent.reach(&self.path);
     }
 
     /// Whether nothing of a layer is wanted.

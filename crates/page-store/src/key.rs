@@ -148,6 +148,20 @@ const HEADER: u8 = 7;
 const UNREADABLE_RECORD: u8 = 8;
 const BATCH_RECORDS: u8 = 9;
 
+/// Sorts versions of one key by position, each once. An image follows the record of its position, which the log may still need. The
+/// last of a record's catalog entries stands for those before it: they are together wherever they lie, and in their order.
+pub(crate) fn order(versions: &mut Vec<Version>) {
+    let place = |version: &Version| (version.position, matches!(version.value, Value::Image(_)));
+    versions.sort_by_key(place);
+    versions.dedup_by(|later, kept| {
+        let same = place(later) == place(kept);
+        if same {
+            std::mem::swap(later, kept);
+        }
+        same
+    });
+}
+
 impl Version {
     /// Whether a page can be made from this version on, without earlier ones.
     pub(crate) fn is_base(&self) -> bool {

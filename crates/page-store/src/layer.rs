@@ -11,13 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use io::Disk;
+use units::Position;
 use wire_format::versions::Extent;
 
 use crate::block::{Block, Entries, entries};
 use crate::cache::Cache;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::search::{Depth, Search};
+use crate::search::{Depth, Search, View};
 use crate::settled::SettledBlocks;
 use blocks::Index;
 
@@ -31,6 +32,8 @@ pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 /// The most that LZ4 makes of a byte, about: no memory is taken for a length that cannot be.
 const EXPANSION_MAX: usize = 256;
+/// Blocks of one key that a search reads rather than to choose among them.
+const FEW_BLOCKS: usize = 3;
 /// index offset, index bytes, index checksum, magic.
 const FOOTER_BYTES: usize = 8 + 8 + 4 + 8;
 
@@ -55,6 +58,8 @@ pub(crate) struct Layer {
     footer: [u8; FOOTER_BYTES],
     obsolete: AtomicBool,
     rotten: AtomicBool,
+    /// This process wrote it with old versions that a retention window wanted: it is written anew once the floor has passed it.
+    pub(crate) keeps_history: bool,
     /// Known of layers that this process wrote. Of others it turns out when they are merged.
     pub(crate) settled: SettledBlocks,
 }
@@ -110,6 +115,7 @@ impl Layer {
             footer,
             obsolete: AtomicBool::new(false),
             rotten: AtomicBool::new(false),
+            keeps_history: false,
             settled: SettledBlocks::default(),
         })
     }
@@ -184,32 +190,72 @@ impl Layer {
             return Ok(());
         }
         let mut blocks = self.blocks_of(key, key)?;
-        if search.depth == Depth::Base {
+        if FEW_BLOCKS < blocks.len() {
+            self.narrow(&mut blocks, search, cache)?;
+        }
+        if search.depth != Depth::All {
             // A key that begins a block seldom has versions in the one before, and after a base they are of no use.
             blocks.reverse();
         }
+        let found_before = search.found.len();
         for (at, entry) in blocks {
             let block = self.block(at, &entry, cache)?;
             block.collect_run(key, key, &mut |_, version| search.offer(&version));
-            if after < search.after {
+            if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
                 break;
             }
         }
         Ok(())
     }
 
-    /// Calls `add` with every version of the keys `first` to `last`, both included.
-    pub(crate) fn collect_run(
+    /// Of the blocks of one key keeps those that may have versions for the search. All but the first begin with that key, at
+    /// positions that rise: halving finds both ends.
+    fn narrow(
         &self,
-        first: &Key,
-        last: &Key,
+        blocks: &mut Vec<(usize, BlockEntry)>,
+        search: &Search<'_>,
         cache: &BlockCache,
-        add: &mut impl FnMut(&Key, Version),
     ) -> Result<(), ReadError> {
-        for (at, entry) in self.blocks_of(first, last)? {
-            self.block(at, &entry, cache)?.collect_run(first, last, add);
+        let beginning_through = |blocks: &[(usize, BlockEntry)], bound: Position| {
+            let (mut low, mut high) = (1, blocks.len());
+            while low < high {
+                let middle = low.midpoint(high);
+                let (at, entry) = &blocks[middle];
+                match self.block(*at, entry, cache)?.first_position() <= Some(bound) {
+                    true => low = middle + 1,
+                    false => high = middle,
+                }
+            }
+            Ok::<usize, ReadError>(low)
+        };
+        if let Some(View { path, read_point }) = search.view {
+            let last = path.position_of(read_point.min(self.extent.reach(path)));
+            if last < self.extent.newest() {
+                blocks.truncate(beginning_through(blocks, last)?);
+            }
+        }
+        if search.after != Position::ZERO {
+            blocks.drain(..beginning_through(blocks, search.after)? - 1);
         }
         Ok(())
+    }
+
+    /// Calls `add` with every version of `count` keys, both named ones included. `false`: not with any, for they fill many blocks each.
+    pub(crate) fn collect_run(
+        &self,
+        (first, last): (&Key, &Key),
+        count: u32,
+        cache: &BlockCache,
+        add: &mut impl FnMut(&Key, Version),
+    ) -> Result<bool, ReadError> {
+        let blocks = self.blocks_of(first, last)?;
+        if FEW_BLOCKS * (count as usize + 1) < blocks.len() {
+            return Ok(false);
+        }
+        for (at, entry) in blocks {
+            self.block(at, &entry, cache)?.collect_run(first, last, add);
+        }
+        Ok(true)
     }
 
     /// The blocks that may have versions of the keys `first` to `last`, each with its number.

@@ -248,12 +248,12 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "a number of its own")]
-    fn a_manifest_that_gives_one_layer_to_two_segments_is_never_written() {
+    #[should_panic(expected = "names each layer once")]
+    fn a_manifest_in_which_a_segment_names_a_layer_twice_is_never_written() {
         let mut manifest = with_layer(7, 7).expect("it was given");
         manifest
             .segments
-            .entry(SegmentId::from_bytes([2; 16]))
+            .entry(SegmentId::from_bytes([1; 16]))
             .or_default()
             .layers
             .push(7);

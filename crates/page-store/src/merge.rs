@@ -3,16 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use units::Position;
+
 use crate::error::ReadError;
 use crate::fold::Folder;
-use crate::key::{Key, Version};
+use crate::horizon::Horizon;
+use crate::key::{Key, Version, order};
 use crate::layer::writer::LayerWriter;
 use crate::layer::{Layer, Scan, ScannedBlock};
-use crate::segment_store::order;
-use crate::table::Table;
+use crate::table::{Table, VERSION_BYTES};
 
 /// The smallest size class of layers; each is four times the one before.
 const SIZE_CLASS_BYTES: u64 = 4 << 20;
+/// A merge holds as many bytes of one key as so many blocks have.
+const STRETCH_BLOCKS: usize = 64;
 /// Shared layers are merged when their size class has so many times the usual number.
 const SHARED_PATIENCE: usize = 4;
 
@@ -60,6 +64,14 @@ pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers
     })
 }
 
+/// The layers whose old versions nobody wants any more. They need not wait for others to be merged with.
+pub(crate) fn expired(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, horizon: &Horizon) -> Option<Vec<Arc<Layer>>> {
+    let is_passed = |layer: &Layer| layer.keeps_history && layer.extent.reach(&horizon.path) <= horizon.fold_point();
+    let is_due = |layer: &&Arc<Layer>| is_passed(layer) && !layer.is_rotten() && !shared.contains(&layer.number);
+    let due: Vec<Arc<Layer>> = layers.iter().filter(is_due).cloned().collect();
+    (!due.is_empty()).then_some(due)
+}
+
 /// Merges layers into one, folded if there is a folder. `None`: nothing has to stay. `pace` is called between keys. Answers
 /// also how many bytes of blocks went over as they were.
 ///
@@ -73,6 +85,7 @@ pub(crate) fn merge(
 ) -> Result<(Option<Layer>, u64), ReadError> {
     let sources = layers.iter().map(Source::of).collect::<Result<Vec<_>, _>>()?;
     let mut merging = Merging {
+        stretch_bytes: STRETCH_BLOCKS * writer.block_bytes(),
         sources,
         folder,
         writer,
@@ -141,12 +154,24 @@ impl Source {
         self.go_on()
     }
 
-    /// Adds its versions of `key` to `versions`, if that is the next one.
-    fn take(&mut self, key: &Key, versions: &mut Vec<Version>) -> Result<(), ReadError> {
+    /// Where its next version of `key` stands, if that is the next one.
+    fn position_of(&mut self, key: &Key) -> Result<Option<Position>, ReadError> {
         if self.key() == Some(key) {
             self.open_block()?;
         }
-        while let Some((_, version)) = self.next.take_if(|(found, _)| found == key) {
+        let next = self.next.as_ref().filter(|(found, _)| found == key);
+        Ok(next.map(|(_, version)| version.position))
+    }
+
+    /// Adds its next versions of `key` to `versions`, as long as `is_wanted` says so.
+    fn take(
+        &mut self,
+        key: &Key,
+        versions: &mut Vec<Version>,
+        mut is_wanted: impl FnMut(&Version) -> bool,
+    ) -> Result<(), ReadError> {
+        self.position_of(key)?;
+        while let Some((_, version)) = self.next.take_if(|(found, version)| found == key && is_wanted(version)) {
             versions.push(version);
             self.go_on()?;
         }
@@ -164,6 +189,8 @@ struct Merging<'a, 'b> {
     writer: LayerWriter,
     pace: &'a dyn Fn(),
     bytes_passed_on: u64,
+    /// Of one key's versions in memory at once, about.
+    stretch_bytes: usize,
 }
 
 impl Merging<'_, '_> {
@@ -218,16 +245,22 @@ impl Merging<'_, '_> {
         while let Some(key) = self.sources[at].key().cloned()
             && is_same(Some(block), self.sources[at].scan.block())
         {
+            if block.next_key.as_ref() == Some(&key) {
+                // It goes on in the next block, and perhaps in thousands.
+                is_same_block = false;
+                break;
+            }
             let mut versions = Vec::new();
-            self.sources[at].take(&key, &mut versions)?;
+            self.sources[at].take(&key, &mut versions, |_| true)?;
             let folded = self.fold(&key, versions.clone());
             is_same_block &= folded == versions;
             kept.push((key, folded));
             (self.pace)();
         }
-        // A key that goes on in the next block was taken from there, too.
-        let goes_on = |(last, _): &(Key, _)| block.next_key.as_ref() == Some(last);
-        if is_same_block && kept.last().is_some_and(|last| !goes_on(last)) {
+        if kept.is_empty() {
+            return self.take_key(at);
+        }
+        if is_same_block {
             let pushed = self.writer.push_block(block, &kept);
             self.bytes_passed_on += block.packed.len() as u64;
             return pushed.map_err(|error| ReadError::io("a new layer", &error));
@@ -241,14 +274,47 @@ impl Merging<'_, '_> {
         let Some(key) = self.sources[at].key().cloned() else {
             return Ok(());
         };
-        let mut versions = Vec::new();
-        for source in &mut self.sources {
-            source.take(&key, &mut versions)?;
+        loop {
+            let (versions, goes_on) = self.take_stretch(&key)?;
+            let versions = self.fold(&key, versions);
+            push_all(&mut self.writer, &key, &versions)?;
+            (self.pace)();
+            if !goes_on {
+                return Ok(());
+            }
         }
-        let versions = self.fold(&key, versions);
-        push_all(&mut self.writer, &key, &versions)?;
-        (self.pace)();
-        Ok(())
+    }
+
+    /// The next versions of a key, of all sources, up to some position; and whether there are more. A page that changes all the time
+    /// has more versions in a long window than fit into memory.
+    fn take_stretch(&mut self, key: &Key) -> Result<(Vec<Version>, bool), ReadError> {
+        let (mut versions, mut bytes) = (Vec::<Version>::new(), 0);
+        loop {
+            let (mut lowest, mut second) = (None::<(Position, usize)>, None::<Position>);
+            for (at, source) in self.sources.iter_mut().enumerate() {
+                let Some(position) = source.position_of(key)? else {
+                    continue;
+                };
+                if lowest.is_none_or(|(lowest, _)| position < lowest) {
+                    second = lowest.replace((position, at)).map(|(before, _)| before);
+                } else if second.is_none_or(|second| position < second) {
+                    second = Some(position);
+                }
+            }
+            let Some((position, at)) = lowest else {
+                return Ok((versions, false));
+            };
+            if self.stretch_bytes <= bytes && versions.last().is_some_and(|last| last.position < position) {
+                return Ok((versions, true));
+            }
+            let stretch_bytes = self.stretch_bytes;
+            self.sources[at].take(key, &mut versions, |version| {
+                let is_lowest = second.is_none_or(|second| version.position < second);
+                let is_taken = version.position == position || (is_lowest && bytes < stretch_bytes);
+                bytes += usize::from(is_taken) * (VERSION_BYTES + version.bytes());
+                is_taken
+            })?;
+        }
     }
 
     fn fold(&mut self, key: &Key, mut versions: Vec<Version>) -> Vec<Version> {

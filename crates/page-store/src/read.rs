@@ -12,7 +12,7 @@ use crate::error::ReadError;
 use crate::key::{Key, Value, Version};
 use crate::layer::BlockCache;
 use crate::marks::Marks;
-use crate::search::Depth;
+use crate::search::{Depth, View};
 use crate::segment_store::SegmentStore;
 
 /// Truncations of one fork: each with the first block that is gone.
@@ -63,7 +63,12 @@ impl Reading<'_> {
     }
 
     fn sees(&self, position: Position, read_point: Lsn) -> bool {
-        position.lsn <= read_point && self.path.sees(position)
+        self.view(read_point).sees(position)
+    }
+
+    fn view(&self, read_point: Lsn) -> View<'_> {
+        let path = self.path;
+        View { path, read_point }
     }
 
     fn seen_truncations(&self, marks: &Marks, read_point: Lsn) -> Truncations {
@@ -133,8 +138,8 @@ impl Reading<'_> {
     ) -> Result<(SentPage, Option<Position>), ReadError> {
         let made = self.made_before(segment, key, read_point);
         let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
-        let is_seen = |position| self.sees(position, read_point);
-        let versions = segment.versions_of(&Key::Page(key), after, &is_seen, Depth::Base, self.blocks)?;
+        let view = Some(self.view(read_point));
+        let versions = segment.versions_of(&Key::Page(key), after, view, Depth::Base, self.blocks)?;
         let marks = segment.marks(key.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
         self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))
@@ -150,7 +155,11 @@ impl Reading<'_> {
         read_point: Lsn,
     ) -> Result<Vec<SentPage>, ReadError> {
         let end = first.block.saturating_add(count);
-        let run = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks)?;
+        let Some(run) = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks)? else {
+            return (first.block..end)
+                .map(|block| self.page(segment, first.fork.page(block), read_point))
+                .collect();
+        };
         let marks = segment.marks(first.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
         let pages = (first.block..end).zip(run).map(|(block, versions)| {
@@ -161,6 +170,38 @@ impl Reading<'_> {
         let pages: Result<Vec<SentPage>, ReadError> = pages.collect();
         segment.check_not_folded(read_point)?;
         pages
+    }
+
+    /// The page as of each of these positions, which rise along the path: each is made from the one before.
+    pub(crate) fn pages_at(
+        &self,
+        segment: &SegmentStore,
+        key: PageKey,
+        positions: &[Position],
+    ) -> Result<Vec<SentPage>, ReadError> {
+        let (Some(first), Some(last)) = (positions.first(), positions.last()) else {
+            return Ok(Vec::new());
+        };
+        let mut pages = vec![self.page(segment, key, first.lsn)?];
+        let later = match first < last {
+            true => segment.visible(&Key::Page(key), self.path, *first, last.lsn, self.blocks)?,
+            false => Vec::new(),
+        };
+        let (marks, mut later) = (segment.marks(key.fork, self.blocks)?, later.into_iter().peekable());
+        for (at, (before, position)) in positions.iter().zip(&positions[1..]).enumerate() {
+            let made = MadePage {
+                generation: 0,
+                newest: *before,
+                page: pages[at].clone(),
+            };
+            let versions = std::iter::from_fn(|| later.next_if(|version| version.position <= *position)).collect();
+            let marks = (&*marks, &self.seen_truncations(&marks, position.lsn));
+            pages.push(
+                self.make_of(segment, key, position.lsn, Some(made.into()), versions, marks)?
+                    .0,
+            );
+        }
+        Ok(pages)
     }
 
     /// The page out of its visible versions above those that are in `made`.

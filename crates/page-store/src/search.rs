@@ -1,8 +1,22 @@
 //! The search for the versions of one key, from the newest places to the oldest.
 
-use units::Position;
+use timeline::Path;
+use units::{Lsn, Position};
 
 use crate::key::{Key, Version};
+
+/// A history up to a read point.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct View<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) read_point: Lsn,
+}
+
+impl View<'_> {
+    pub(crate) fn sees(self, position: Position) -> bool {
+        position.lsn <= self.read_point && self.path.sees(position)
+    }
+}
 
 /// How far back a search goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,6 +25,8 @@ pub(crate) enum Depth {
     All,
     /// To the newest version that a page can be made from. The search may find older ones, but reads no block for them.
     Base,
+    /// To the newest version, in the same way.
+    Newest,
 }
 
 /// What a search asks for, and what it has found.
@@ -18,7 +34,8 @@ pub(crate) struct Search<'a> {
     pub(crate) key: &'a Key,
     /// Versions at or below this are of no use. It rises with each base.
     pub(crate) after: Position,
-    pub(crate) is_wanted: &'a dyn Fn(Position) -> bool,
+    /// `None`: versions of every history.
+    pub(crate) view: Option<View<'a>>,
     pub(crate) depth: Depth,
     /// In the order in which they lie in each place.
     pub(crate) found: Vec<Version>,
@@ -27,7 +44,7 @@ pub(crate) struct Search<'a> {
 impl Search<'_> {
     /// Keeps a version of the key, if it is of use.
     pub(crate) fn offer(&mut self, version: &Version) {
-        if self.after < version.position && (self.is_wanted)(version.position) {
+        if self.after < version.position && self.view.is_none_or(|view| view.sees(version.position)) {
             if self.depth == Depth::Base && version.is_base() {
                 self.after = version.position;
             }

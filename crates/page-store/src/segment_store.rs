@@ -15,13 +15,13 @@ use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
-use crate::key::{Key, Value, Version};
+use crate::key::{Key, Value, Version, order};
 use crate::layer::writer::LayerWriter;
 use crate::layer::{BlockCache, Layer};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
-use crate::search::{Depth, Search};
+use crate::search::{Depth, Search, View};
 use crate::table::{Table, VERSION_BYTES};
 
 /// What indexing has come to.
@@ -353,23 +353,22 @@ impl SegmentStore {
         read_point: Lsn,
         cache: &BlockCache,
     ) -> Result<Vec<Version>, ReadError> {
-        let is_wanted = |position: Position| position.lsn <= read_point && path.sees(position);
-        self.versions_of(key, after, &is_wanted, Depth::All, cache)
+        self.versions_of(key, after, Some(View { path, read_point }), Depth::All, cache)
     }
 
-    /// The versions of `key` at wanted positions above `after`, oldest first, each position once.
+    /// The versions of `key` above `after` that the view sees, oldest first, each once.
     pub(crate) fn versions_of(
         &self,
         key: &Key,
         after: Position,
-        is_wanted: &dyn Fn(Position) -> bool,
+        view: Option<View<'_>>,
         depth: Depth,
         cache: &BlockCache,
     ) -> Result<Vec<Version>, ReadError> {
         let mut search = Search {
             key,
             after,
-            is_wanted,
+            view,
             depth,
             found: Vec::new(),
         };
@@ -389,7 +388,8 @@ impl SegmentStore {
         Ok(search.found)
     }
 
-    /// As [`SegmentStore::visible`], of `count` pages from `first` on, each with its own: with one search for all of them.
+    /// As [`SegmentStore::visible`], of `count` pages from `first` on, each with its own: with one search for all of them. `None`:
+    /// they have so many versions that a search for each reads less.
     pub(crate) fn visible_run(
         &self,
         first: PageKey,
@@ -397,10 +397,10 @@ impl SegmentStore {
         path: &Path,
         read_point: Lsn,
         cache: &BlockCache,
-    ) -> Result<Vec<Vec<Version>>, ReadError> {
+    ) -> Result<Option<Vec<Vec<Version>>>, ReadError> {
         let mut run = vec![Vec::new(); count as usize];
         let Some(more) = count.checked_sub(1) else {
-            return Ok(run);
+            return Ok(Some(run));
         };
         let last = first.fork.page(first.block.saturating_add(more));
         let (first_key, last_key) = (Key::Page(first), Key::Page(last));
@@ -420,16 +420,18 @@ impl SegmentStore {
             }
         }
         for layer in self.layers().iter() {
-            layer.collect_run(&first_key, &last_key, cache, &mut add)?;
+            if !layer.collect_run((&first_key, &last_key), count, cache, &mut add)? {
+                return Ok(None);
+            }
         }
         run.iter_mut().for_each(order);
-        Ok(run)
+        Ok(Some(run))
     }
 
     /// What ends pages of a fork, and what nobody could read.
     pub(crate) fn marks(&self, fork: ForkKey, cache: &BlockCache) -> Result<Arc<Marks>, ReadError> {
         self.marks.of(fork, || {
-            let every = |key: &Key| self.versions_of(key, Position::ZERO, &|_| true, Depth::All, cache);
+            let every = |key: &Key| self.versions_of(key, Position::ZERO, None, Depth::All, cache);
             let mut truncations = every(&Key::Truncation(fork))?;
             truncations.extend(every(&Key::drop_of(fork.relation))?);
             let unreadable = every(&Key::Unreadable)?;
@@ -456,19 +458,6 @@ pub(crate) fn batch_bytes(batch: &Batch) -> usize {
     let items: usize = batch.items.iter().map(item_bytes).sum();
     let header_versions = batch.header.as_ref().map_or(0, |header| 1 + header.catalog.len());
     items + (batch.items.len() + header_versions) * VERSION_BYTES
-}
-
-/// Sorts versions of one key by position. Of several at one position an image stands for the record it was made with, and the
-/// last of a record's catalog entries for those before it: they are together wherever they lie, and in their order.
-pub(crate) fn order(versions: &mut Vec<Version>) {
-    versions.sort_by_key(|version| (version.position, version.is_base()));
-    versions.dedup_by(|later, kept| {
-        let same = later.position == kept.position;
-        if same {
-            std::mem::swap(later, kept);
-        }
-        same
-    });
 }
 
 /// A pass, as far as it has come.

@@ -29,6 +29,7 @@ use crate::loss::Loss;
 use crate::manifest::Manifest;
 use crate::read::{PageCache, Reading};
 use crate::reserve::Reserve;
+use crate::search::View;
 use crate::segment_store::SegmentStore;
 
 /// Tables may outgrow their limit so many times before appending waits until one is written out.
@@ -60,8 +61,6 @@ pub struct StoreStatus {
     pub table_bytes: u64,
     /// Bytes of cached blocks and pages.
     pub cache_bytes: u64,
-    /// Bytes in layer files, by segment.
-    pub layer_bytes: BTreeMap<SegmentId, u64>,
     /// Bytes of all layer files: one that several segments name counts once.
     pub layer_file_bytes: u64,
     /// Layer files of all segments.
@@ -317,7 +316,7 @@ impl PageStore {
         most: usize,
     ) -> Result<Vec<CatalogEntry>, ReadError> {
         let segment = self.indexed_segment(segment)?;
-        let scanned = catalog::scan(&segment, path, read_point, after, most);
+        let scanned = catalog::scan(&segment, View { path, read_point }, after, most, &self.blocks);
         self.noting_loss(&segment, scanned)
     }
 
@@ -402,10 +401,25 @@ impl PageStore {
         self.counters.so_far(caches)
     }
 
+    /// Bytes in the journal's files.
+    pub fn journal_bytes(&self) -> u64 {
+        self.journal_files.lock().bytes()
+    }
+
+    /// Bytes that memory tables hold.
+    pub fn memory_table_bytes(&self) -> u64 {
+        self.table_bytes(&self.all_segments()) as u64
+    }
+
+    /// Bytes of the layers that a segment names.
+    pub fn layer_bytes(&self, segment: SegmentId) -> u64 {
+        self.segment(segment)
+            .map_or(0, |segment| segment.layers().iter().map(|layer| layer.file_bytes).sum())
+    }
+
     /// How full it is.
     pub fn status(&self) -> StoreStatus {
         let segments = self.all_segments();
-        let layer_bytes = |segment: &Arc<SegmentStore>| segment.layers().iter().map(|layer| layer.file_bytes).sum();
         let mut files = BTreeMap::new();
         for segment in &segments {
             files.extend(segment.layers().iter().map(|layer| (layer.number, layer.file_bytes)));
@@ -416,10 +430,6 @@ impl PageStore {
             journal_offset: self.handed_over.load(Ordering::Acquire),
             table_bytes: self.table_bytes(&segments) as u64,
             cache_bytes: (self.blocks.bytes() + self.indexes.bytes() + self.pages.bytes()) as u64,
-            layer_bytes: segments
-                .iter()
-                .map(|segment| (segment.id, layer_bytes(segment)))
-                .collect(),
             layer_file_bytes: files.values().sum(),
             layers_count: files.len(),
             closed: journal.closed.clone(),

@@ -15,6 +15,8 @@ mod merge;
 mod pages;
 mod rest;
 mod scrub;
+mod sharing;
 mod tails;
 mod toy;
+mod windows;
 mod world;

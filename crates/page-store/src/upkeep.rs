@@ -239,7 +239,11 @@ impl PageStore {
         let folds = horizon.as_ref().filter(|_| !segment.is_damaged());
         let mut folder = folds.map(|horizon| self.folder(segment, horizon));
         let writer = self.layer_writer();
-        let layer = merge::write_table(&table, folder.as_mut(), writer, pace)?;
+        let mut layer = merge::write_table(&table, folder.as_mut(), writer, pace)?;
+        layer
+            .iter_mut()
+            .zip(folds)
+            .for_each(|(layer, horizon)| horizon.mark_history(layer));
         let written = self.change_layers(segment, &[], layer, table.through_offset)?;
         self.counters.table_written(written.as_deref());
         segment.thaw();
@@ -256,7 +260,10 @@ impl PageStore {
         let Some(horizon) = self.indexed_horizon(segment) else {
             return Ok(false);
         };
-        let Some(chosen) = merge::choose(&segment.layers(), shared, layers_min) else {
+        let layers = segment.layers();
+        let chosen = merge::choose(&layers, shared, layers_min).or_else(|| merge::expired(&layers, shared, &horizon));
+        drop(layers);
+        let Some(chosen) = chosen else {
             return Ok(false);
         };
         let writer = self.layer_writer();
@@ -277,9 +284,10 @@ impl PageStore {
         };
         let mut folder = (!segment.is_damaged()).then(|| self.folder(segment, &horizon));
         let merged = merge::merge(&chosen, folder.as_mut(), writer, &pace);
-        let (merged, passed_on) = merged.inspect_err(|error| {
+        let (mut merged, passed_on) = merged.inspect_err(|error| {
             self.note_loss(segment, &chosen, error);
         })?;
+        merged.iter_mut().for_each(|layer| horizon.mark_history(layer));
         let merged = self.change_layers(segment, &chosen, merged, 0)?;
         let old = chosen.iter().map(|layer| &**layer);
         self.counters.merged(old, merged.as_deref(), passed_on);

@@ -216,7 +216,9 @@ impl Segment {
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::ReadFlushHeader { .. } => self.permit(request).map(Effect::Read),
-            Request::Status | Request::Scrub => Err(malformed("a question to the node, not to a segment")),
+            Request::Status | Request::VolumeStatus { .. } | Request::Scrub => {
+                Err(malformed("a question to the node, not to a segment"))
+            }
         };
         effects.push(answer.unwrap_or_else(|refusal| Effect::Answer(Response::Refused(refusal))));
         self.check();

@@ -113,6 +113,22 @@ impl Scan {
         (self.block, self.entries) = (None, None);
     }
 
+    /// Leaves out the blocks that follow and have nothing but versions of `key`, without reading them.
+    pub(crate) fn skip_blocks_of(&mut self, key: &Key) -> Result<(), ReadError> {
+        let mut ahead = self.layer.blocks.walk(self.blocks.at());
+        let mut last = None;
+        while ahead
+            .next(&self.layer.blocks)?
+            .is_some_and(|entry| entry.first_key == *key)
+        {
+            last = Some(ahead.at() - 1);
+        }
+        if let Some(last) = last {
+            self.blocks = self.layer.blocks.walk(last);
+        }
+        Ok(())
+    }
+
     /// The block of the version that [`Scan::next`] gave last, or the one that [`Scan::settled_block`] gave.
     pub(crate) fn block(&self) -> Option<&Arc<ScannedBlock>> {
         self.block.as_ref()

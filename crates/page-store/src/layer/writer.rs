@@ -127,6 +127,11 @@ impl Drop for LayerWriter {
 }
 
 impl LayerWriter {
+    /// Bytes of versions in a block, about.
+    pub(crate) fn block_bytes(&self) -> usize {
+        self.block_bytes
+    }
+
     pub(crate) fn new(disk: Arc<dyn Disk>, indexes: Arc<IndexCache>, number: u64, config: &StoreConfig) -> LayerWriter {
         LayerWriter {
             disk,

@@ -96,7 +96,7 @@ fn layers_are_given_block_by_block_and_nothing_invisible() {
         }
         let target = Target::new();
         let given = copy(&world, &target, bytes_max);
-        let held = world.store.status().layer_bytes[&SEGMENT];
+        let held = world.store.layer_bytes(SEGMENT);
         assert!(given as u64 <= held, "{given} bytes of {held}: some came twice");
         let pages = |store: &PageStore| {
             let pages = store.read_pages(SEGMENT, &world.path, world.last.lsn, FORK.page(0), WIDE_BLOCKS);

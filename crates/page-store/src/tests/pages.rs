@@ -350,7 +350,7 @@ fn pages_of_a_dropped_relation_leave_the_disk() {
     world.store.write_tables().expect("a good disk");
     world.upkeep();
     world.check();
-    let layer_bytes: u64 = world.store.status().layer_bytes.values().sum();
+    let layer_bytes = world.store.status().layer_file_bytes;
     assert!(layer_bytes < 4 << 10, "{layer_bytes} bytes are left");
 }
 

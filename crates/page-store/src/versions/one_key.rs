@@ -9,9 +9,9 @@ use wire_format::message::VersionsAsked;
 use super::End;
 use super::runs::{Runs, Wanted};
 use crate::error::ReadError;
-use crate::key::{Key, Version};
+use crate::key::{Key, Version, order};
 use crate::layer::Scan;
-use crate::segment_store::{SegmentStore, order};
+use crate::segment_store::SegmentStore;
 
 /// Where versions of the key come from, in the order of their positions.
 enum Source {

@@ -7,9 +7,8 @@ use wire_format::versions::{BlockName, Run};
 
 use super::cut::{TableVersions, WantedLayer};
 use crate::error::ReadError;
-use crate::key::{Key, Version};
+use crate::key::{Key, Version, order};
 use crate::layer::{BlockEntry, Layer, pack};
-use crate::segment_store::order;
 
 /// Bytes of versions in a block before it is closed.
 const BLOCK_BYTES: usize = 16 << 10;
