@@ -37,6 +37,9 @@ pub use outcome::{Promise, Report};
 pub use tally::{Fault, State, Tally, shown_count};
 use world::World;
 
+/// In the history of a seed with this bit the volume is forked.
+pub const WITH_FORKS: u64 = 1 << 41;
+
 /// A promise of `docs/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
@@ -68,7 +71,12 @@ impl std::error::Error for Failure {}
 
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
-    let focus = broken.map_or(Focus::Anything, Broken::focus);
+    let usual = if seed & WITH_FORKS == 0 {
+        Focus::Anything
+    } else {
+        Focus::Forks
+    };
+    let focus = broken.map_or(usual, Broken::focus);
     // An assertion that fails, in the shipping code or here, is a violation like any other.
     units::checks::set_thorough(true);
     let outcome = panic::catch_unwind(|| World::new(seed, broken, focus).run());

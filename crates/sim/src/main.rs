@@ -34,6 +34,8 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
 const TICKS_PER_SECOND: f64 = 100.0;
 /// Fresh seeds begin at a number of nanoseconds, cut to so many bits: short enough to read out.
 const SEED_BITS: u32 = 40;
+/// One of so many fresh histories has forks.
+const FORKS_EVERY: u64 = 8;
 
 #[derive(Default)]
 struct Options {
@@ -93,6 +95,7 @@ struct Total {
     rebuilt: u64,
     mended: u64,
     grown: u64,
+    heirs: u64,
     tally: Tally,
     failures: BTreeMap<u64, sim::Failure>,
 }
@@ -113,6 +116,7 @@ impl Total {
                 self.rebuilt += report.rebuilt;
                 self.mended += report.mended;
                 self.grown += report.grown;
+                self.heirs += report.heirs;
                 self.tally.add(&report.tally);
             }
             Err(failure) => {
@@ -140,7 +144,7 @@ impl Total {
         println!(
             "{} timelines opened, {} flushes acknowledged, {} pages read, {} openings stopped at an old metadata store, \
              {} times a copy took from the layers of others, {} copies replaced and {} replacements taken back, {} mended \
-             in place, {} groups given new copies by an opening, {} groups added under load",
+             in place, {} groups given new copies by an opening, {} groups added under load, {} copies of forks found exact",
             self.timelines,
             self.flushes,
             self.pages,
@@ -150,7 +154,8 @@ impl Total {
             self.taken_back,
             self.mended,
             self.rebuilt,
-            self.grown
+            self.grown,
+            self.heirs
         );
         let faults: Vec<String> = Fault::ALL
             .iter()
@@ -195,7 +200,8 @@ fn run(options: &Options) -> ExitCode {
                 if ended(seed) {
                     return;
                 }
-                let seed = first.wrapping_add(seed);
+                let has_forks = options.from.is_none() && seed % FORKS_EVERY == 0;
+                let seed = first.wrapping_add(seed) | if has_forks { sim::WITH_FORKS } else { 0 };
                 let outcome = sim::run(seed, None);
                 locked().add(outcome);
             }

@@ -14,6 +14,7 @@ pub(crate) enum Focus {
     Growth,
     Replacements,
     Rot,
+    Forks,
 }
 
 macro_rules! mistakes {
@@ -50,6 +51,7 @@ macro_rules! mistakes {
                     | Broken::ReplacedTooEarly => Focus::Replacements,
                     Broken::StripesBeforeSegments | Broken::StripesBeforeDescriptor => Focus::Growth,
                     Broken::MendsFromLaggards | Broken::LostLogLeftOut => Focus::Rot,
+                    Broken::ForkBelowFolded | Broken::ForkOfLaggard => Focus::Forks,
                     Broken::TruncationForgotten
                     | Broken::OtherGroupNotFenced
                     | Broken::NoListOfParts
@@ -155,4 +157,8 @@ mistakes! {
     NoListOfParts: QuorumKeeps | FlushesAreWhole | CopiesBecomeEqual,
     /// A group that was asleep goes on from what one copy says (hole 3: a late fence hears three).
     OneCopyTellsTheEnd: QuorumKeeps | PowerTakesNothing | PagesAreExact,
+    /// A fork begins with layers that are folded above its cut (hole 31).
+    ForkBelowFolded: ForksAreExact,
+    /// A fork takes the layers of a copy that lacks some of its group's log below the cut (hole 32).
+    ForkOfLaggard: ForksAreExact,
 }

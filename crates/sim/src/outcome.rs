@@ -22,6 +22,8 @@ pub enum Promise {
     /// A page shows exactly the visible records up to an LSN: at least those that are needed, none above the read point, none
     /// from an abandoned branch.
     PagesAreExact,
+    /// A copy of a fork that has a vote shows exactly the history up to the cut, whatever becomes of its source.
+    ForksAreExact,
     /// What a copy promised or acknowledged it still knows after a power cut.
     PowerTakesNothing,
     /// No assertion of the shipping code fails, and no sound disk cannot be used.
@@ -63,6 +65,8 @@ pub struct Report {
     pub mended: u64,
     /// Groups that were added under load.
     pub grown: u64,
+    /// Full copies of forks that were found exact in the end.
+    pub heirs: u64,
     /// What went wrong, how often, and in which states.
     pub tally: Tally,
     /// A hash over every event: equal seeds give equal histories.

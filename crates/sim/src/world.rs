@@ -4,6 +4,7 @@ mod birth;
 mod client;
 mod event;
 mod faults;
+mod forking;
 mod healing;
 mod holding;
 mod mending;
@@ -72,6 +73,7 @@ pub(crate) struct World {
     pub(crate) cuts: BTreeMap<(End, End), Duration>,
     pub(crate) metadata: Metadata,
     pub(crate) checker: Checker,
+    pub(crate) forks: Vec<forking::Forked>,
     /// Segments whose disks came back empty.
     pub(crate) wiped: BTreeSet<SegmentId>,
     /// Segments that an opening wants, and that no node has said to have made yet.
@@ -240,6 +242,9 @@ impl World {
                 Err(violation) => return Err((end, self.with_losses(violation))),
             }
         }
+        let heirs = self
+            .forks_are_exact()
+            .map_err(|violation| (end, self.with_losses(violation)))?;
         let (timelines, flushes) = self.checker.totals();
         let effects: u64 = self.nodes.iter().map(|node| node.disk.changes()).sum();
         Ok(Report {
@@ -255,6 +260,7 @@ impl World {
             rebuilt: self.rebuilt,
             mended: self.mended,
             grown: self.grown,
+            heirs,
             tally: self.tally,
             history: self.history,
         })
@@ -400,6 +406,12 @@ impl World {
             Event::DiskFreed { node } => self.nodes[node].disk.free(),
             Event::PutMetadataBack => self.put_metadata_back(),
             Event::WishEnds { node } => self.wishes[node] = Wish::Keep,
+            Event::ForkTick => self.tick_forks()?,
+            Event::ForkAnswer {
+                number,
+                asked,
+                response,
+            } => self.fork_answered(number, &asked, *response),
             Event::Supervise => self.supervise(),
             Event::Fault => self.fault(),
         }

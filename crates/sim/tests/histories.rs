@@ -37,6 +37,13 @@ fn nothing_acknowledged_is_ever_missing() {
 }
 
 #[test]
+fn a_fork_shows_its_cut_whatever_becomes_of_its_source() {
+    let run = |seed| sim::run(sim::WITH_FORKS | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+    let heirs: u64 = (0..150).map(|seed| run(seed).heirs).sum();
+    assert!(300 < heirs, "only {heirs} copies of forks were looked at");
+}
+
+#[test]
 fn one_seed_is_one_history() {
     for seed in [1, 2, 77] {
         assert_eq!(sim::run(seed, None), sim::run(seed, None));

@@ -56,6 +56,7 @@ impl World {
                 broken == Some(Broken::LooseSwap),
             ),
             checker: Checker::default(),
+            forks: Vec::new(),
             wiped: BTreeSet::new(),
             unborn: BTreeSet::new(),
             fleet: Fleet::default(),
@@ -91,6 +92,9 @@ impl World {
         world.add_first_writer(descriptor);
         world.schedule(FAULTS_FROM, Event::Fault);
         world.schedule(FAULTS_FROM, Event::Supervise);
+        if focus == Focus::Forks {
+            world.schedule(FAULTS_FROM, Event::ForkTick);
+        }
         world
     }
 

@@ -3,7 +3,7 @@
 use segment::Read;
 use units::{Epoch, SegmentId};
 use volume::VolumeDescriptor;
-use wire_format::message::Response;
+use wire_format::message::{Request, Response};
 
 use crate::names::WriterId;
 use crate::world::node::{Arrival, ReplyTo};
@@ -124,6 +124,12 @@ pub(crate) enum Event {
     /// What the operator wanted of a node is over.
     WishEnds {
         node: usize,
+    },
+    ForkTick,
+    ForkAnswer {
+        number: usize,
+        asked: Box<Request>,
+        response: Box<Response>,
     },
     Supervise,
     Fault,

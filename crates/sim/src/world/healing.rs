@@ -70,7 +70,7 @@ impl World {
         for node in self.nodes.iter().filter(|node| !node.disk.rots()) {
             // A group that was not made to its end before nothing was written any more waits until there is need of it. One
             // that promised an epoch of a store that had gone back in time listens only to a later one.
-            let expected = |id: &SegmentId| listed.contains(id) || self.is_being_made(*id);
+            let expected = |id: &SegmentId| listed.contains(id) || self.is_being_made(*id) || self.is_heir(*id);
             let mut left = node.segments.iter().filter(|(id, _)| !expected(id));
             if let Some((left, _)) = left.find(|(_, segment)| Some(segment.promised()) <= reign) {
                 let home = self.homes[left];
@@ -111,7 +111,7 @@ impl World {
         for (at, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.up) {
             for id in node.disk.store().damaged() {
                 let lacks = node.segments.get(&id).is_some_and(Segment::is_to_be_mended);
-                if lacks && node.disk.store().is_mendable(id) {
+                if lacks && !self.is_heir(id) && node.disk.store().is_mendable(id) {
                     let group = self.homes[&id].group;
                     let what = format!("the copy of {group} on storage-{} could be mended, and is not", at + 1);
                     return Err(Promise::CopiesBecomeEqual.broken(what));
@@ -157,20 +157,20 @@ impl World {
                 .map(|(_, node, segment)| self.nodes[*node].segments[segment].horizon().floor.lsn);
             let floor = floors.max().unwrap_or(Lsn::ZERO);
             for read_point in [durable, Lsn::from_raw(floor.raw().midpoint(durable.raw())), floor] {
-                self.group_shows_the_same(group, &sound, path, read_point)?;
+                self.group_shows_the_same(self.metadata.newest(), group, &sound, path, read_point)?;
             }
         }
         Ok(())
     }
 
-    fn group_shows_the_same(
+    pub(super) fn group_shows_the_same(
         &self,
+        descriptor: &VolumeDescriptor,
         group: GroupId,
         sound: &[Sound],
         path: &Path,
         read_point: Lsn,
     ) -> Result<(), Violation> {
-        let descriptor = self.metadata.newest();
         let catalog = self.checker.catalog(path, read_point);
         let layout = Layout::read(&catalog, descriptor.geometry(), descriptor.groups.len(), read_point);
         let groups = layout.groups_at(read_point);

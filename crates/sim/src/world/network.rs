@@ -273,9 +273,19 @@ impl World {
         }
     }
 
+    /// Who makes a fork is cut off from a node when the writers are.
+    pub(crate) fn ask_for_fork(&mut self, node: usize, from: ReplyTo, request: Request) {
+        if let Some(at) = self.arrival(End::AnyWriter, End::Node(node), node) {
+            let sent = self.next_number();
+            let arrival = Arrival::Request { from, request, sent };
+            self.schedule(at, Event::Arrive { node, arrival });
+        }
+    }
+
     /// A node answers.
     pub(crate) fn answer(&mut self, at: usize, to: ReplyTo, response: Response) {
         let hearer = match to {
+            ReplyTo::Fork { .. } => End::AnyWriter,
             ReplyTo::Peer { node, .. } => End::Node(node),
             ReplyTo::Reader { writer, .. } | ReplyTo::Writer { writer, .. } | ReplyTo::Caller { writer, .. } => {
                 End::Writer(writer)
@@ -306,7 +316,18 @@ impl World {
                 let news = News::Created { segment };
                 self.schedule(when, Event::News { writer, news });
             }
-            (ReplyTo::Reader { .. } | ReplyTo::Caller { .. }, _) => {}
+            (ReplyTo::Fork { number, asked }, Some(when)) => {
+                let response = Box::new(response);
+                self.schedule(
+                    when,
+                    Event::ForkAnswer {
+                        number,
+                        asked,
+                        response,
+                    },
+                );
+            }
+            (ReplyTo::Reader { .. } | ReplyTo::Caller { .. } | ReplyTo::Fork { .. }, _) => {}
             (
                 ReplyTo::Writer {
                     writer,

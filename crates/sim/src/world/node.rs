@@ -5,17 +5,19 @@
 
 mod deciding;
 mod farewell;
+mod reading;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node_core::reads::{carry_out, is_read, refusal};
+use node_core::reads::is_read;
 use node_core::{Segments, Turn};
-use page_store::{AppendError, ReadError};
-use segment::{MendStep, PartId, Read, Segment};
+use page_store::AppendError;
+use segment::{MendStep, PartId, Segment};
 use units::{Position, SegmentId};
-use wire_format::message::{Refusal, Request, Response, VersionCursor};
+use wire_format::message::{Request, Response, VersionCursor};
 
+use crate::Broken;
 use crate::checker::{Checker, Violation};
 use crate::disk::{Disk, NotStarted};
 use crate::names::WriterId;
@@ -27,7 +29,6 @@ use crate::world::World;
 use crate::world::event::Event;
 use crate::world::mending::Mending;
 use crate::world::network::Asked;
-use crate::{Broken, reads};
 
 /// Changes of the disk after which a crash strikes, at most, in the middle of a start, a journal write, or background work.
 const START_CHANGES: u64 = 12;
@@ -47,6 +48,8 @@ pub(crate) enum ReplyTo {
     Reader { writer: WriterId, question: u64 },
     /// To a writer that has something made or removed, on a connection of its own.
     Caller { writer: WriterId, segment: SegmentId },
+    /// To who makes this fork.
+    Fork { number: usize, asked: Box<Request> },
     /// To the segment of another node, or to the mender there, as long as that has not been restarted.
     Peer {
         node: usize,
@@ -368,6 +371,7 @@ impl World {
             }
             if let Some((id, group)) = told_by(&response).and_then(|id| Some((id, self.homes.get(&id)?.group)))
                 && self.nodes[at].segments.contains_key(&id)
+                && !self.is_heir(id)
             {
                 let is_lost = self.is_lost(at, id);
                 let node = &mut self.nodes[at];
@@ -420,57 +424,6 @@ impl World {
         }
         let pause = self.random.millis(1, 80);
         self.schedule(self.now() + pause, Event::Maintain { node: at, boot });
-    }
-
-    /// A read is answered without waiting for the journal: permitted now, carried out a little later.
-    fn permit(&mut self, at: usize, from: &ReplyTo, request: &Request) {
-        let Some(id) = request.segment() else {
-            return;
-        };
-        let permitted = match self.nodes[at].segments.get_mut(&id) {
-            Some(segment) => reads::permit(segment, request, self.broken),
-            None => Err(Refusal::UnknownSegment { segment: id }),
-        };
-        match permitted {
-            Ok(read) => {
-                let event = Event::Read {
-                    node: at,
-                    boot: self.nodes[at].boot,
-                    segment: id,
-                    to: from.clone(),
-                    read: Box::new(read),
-                };
-                let slow = self.now() < self.nodes[at].slow_until;
-                let pause = if slow || self.random.chance(100) {
-                    self.random.millis(1, 150)
-                } else {
-                    self.random.micros(1, 500)
-                };
-                self.schedule(self.now() + pause, event);
-            }
-            Err(refusal) => self.answer(at, from.clone(), Response::Refused(refusal)),
-        }
-    }
-
-    pub(crate) fn read(&mut self, at: usize, id: SegmentId, to: ReplyTo, read: Read) -> Result<(), Violation> {
-        let response = match carry_out(self.nodes[at].disk.store(), id, read) {
-            Ok(response) => response,
-            Err(ReadError::NoFlush(_)) => return Ok(()),
-            Err(error @ ReadError::Folded { .. }) => {
-                let epoch = self.nodes[at].segments[&id].epoch();
-                Response::Refused(refusal(error, epoch))
-            }
-            Err(_) if !self.nodes[at].has(id) => Response::Refused(Refusal::UnknownSegment { segment: id }),
-            Err(error) if self.is_lost(at, id) => Response::Refused(Refusal::Damaged {
-                what: error.to_string(),
-            }),
-            Err(error) => {
-                let what = format!("storage-{} lost nothing and permitted a read, but: {error}", at + 1);
-                return Err(Promise::PagesAreExact.broken(what));
-            }
-        };
-        self.answer(at, to, response);
-        Ok(())
     }
 }
 
