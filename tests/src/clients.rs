@@ -47,6 +47,30 @@ impl Cluster {
         Ok(text.trim().to_owned())
     }
 
+    /// The same at any endpoint.
+    pub fn sql_at(&self, url: &str, statements: &str) -> Result<String> {
+        let text = self.client("psql", &["-XqAt", "-v", "ON_ERROR_STOP=1", "-d", url, "-c", statements])?;
+        Ok(text.trim().to_owned())
+    }
+
+    /// What a command that must fail says.
+    pub fn refusal(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.borealis_output(arguments)?;
+        ensure!(!output.status.success(), "`borealis {}` succeeds", arguments.join(" "));
+        Ok(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    /// The segments of all storage nodes together.
+    pub fn segments_count(&self) -> Result<u64> {
+        self.status_with("the segments of every node", |status| {
+            status["storage"]
+                .as_array()?
+                .iter()
+                .map(|node| node["segments"].as_u64())
+                .sum()
+        })
+    }
+
     /// Like [`Cluster::sql`], each statement in a transaction of its own.
     pub fn script(&self, statements: &str) -> Result<String> {
         let file = self.directory.with_file_name(format!("script-{:x}.sql", random()));

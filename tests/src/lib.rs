@@ -110,7 +110,8 @@ pub fn random_below(limit: Duration) -> Duration {
 
 /// A new empty directory that every user may enter.
 pub fn new_directory(name: &str) -> PathBuf {
-    let unique = format!("borealis-test-{name}-{}-{:x}", std::process::id(), random() as u32);
+    // Short: the sockets of further clusters lie deep below it.
+    let unique = format!("borealis-test-{name}-{:x}", random() as u32);
     let directory = std::env::temp_dir().join(unique);
     std::fs::create_dir_all(&directory).expect("the temporary directory can be written");
     directory

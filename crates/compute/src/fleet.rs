@@ -9,6 +9,7 @@ use control_plane::Client;
 use control_plane::message::{self, StorageWish};
 use node_link::{Caller, NodeLink};
 use tokio::time::{Instant, timeout};
+use units::VolumeId;
 use volume::VolumeDescriptor;
 use volume::fleet::{ControlReport, Fleet, SegmentReport};
 use volume::heat::HeatLimits;
@@ -36,6 +37,8 @@ pub(crate) struct FleetWatch {
     began: Instant,
     watched: RefCell<BTreeMap<String, Watched>>,
     is_control_asked: Cell<bool>,
+    /// The volume that the nodes are asked about, once one is opened.
+    volume: Cell<Option<VolumeId>>,
     pub(crate) fleet: RefCell<Fleet>,
     /// The nodes in the control process's own words.
     pub(crate) registry: RefCell<Vec<message::StorageNode>>,
@@ -51,6 +54,7 @@ impl FleetWatch {
             began: Instant::now(),
             watched: RefCell::default(),
             is_control_asked: Cell::new(false),
+            volume: Cell::new(None),
             fleet: RefCell::default(),
             registry: RefCell::default(),
             backtrack: Cell::new(None),
@@ -64,6 +68,13 @@ impl FleetWatch {
             }
         });
         watch
+    }
+
+    /// From now on the nodes are asked about this volume. What they told of another one says nothing of its copies.
+    pub(crate) fn watch(&self, volume: VolumeId) {
+        if self.volume.replace(Some(volume)).is_some_and(|before| before != volume) {
+            self.fleet.borrow_mut().segments.clear();
+        }
     }
 
     /// The clock of the fleet's times.
@@ -132,7 +143,12 @@ impl FleetWatch {
         }
         for (name, node) in self.watched.borrow_mut().iter_mut() {
             if !std::mem::replace(&mut node.is_asked, true) {
-                tokio::task::spawn_local(ask_node(Rc::downgrade(self), name.clone(), node.link.clone()));
+                tokio::task::spawn_local(ask_node(
+                    Rc::downgrade(self),
+                    name.clone(),
+                    node.link.clone(),
+                    self.volume.get(),
+                ));
             }
         }
     }
@@ -174,8 +190,9 @@ pub fn is_short_of_room(nodes: &[message::StorageNode], descriptor: &VolumeDescr
     short.any(|node| descriptor.listed().any(|copy| copy.node == node.name))
 }
 
-async fn ask_node(watch: Weak<FleetWatch>, name: String, link: Rc<NodeLink>) {
-    let answer = timeout(ANSWER_LIMIT, link.call(Request::Status)).await;
+async fn ask_node(watch: Weak<FleetWatch>, name: String, link: Rc<NodeLink>, volume: Option<VolumeId>) {
+    let request = volume.map_or(Request::Status, |volume| Request::VolumeStatus { volume });
+    let answer = timeout(ANSWER_LIMIT, link.call(request)).await;
     let Some(watch) = watch.upgrade() else { return };
     // A node that has moved meanwhile has another link.
     if let Some(node) = watch.watched.borrow_mut().get_mut(&name)
@@ -183,7 +200,9 @@ async fn ask_node(watch: Weak<FleetWatch>, name: String, link: Rc<NodeLink>) {
     {
         node.is_asked = false;
         let segments = &mut watch.fleet.borrow_mut().segments;
-        if let Ok(Ok(Response::Status(status))) = answer {
+        if let Ok(Ok(Response::Status(status))) = answer
+            && volume.is_none_or(|asked| watch.volume.get() == Some(asked))
+        {
             let reports = status.segments.iter().map(|status| (status.segment, report(status)));
             segments.insert(name, reports.collect());
         } else {

@@ -37,6 +37,8 @@ telemetry::metrics! {
     pub(crate) SIZE_BYTES: Sampled = Sampled::gauge("volume_size_bytes", &[]);
     /// For how long old versions of pages, and the log, are kept.
     pub(crate) RETENTION_SECONDS: Sampled = Sampled::seconds("volume_retention_seconds", &[]);
+    /// 1 while less is kept than that, since a storage node's disk is nearly full.
+    pub(crate) RETENTION_GIVES_WAY: Sampled = Sampled::gauge("volume_retention_gives_way", &[]);
     /// Log between the floor, below which nothing is kept, and the durable LSN, in bytes.
     pub(crate) FLOOR_LAG_BYTES: Sampled = Sampled::gauge("volume_floor_lag_bytes", &[]);
     /// Log of each flush, in bytes; the count is that of flushes.

@@ -106,6 +106,7 @@ impl<'a, D: Database> Process<'a, D> {
             return Err(Ended::Unusable(why));
         }
         tracing::info!(volume = %descriptor.volume, %epoch, "volume.open");
+        watch.watch(descriptor.volume);
         let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
         let metadata = Metadata::new(control, epoch, taken.revision);
         let limit = Duration::from_millis(instance.limits.opening_ms_max);

@@ -19,6 +19,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         size_bytes,
         log_bytes_shipped,
         retention_seconds,
+        retention_gives_way,
         floor,
         cache,
         lag_ms,
@@ -51,6 +52,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         &[],
         retention_seconds.saturating_mul(1_000_000_000),
     );
+    scrape.set(&metrics::RETENTION_GIVES_WAY, &[], u64::from(*retention_gives_way));
     scrape.set(
         &metrics::FLOOR_LAG_BYTES,
         &[],

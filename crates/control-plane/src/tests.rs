@@ -1,3 +1,5 @@
+mod clusters;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -162,7 +164,7 @@ fn what_a_crash_left_of_the_making_is_made_anew() {
     drop(crate::store::Store::open(&file).expect("a new store"));
     assert!(!file.with_extension("new").exists());
     let again = crate::store::Store::open(&file).expect("the same store");
-    assert_eq!(again.read().expect("readable").epoch, 0);
+    assert_eq!(again.first_cluster().read().expect("readable").epoch, 0);
 }
 
 #[test]

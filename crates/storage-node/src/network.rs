@@ -94,7 +94,10 @@ pub(crate) async fn serve(
 
 /// Whether a request is for the journal thread.
 fn is_log(request: &Request) -> bool {
-    let is_told = matches!(request, Request::Status | Request::Scrub | Request::TellStanding { .. });
+    let is_told = matches!(
+        request,
+        Request::Status | Request::VolumeStatus { .. } | Request::Scrub | Request::TellStanding { .. }
+    );
     !(is_told || is_read(request))
 }
 
@@ -221,6 +224,12 @@ async fn answer_all(
             let taken = match request {
                 Request::Status => {
                     reply.send(&Response::Status(served.node.status()));
+                    true
+                }
+                Request::VolumeStatus { volume } => {
+                    reply.send(&Response::Status(
+                        served.node.status_of(|segment| segment.volume() == volume),
+                    ));
                     true
                 }
                 Request::Scrub => {

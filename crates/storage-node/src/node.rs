@@ -143,7 +143,12 @@ impl Node {
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        let store = self.store.status();
+        self.status_of(|_| true)
+    }
+
+    /// With the segments that are `wanted`.
+    pub(crate) fn status_of(&self, wanted: impl Fn(&Segment) -> bool) -> NodeStatus {
+        let (journal_bytes, memory_table_bytes) = (self.store.journal_bytes(), self.store.memory_table_bytes());
         let segments = self.segments();
         let one = |segment: &Segment| {
             let horizon = segment.horizon();
@@ -159,7 +164,7 @@ impl Node {
                 },
                 durable: horizon.durable,
                 floor: horizon.floor,
-                layer_bytes: store.layer_bytes.get(&segment.id()).copied().unwrap_or(0),
+                layer_bytes: self.store.layer_bytes(segment.id()),
                 vouches: segment.vouches(),
                 stranded: segment.is_stranded(),
                 copying: segment.is_copying(),
@@ -170,9 +175,9 @@ impl Node {
             }
         };
         NodeStatus {
-            segments: segments.values().map(one).collect(),
-            journal_bytes: store.journal_bytes,
-            memory_table_bytes: store.table_bytes,
+            segments: segments.values().filter(|segment| wanted(segment)).map(one).collect(),
+            journal_bytes,
+            memory_table_bytes,
             pages_read: self.pages_read.load(Ordering::Relaxed),
             stopped: self.stopped(),
             scrub: self.scrub_status(),

@@ -186,14 +186,14 @@ fn mending(
 /// Whether log comes in, and the journal is half as long as it may become: what comes until the next look could be more than there
 /// is room for.
 fn has_long_journal(node: &Node) -> bool {
-    node.is_busy() && node.journal_retained_bytes_max / 2 < node.store.status().journal_bytes
+    node.is_busy() && node.journal_retained_bytes_max / 2 < node.store.journal_bytes()
 }
 
 fn tick(node: &Node, turn: &mut Turn, forgets: Option<Forgets>) {
     let mut segments = node.segments();
     let is_crowded = forgets.is_some() && {
         let links: usize = segments.values().map(Segment::links_held).sum();
-        LINKS_MAX < links || node.journal_retained_bytes_max < node.store.status().journal_bytes
+        LINKS_MAX < links || node.journal_retained_bytes_max < node.store.journal_bytes()
     };
     for standing in segments.tick(turn, node.now(), forgets, is_crowded) {
         standing.tell(&node.store);

@@ -111,7 +111,7 @@ enum Phase {
     /// Waiting for a complete copy that knows the path, and for the marks.
     Installing {
         path: Path,
-        descriptor: VolumeDescriptor,
+        descriptor: Box<VolumeDescriptor>,
         /// Who was asked for the marks, and when.
         asked: Option<(SegmentId, Duration)>,
         /// A copy was asked that could not tell them.

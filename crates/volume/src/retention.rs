@@ -368,4 +368,12 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn a_window_gives_way_mark_by_mark_and_keeps_the_last() {
+        let mut retention = Retention::resume(Duration::from_secs(32), Vec::new(), 1_000_000_000, Lsn::from_raw(5));
+        (1..=3).for_each(|second| retention.observe(Duration::from_secs(second), Lsn::from_raw(10 * second)));
+        assert_eq!(retention.floor(Duration::from_secs(3), Lsn::from_raw(30)), Lsn::ZERO);
+        assert_eq!([(); 4].map(|()| retention.give_way().raw()), [10, 20, 30, 30]);
+    }
 }

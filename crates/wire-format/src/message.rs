@@ -189,6 +189,8 @@ pub enum Request {
     ReadLog { segment: SegmentId, asked: LogAsked },
     /// Tell how the node and its segments are.
     Status,
+    /// The same, with the segments of one volume only: each holder of an epoch asks every second.
+    VolumeStatus { volume: VolumeId },
     /// Begin to read everything at rest again, from the beginning, even if a pass is under way. Answered like
     /// [`Request::Status`]: [`ScrubStatus::asked`] then names the pass.
     Scrub,
@@ -232,7 +234,7 @@ impl Request {
             | Request::ShareLayers { segment, .. }
             | Request::BeginSegment { segment, .. }
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
-            Request::Status | Request::Scrub => None,
+            Request::Status | Request::VolumeStatus { .. } | Request::Scrub => None,
         }
     }
 }

@@ -35,6 +35,7 @@ layout! {
         17 => TellReach { segment, path, cut },
         18 => ShareLayers { segment, heir, path, needed },
         19 => BeginSegment { segment, epoch, members, floor },
+        20 => VolumeStatus { volume },
     }
 }
 

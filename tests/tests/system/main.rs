@@ -4,8 +4,10 @@
 
 mod acknowledgements;
 mod answers_of_stock;
+mod backtracks;
 mod bounded;
 mod cache;
+mod clones;
 mod cluster_functions;
 mod commands;
 mod compare_mode;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::component::Launcher;
 use super::orders::{self, Shared, end_all};
 use super::{Agent, birth};
 use crate::files::{remove_file, remove_folder};
@@ -144,6 +145,8 @@ async fn end_own(agent: &Shared, then: impl FnOnce(&mut Cluster)) -> Result<()> 
     agent.look();
     let own = agent.components.iter_mut().filter(|one| OWN_KINDS.contains(&one.kind));
     own.for_each(super::Component::allow_start);
+    // The memory of its page cache is free for others.
+    agent.launcher = Launcher::new(agent.launcher.program.clone(), agent.layout.directory());
     agent.switching = false;
     changed
 }

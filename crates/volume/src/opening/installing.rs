@@ -18,7 +18,7 @@ impl Opening {
         if !swapped {
             return Err(OpeningError::Conflict);
         }
-        let descriptor = self.next_descriptor();
+        let descriptor = Box::new(self.next_descriptor());
         let branch = Branch {
             epoch: self.epoch,
             parent: Position::new(self.path.epoch(), self.candidate.branch.lsn),
@@ -88,7 +88,7 @@ impl Opening {
                 members: self.lead.members(),
                 membership: self.lead.membership.clone(),
                 others: self.others(&descriptor),
-                descriptor,
+                descriptor: *descriptor,
                 path,
                 branch: self.candidate.branch.lsn,
                 last: end,

@@ -184,14 +184,15 @@ fn request() -> impl Strategy<Value = Request> {
             path,
             needed
         }),
-        (segment(), epoch(), prop::collection::vec(member(), 0..7), lsn()).prop_map(
-            |(segment, epoch, members, floor)| Request::BeginSegment {
-                segment,
-                epoch,
-                members,
-                floor
-            }
-        ),
+        (segment(), epoch(), members(), lsn()).prop_map(|(segment, epoch, members, floor)| Request::BeginSegment {
+            segment,
+            epoch,
+            members,
+            floor
+        }),
+        any::<[u8; 16]>().prop_map(|bytes| Request::VolumeStatus {
+            volume: units::VolumeId::from_bytes(bytes)
+        }),
         Just(Request::Status),
         Just(Request::Scrub),
     ]

@@ -1,0 +1,205 @@
+//! `borealis backtrack`: to and fro, with a zone down, under kill -9, and what is refused.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use system_tests::{Cluster, SOON, Session, random_below};
+
+/// Everything in the tables of `pgbench`, and which relations there are.
+const CHECKSUMS: &str = "SELECT sum(hashtext(a::text)::bigint) FROM pgbench_accounts a; \
+                         SELECT count(*), sum(hashtext(h::text)::bigint) FROM pgbench_history h; \
+                         SELECT string_agg(relname, ',' ORDER BY relname) FROM pg_class WHERE relnamespace = 2200";
+
+/// A moment, and what the database had then.
+struct Stop {
+    at: String,
+    checksums: String,
+}
+
+fn work_and_note(cluster: &Cluster, statements: &str) -> Result<Stop> {
+    cluster.pgbench(&["-n", "-c", "2", "-t", "100"])?;
+    cluster.script(statements)?;
+    Ok(Stop {
+        checksums: cluster.sql(CHECKSUMS)?,
+        at: cluster.sql("SELECT clock_timestamp()")?,
+    })
+}
+
+fn volume(cluster: &Cluster) -> Result<String> {
+    cluster.status_with("the volume", |status| {
+        status["volume"]["id"].as_str().map(str::to_owned)
+    })
+}
+
+#[test]
+fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_zone() -> Result<()> {
+    let mut cluster = Cluster::prepare("backtrack", &["shared_buffers=2MB"])?;
+    cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB", "--readers", "1"])?;
+    let readers = cluster.status_with("the reader endpoint", |status| {
+        status["endpoints"]["reader"].as_str().map(str::to_owned)
+    })?;
+    cluster.sql("CREATE EXTENSION amcheck")?;
+    cluster.pgbench(&["-i", "-q", "-s", "1"])?;
+    let jump = |order: &[&str], stop: &Stop| {
+        cluster.borealis(&[&["backtrack"], order].concat())?;
+        ensure!(cluster.sql(CHECKSUMS)? == stop.checksums, "the writer at {}", stop.at);
+        ensure!(
+            cluster.sql_at(&readers, CHECKSUMS)? == stop.checksums,
+            "the reader at {}",
+            stop.at
+        );
+        Ok(())
+    };
+
+    let first = work_and_note(&cluster, "CREATE TABLE small AS SELECT 1")?;
+    // Groups that did not exist at the first stop.
+    let grown = work_and_note(
+        &cluster,
+        "CREATE TABLE big AS SELECT i, repeat(md5(i::text), 9) FROM generate_series(1, 80000) i",
+    )?;
+    cluster.borealis(&["failover"])?;
+    let last = work_and_note(
+        &cluster,
+        "DROP TABLE big; DELETE FROM pgbench_accounts WHERE aid > 50000; VACUUM pgbench_accounts",
+    )?;
+
+    let (idle, busy) = (Session::open(cluster.url())?, Session::open(cluster.url())?);
+    idle.sql("SET work_mem = '7MB'")?;
+    busy.sql("BEGIN; DELETE FROM pgbench_history")?;
+    jump(&["--to", &first.at], &first)?;
+    ensure!(
+        busy.sql("COMMIT").is_err(),
+        "a transaction of the history that was left commits"
+    );
+    idle.sql("DO $$ BEGIN ASSERT current_setting('work_mem') = '7MB'; END $$")?;
+    jump(&["--undo"], &last)?;
+    jump(&["--to", &first.at], &first)?;
+    let other = work_and_note(
+        &cluster,
+        "CREATE TABLE other AS SELECT i FROM generate_series(1, 200000) i",
+    )?;
+
+    cluster.borealis(&["az", "fail", "b"])?;
+    jump(&["--to", &grown.at], &grown)?;
+    ensure!(cluster.sql("SELECT count(*) FROM big")? == "80000");
+    cluster.borealis(&["az", "restore", "b"])?;
+    cluster.wait_for("the zone to get its copies", SOON, |cluster| {
+        Ok(cluster.status()?["volume"]["quorum"]["missing"] == serde_json::json!([]))
+    })?;
+    cluster.borealis(&["az", "fail", "a"])?;
+    cluster.sql("SELECT borealis_evict_all()")?;
+    cluster.client("pg_amcheck", &["--heapallindexed", "-s", "public"])?;
+    cluster.borealis(&["az", "restore", "a"])?;
+    cluster.wait_until_available()?;
+    jump(&["--to", &other.at], &other)?;
+    cluster.client("pg_amcheck", &["--heapallindexed"])?;
+    ensure!(
+        cluster
+            .borealis(&["backtrack", "--list"])?
+            .matches("backtrack at")
+            .count()
+            == 5
+    );
+
+    cluster.borealis(&["retention", "1s"])?;
+    cluster.wait_for("what was left to go", SOON, |cluster| {
+        Ok(Some(cluster.segments_count()?) == cluster.status()?["volume"]["groups"].as_u64().map(|groups| 6 * groups))
+    })?;
+    ensure!(
+        cluster
+            .refusal(&["backtrack", "--undo"])?
+            .contains("no backtrack to undo")
+    );
+    cluster.kill_everything()?;
+    cluster.start()?;
+    ensure!(
+        cluster.sql(CHECKSUMS)? == other.checksums,
+        "without the volumes that it was made of"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() -> Result<()> {
+    let mut cluster = Cluster::up("backtrack-killed", &[])?;
+    cluster.pgbench(&["-i", "-q", "-s", "1"])?;
+    let (mut is, mut other) = {
+        let earlier = work_and_note(&cluster, "CREATE TABLE earlier ()")?;
+        (work_and_note(&cluster, "DROP TABLE earlier")?, earlier)
+    };
+    let mut backtracks = 0;
+    for _ in 0..4 {
+        let mut command = cluster.borealis_command(&["backtrack", "--to", &other.at]);
+        let mut command = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        std::thread::sleep(random_below(Duration::from_millis(1200)));
+        cluster.kill_everything()?;
+        command.wait()?;
+        cluster.start()?;
+        if cluster.sql(CHECKSUMS)? != is.checksums {
+            std::mem::swap(&mut is, &mut other);
+            backtracks += 1;
+        }
+        ensure!(
+            cluster.sql(CHECKSUMS)? == is.checksums,
+            "it is neither where it was nor where it was to go"
+        );
+        let listed = cluster.borealis(&["backtrack", "--list"])?;
+        ensure!(
+            listed.matches("backtrack at").count() == backtracks,
+            "{backtracks} backtracks, but: {listed}"
+        );
+    }
+    cluster.wait_for("forks that broke off to go", SOON, |cluster| {
+        Ok(cluster.segments_count()? == 6 * (1 + backtracks as u64))
+    })?;
+    Ok(())
+}
+
+#[test]
+fn a_moment_has_the_commits_that_were_acknowledged_by_then_and_at_most_the_one_in_flight() -> Result<()> {
+    let cluster = Cluster::up("backtrack-moments", &[])?;
+    cluster
+        .sql("CREATE TABLE begun (n bigint GENERATED ALWAYS AS IDENTITY, at timestamptz DEFAULT clock_timestamp())")?;
+    // One client: when a row begins, the one before it was acknowledged.
+    let write = || cluster.script(&"INSERT INTO begun DEFAULT VALUES;\n".repeat(300));
+    write()?;
+    cluster.kill_writer()?;
+    write()?;
+    let moments = cluster.sql(
+        "SELECT moment, (SELECT count(*) FROM begun WHERE at <= moment) \
+         FROM (SELECT at + random() * interval '3 ms' AS moment FROM begun ORDER BY random() LIMIT 4) moments",
+    )?;
+    for (moment, begun) in moments.lines().filter_map(|line| line.split_once('|')) {
+        cluster.borealis(&["backtrack", "--to", moment])?;
+        let (begun, there): (u64, u64) = (begun.parse()?, cluster.sql("SELECT count(*) FROM begun")?.parse()?);
+        ensure!(
+            (begun - 1..=begun).contains(&there),
+            "{there} rows at {moment}, where {begun} were begun"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn what_cannot_be_had_is_refused_and_changes_nothing() -> Result<()> {
+    let cluster = Cluster::up("backtrack-refused", &[])?;
+    let (before, epoch) = (volume(&cluster)?, cluster.epoch()?);
+    let refuses = |arguments: &[&str], why: &str| {
+        let said = cluster.refusal(&[&["backtrack"], arguments].concat())?;
+        ensure!(said.contains(why), "{arguments:?}: {said}");
+        Ok(())
+    };
+    refuses(&["--to", "2099-01-01"], "in the future")?;
+    refuses(&["--to", "noon"], "a time such as")?;
+    refuses(&["--to", "2h"], "before the window: old versions are kept for 1h")?;
+    refuses(&["--to", "50m"], "what is kept begins at")?;
+    refuses(&["--to", "0/10"], "what is kept begins at")?;
+    refuses(&["--to", "FF/0"], "the log ends at")?;
+    refuses(&["--undo"], "no backtrack to undo")?;
+    refuses(&["--undo", "--list"], "cannot be used with")?;
+    cluster.borealis(&["retention", "0"])?;
+    refuses(&["--to", "1s"], "old versions are not kept")?;
+    ensure!((volume(&cluster)?, cluster.epoch()?) == (before, epoch));
+    Ok(())
+}
