@@ -1,20 +1,29 @@
 //! A client that speaks PostgreSQL's protocol message by message, and shows every one that it gets.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tokio_postgres::Config;
 
 use crate::SOON;
 
 const PROTOCOL: u32 = 3 << 16;
 const CANCEL_REQUEST: u32 = 80_877_102;
+const SSL_REQUEST: u32 = 80_877_103;
+/// In a URL, before the path of a certificate authority.
+const VERIFIED: &str = "?sslmode=verify-full&sslrootcert=";
 
 /// One connection.
 pub struct Wire {
     stream: TcpStream,
+    encryption: Option<(ClientConnection, Arc<ClientConfig>)>,
     key: Vec<u8>,
 }
 
@@ -47,16 +56,64 @@ pub fn sync() -> Vec<u8> {
     message(b'S', &[])
 }
 
+/// The same URL for a client with TLS, who trusts the authority of the cluster in this directory.
+pub fn encrypted(url: &str, directory: &Path) -> String {
+    format!("{url}{VERIFIED}{}", directory.join("tls/ca.crt").display())
+}
+
+/// A URL's settings, and those for TLS if it is [`encrypted`].
+fn settings(url: &str) -> Result<(Config, Option<Arc<ClientConfig>>)> {
+    let Some((url, authority)) = url.split_once(VERIFIED) else {
+        return Ok((url.parse()?, None));
+    };
+    let mut authorities = RootCertStore::empty();
+    authorities.add(CertificateDer::from_pem_file(authority)?)?;
+    #[allow(deprecated, reason = "tests need no post-quantum keys, which take another C library")]
+    let trust = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let trust = trust
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(authorities);
+    Ok((url.parse()?, Some(Arc::new(trust.with_no_client_auth()))))
+}
+
+trait Stream: Read + Write {}
+
+impl<T: Read + Write> Stream for T {}
+
 fn first_message(code: u32, body: &[u8]) -> Vec<u8> {
     [&(body.len() as u32 + 8).to_be_bytes()[..], &code.to_be_bytes(), body].concat()
 }
 
 impl Wire {
+    fn connect(address: SocketAddr, trust: Option<Arc<ClientConfig>>) -> Result<Wire> {
+        let stream = TcpStream::connect(address)?;
+        stream.set_read_timeout(Some(SOON))?;
+        let mut wire = Wire {
+            stream,
+            encryption: None,
+            key: Vec::new(),
+        };
+        if let Some(trust) = trust {
+            let mut answer = [0];
+            wire.stream.set_nodelay(true)?;
+            wire.send(&first_message(SSL_REQUEST, &[]))?;
+            wire.stream.read_exact(&mut answer)?;
+            ensure!(answer == *b"S", "the server does not encrypt");
+            wire.encryption = Some((ClientConnection::new(trust.clone(), address.ip().into())?, trust));
+        }
+        Ok(wire)
+    }
+
+    fn with_stream<R>(&mut self, step: impl FnOnce(&mut dyn Stream) -> R) -> R {
+        match &mut self.encryption {
+            Some((connection, _)) => step(&mut rustls::Stream::new(connection, &mut self.stream)),
+            None => step(&mut self.stream),
+        }
+    }
+
     /// Connects, and sends a startup message with these further bytes.
     pub fn knock(url: &str, options: &[u8]) -> Result<Wire> {
-        let config: Config = url.parse()?;
-        let stream = TcpStream::connect(("127.0.0.1", config.get_ports()[0]))?;
-        stream.set_read_timeout(Some(SOON))?;
+        let (config, trust) = settings(url)?;
         let (user, database) = config.get_user().zip(config.get_dbname()).context("a URL names both")?;
         let body = [
             format!("user\0{user}\0database\0{database}\0").as_bytes(),
@@ -64,10 +121,7 @@ impl Wire {
             &[0],
         ]
         .concat();
-        let mut wire = Wire {
-            stream,
-            key: Vec::new(),
-        };
+        let mut wire = Wire::connect(([127, 0, 0, 1], config.get_ports()[0]).into(), trust)?;
         wire.send(&first_message(PROTOCOL, &body))?;
         Ok(wire)
     }
@@ -80,7 +134,7 @@ impl Wire {
     /// The same with these bytes in the startup message.
     pub fn open_with(url: &str, options: &[u8]) -> Result<Wire> {
         let mut wire = Wire::knock(url, options)?;
-        let config: Config = url.parse()?;
+        let (config, _) = settings(url)?;
         let mut scram = ScramSha256::new(config.get_password().unwrap_or_default(), ChannelBinding::unsupported());
         loop {
             match wire.read()?.context("the server has closed the connection")? {
@@ -105,12 +159,25 @@ impl Wire {
 
     /// Sends any bytes.
     pub fn send(&mut self, bytes: &[u8]) -> Result<()> {
+        Ok(self.with_stream(|stream| stream.write_all(bytes).and_then(|()| stream.flush()))?)
+    }
+
+    /// Sends bytes past the encryption.
+    pub fn send_unencrypted(&mut self, bytes: &[u8]) -> Result<()> {
         Ok(self.stream.write_all(bytes)?)
+    }
+
+    /// Goes on with the next key of its TLS, and asks the server to do the same.
+    pub fn update_keys(&mut self) -> Result<()> {
+        let (connection, _) = self.encryption.as_mut().context("it is plain")?;
+        Ok(connection.refresh_traffic_keys()?)
     }
 
     fn read(&mut self) -> Result<Option<(u8, Vec<u8>)>> {
         let mut head = [0; 5];
-        match self.stream.read_exact(&mut head) {
+        match self.with_stream(|stream| stream.read_exact(&mut head)) {
+            // So rustls says that the connection has ended without its encryption.
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof && error.get_ref().is_some() => bail!("cut off"),
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
                 return Ok(None);
             }
@@ -118,7 +185,8 @@ impl Wire {
         }
         let [kind, length @ ..] = head;
         let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
-        self.stream.read_exact(&mut body).context("half a message")?;
+        self.with_stream(|stream| stream.read_exact(&mut body))
+            .context("half a message")?;
         Ok(Some((kind, body)))
     }
 
@@ -173,10 +241,11 @@ impl Wire {
         u32::from_be_bytes(*self.key.first_chunk().expect("a greeting has a key"))
     }
 
-    /// Asks to cancel the query at hand, with the key of the greeting.
+    /// Asks to cancel the query at hand, with the key of the greeting, and with TLS if it has that.
     pub fn cancel(&self) -> Result<()> {
-        let mut stream = TcpStream::connect(self.stream.peer_addr()?)?;
-        stream.write_all(&first_message(CANCEL_REQUEST, &self.key))?;
-        Ok(stream.read_to_end(&mut Vec::new()).map(drop)?)
+        let trust = self.encryption.as_ref().map(|(_, trust)| trust.clone());
+        let mut other = Wire::connect(self.stream.peer_addr()?, trust)?;
+        other.send(&first_message(CANCEL_REQUEST, &self.key))?;
+        Ok(other.stream.read_to_end(&mut Vec::new()).map(drop)?)
     }
 }

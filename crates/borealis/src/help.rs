@@ -26,6 +26,7 @@ Examples:
   borealis up --dir ~/test --port 5611               another cluster
   borealis up --ports 20000-20099                    all daemons listen there, but for the cluster endpoint
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a setting of PostgreSQL, kept for the next `up`
+  BOREALIS_PG_SSL=on borealis up                     with TLS; clients trust DIR/tls/ca.crt
   borealis up --foreground                           for systemd and containers: ends when everything is stopped";
 
 /// Of `down`.
@@ -169,13 +170,13 @@ Examples:
 /// Of `clients`.
 pub const CLIENTS: &str = "\
 Clients share backends once there are more of them than backends. One that is tied keeps its own, and is closed when that ends.
-Clients with TLS, and those of an instance's own port, are not shown: pg_stat_activity has them.";
+Clients with TLS before 1.3, and those of an instance's own port, are not shown: pg_stat_activity has them.";
 
 /// Of `failover`.
 pub const FAILOVER: &str = "\
 A reader becomes the writer with its sessions and its pages, and the old writer returns as a reader; without a reader a new
 instance starts. The storage nodes refuse the old writer from then on. Clients of the endpoints stay connected, with their
-settings and prepared statements; those with TLS, temporary tables or the like are closed, and can connect again at once.";
+settings and prepared statements; those with temporary tables or the like are closed, and can connect again at once.";
 
 /// Of `reader`.
 pub const READER: &str = "\

@@ -1,6 +1,7 @@
 //! Making a cluster's directory.
 
 pub mod arrival;
+pub mod certificates;
 pub mod configuration;
 pub mod ports;
 

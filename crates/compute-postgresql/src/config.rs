@@ -12,6 +12,11 @@ use volume::SegmentKinds;
 /// Where in the cluster's directory the endpoint gives its clients to the writer's backends.
 pub const ENDPOINT_SOCKET: &str = "run/endpoint.sock";
 
+/// Where in the cluster's directory the certificate is that PostgreSQL shows unless its settings name another.
+pub const CERTIFICATE_FILE: &str = "tls/server.crt";
+/// The same, of its key.
+pub const CERTIFICATE_KEY_FILE: &str = "tls/server.key";
+
 /// In the environment of an instance process: where the agent keeps the page cache's memory.
 pub const CACHE_MEMORY: &str = "BOREALIS_CACHE_MEMORY";
 /// The same, of its file on disk.

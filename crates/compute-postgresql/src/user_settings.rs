@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE};
 use crate::files::{DirectoryError, at, replace};
 use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles};
 
@@ -61,6 +62,15 @@ pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(),
         "# Made at every start. Your settings stand in {}.\n{COMPRESSION}\n{defaults}",
         directory.join(SETTINGS).display(),
     );
+    for (setting, stock, ours) in [
+        ("ssl_cert_file", "server.crt", CERTIFICATE_FILE),
+        ("ssl_key_file", "server.key", CERTIFICATE_KEY_FILE),
+    ] {
+        // A file that somebody has put where stock PostgreSQL looks for it counts.
+        if !data.join(stock).exists() {
+            text.push_str(&format!("{setting} = {}\n", quoted(&directory.join(ours))));
+        }
+    }
     for path in [SETTINGS, ENVIRONMENT_SETTINGS].map(|name| directory.join(name)) {
         // What is there must be readable, too. Only a person may add a file later.
         let include = match path.exists() {
@@ -68,15 +78,19 @@ pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(),
             false if path.ends_with(SETTINGS) => "include_if_exists",
             false => continue,
         };
-        let path = path.display().to_string();
-        let path = path.replace('\\', "\\\\").replace('\'', "''");
-        text.push_str(&format!("{include} '{path}'\n"));
+        text.push_str(&format!("{include} {}\n", quoted(&path)));
     }
     let path = data.join(SETTINGS);
     fs::write(&path, text).map_err(at(&path))?;
     // `ALTER SYSTEM` puts a file into the place of this link, and PostgreSQL's library brings it where the link points.
     let link = data.join(AUTO_SETTINGS);
     symlink(directory.join(AUTO_SETTINGS), &link).map_err(at(&link))
+}
+
+/// A path as a settings file has it.
+fn quoted(path: &Path) -> String {
+    let path = path.display().to_string();
+    format!("'{}'", path.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 /// Takes over what `ALTER SYSTEM` wrote into a data directory and what did not come from there into the cluster's: earlier builds copied it

@@ -2,7 +2,7 @@
 //!
 //! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`, `StreamConnection`) of PostgreSQL 15.
 
-use std::ffi::{CString, c_char, c_int};
+use std::ffi::{CString, c_char, c_int, c_void};
 use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
@@ -12,13 +12,14 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use pgrx::pg_sys;
+use wire_format::handover::Ends;
 
 use crate::errors;
 
 /// `FeBeWaitSetNEvents` (libpq.h).
 const WAIT_EVENTS: c_int = 3;
 
-/// PostgreSQL's `Port`, up to the name that the client sent.
+/// PostgreSQL's `Port`.
 #[repr(C)]
 pub struct Port {
     sock: c_int,
@@ -34,6 +35,19 @@ pub struct Port {
     can_accept_connections: c_int,
     database_name: *mut c_char,
     pub user_name: *mut c_char,
+    cmdline_options: *mut c_char,
+    guc_options: *mut pg_sys::List,
+    application_name: *mut c_char,
+    hba: *mut c_void,
+    authn_id: *const c_char,
+    keepalives: [c_int; 8],
+    gss: *mut c_void,
+    pub ssl_in_use: bool,
+    peer_cn: *mut c_char,
+    peer_dn: *mut c_char,
+    pub peer_cert_valid: bool,
+    pub ssl: *mut c_void,
+    pub peer: *mut c_void,
 }
 
 /// `ClientAuthentication_hook_type` (auth.h).
@@ -52,6 +66,18 @@ pub fn own() -> Option<c_int> {
         let port = (&raw const pg_sys::MyProcPort).read_volatile().cast::<Port>();
         port.as_ref().map(|port| port.sock).filter(|socket| 0 <= *socket)
     }
+}
+
+/// PostgreSQL's connection to its client, if that could be the endpoint.
+pub fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
+    // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
+    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(own()?) });
+    // A unix socket has no such addresses.
+    let ends = Ends {
+        endpoint: client.peer_addr().ok()?,
+        server_port: client.local_addr().ok()?.port(),
+    };
+    Some((client, ends))
 }
 
 /// Closes this process's handle on its client. The number, which it gives, stays taken for the next one.

@@ -1,4 +1,4 @@
-//! How many backends are left for the endpoint, beside those whose clients it has not lent: by an instance's own port, or with TLS.
+//! How many backends are left for the endpoint, beside those whose clients it has not lent: by an instance's own port, or with TLS before 1.3.
 
 use std::ffi::c_int;
 use std::sync::atomic::Ordering;

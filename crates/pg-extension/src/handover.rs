@@ -10,18 +10,17 @@
 
 use std::ffi::{c_int, c_void};
 use std::io;
-use std::mem::ManuallyDrop;
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
-use wire_format::handover::{Call, Ends, Handover};
+use wire_format::handover::{Call, Handover};
 
-use crate::client_socket::Port;
+use crate::client_socket::{Port, connection};
 use crate::lending::{self, SharedBoard};
-use crate::{client_socket, direct_clients, endpoint, errors, settings};
+use crate::{client_socket, direct_clients, encryption, endpoint, errors, settings};
 
 const STATUS_OK: c_int = 0;
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
@@ -59,6 +58,7 @@ pub fn install() {
         PREVIOUS = ClientAuthentication_hook;
         ClientAuthentication_hook = Some(after_authentication);
     }
+    encryption::install();
     lending::install();
 }
 
@@ -71,18 +71,6 @@ pub fn ask_whether_returning() -> bool {
     };
     IS_RETURNING.store(asking().is_some(), Ordering::Relaxed);
     IS_RETURNING.load(Ordering::Relaxed)
-}
-
-/// PostgreSQL's connection to its client, if that could be the endpoint.
-fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
-    // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
-    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(client_socket::own()?) });
-    // A unix socket has no such addresses.
-    let ends = Ends {
-        endpoint: client.peer_addr().ok()?,
-        server_port: client.local_addr().ok()?.port(),
-    };
-    Some((client, ends))
 }
 
 #[pgrx::pg_guard]
@@ -129,7 +117,7 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
     // SAFETY: reads two plain variables of this process.
     let buffered = unsafe { pq_buffer_has_data() };
     let is_quiet = matches!(client.peek(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-    if buffered || !is_quiet {
+    if buffered || !is_quiet || !encryption::is_settled() {
         return Ok(None);
     }
     // SAFETY: plain variables of this process.

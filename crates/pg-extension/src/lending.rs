@@ -27,10 +27,13 @@ use std::os::unix::net::UnixStream;
 pub use board::SharedBoard;
 pub use loan::outlives_server;
 use pgrx::{pg_guard, pg_sys};
-use slate::Slate;
+use slate::{Change, Slate, Topic};
 pub use statements::Utility;
 
-use crate::{drain, last_words};
+use crate::{drain, encryption, last_words};
+
+/// The name under which a session has its client's certificate.
+const CERTIFICATE: &[u8] = b"certificate";
 
 /// In the postmaster.
 pub fn install() {
@@ -44,7 +47,19 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
     loan::IS_SUPERUSER.get_or_init(|| is_superuser);
     let left = board.left();
     transport::begin(board.socket());
-    loan::begin(Slate::take_up(board, left), left.has_begun());
+    let mut slate = Slate::take_up(board, left);
+    if let Some((secrets, [receiving, sending])) = encryption::take() {
+        slate.encrypt(&secrets, receiving, sending);
+        slate.note(Change::Set(Topic::Identity, CERTIFICATE, &encryption::certificate()));
+    }
+    let shown = slate.suite().filter(|_| left.has_begun()).map(|suite| {
+        let certificate = slate.session().get(Topic::Identity, CERTIFICATE);
+        (suite, certificate.expect("the first backend has noted it").to_vec())
+    });
+    loan::begin(slate, left.has_begun());
+    if let Some((suite, certificate)) = shown {
+        encryption::show(suite, &certificate);
+    }
     watch::begin(endpoint);
     drain::leave_holding_to_reads();
     // SAFETY: the function lives as long as the library.
@@ -55,8 +70,13 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
 #[pg_guard]
 unsafe extern "C-unwind" fn before_exit(_code: c_int, _argument: pg_sys::Datum) {
     last_words::look();
-    if !outlives_server() {
-        loan::with(|loan| loan.slate.end());
-    }
+    let end = |loan: &mut loan::Loan| {
+        loan.slate.end();
+        loan.slate.say_goodbye()
+    };
+    let ended = (!outlives_server()).then(|| loan::with(end)).flatten();
     loan::leave();
+    if let Some(Err(error)) = ended {
+        pgrx::debug1!("borealis: the client has not heard the end of its encryption: {error}");
+    }
 }

@@ -3,6 +3,7 @@
 mod lending;
 mod routing;
 
+use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -160,7 +161,7 @@ impl Endpoint {
         }
     }
 
-    /// Lets a client talk to the backend that has taken its first message. Only one with a `plain` startup message can be lent.
+    /// Lets a client talk to the backend that has taken its first message. Without a `plain` startup message, that is its wish for TLS.
     async fn connect(
         &self,
         routed: Routed,
@@ -171,7 +172,18 @@ impl Endpoint {
         HOLD_SECONDS.observe_duration(held);
         let is_replaced = self.replaced(&routed.instance);
         tokio::pin!(is_replaced);
+        let introduction = plain.is_none().then(|| routed.backend.session.introduction());
+        let mut login = plain.zip(routed.seat);
+        let seating = async {
+            if let Some(introduction) = introduction
+                && let Ok(introduced) = introduction.await
+            {
+                login = self.seat(&routed.instance, introduced).await?;
+            }
+            std::future::pending::<io::Result<Infallible>>().await
+        };
         let (client, wanted) = tokio::select! {
+            Err(error) = seating => return Err(error.into()),
             passed = pass(client, routed.backend, routed.first) => match passed? {
                 Some(handed) => handed,
                 None => return Ok(None),
@@ -185,11 +197,11 @@ impl Endpoint {
         // No longer watched for what the client says: that is the backend's now.
         let client = client.into_std()?;
         HANDED_OVER.increment();
-        if let Some((startup, seat)) = plain.zip(routed.seat) {
+        if let Some((startup, seat)) = login {
             seat.note(&wanted.handover);
             let notes = Notes::new(&startup, &wanted.handover, routed.instance.clone());
             let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
-            let given = wanted.give(&[client.as_fd(), loan.slate()]).await;
+            let given = wanted.give(&[client.as_fd(), loan.slate().as_fd()]).await;
             return Ok(Some((Lent::new(client, seat, given), loan)));
         }
         let mut given = wanted.give(&[client.as_fd()]).await;

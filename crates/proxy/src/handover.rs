@@ -2,6 +2,7 @@
 //!
 //! A backend asks for its client's socket once the client is authenticated. It gets it if nothing is on its way, and from
 //! then on the endpoint only watches. A backend that has outlived the proxy brings its client to the next one.
+//! The first message of a client with TLS reaches the endpoint this way, too.
 
 use std::collections::HashMap;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -20,11 +21,12 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, RETURNED, YES};
 
 use crate::loan::Loans;
 use crate::lock::locked;
+use crate::startup::Startup;
 
 /// How long a backend may take to ask.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -51,6 +53,24 @@ impl Wanted {
         let given = Given::new(self.stream);
         given.say(YES, files).await;
         given
+    }
+}
+
+/// A client with TLS, whose backend goes on with its login when this is dropped.
+pub(crate) struct Introduced {
+    pub(crate) startup: Startup,
+    stream: UnixStream,
+}
+
+impl Introduced {
+    /// Has the backend send the client this error, and end.
+    pub(crate) async fn refuse(mut self, error: &[u8]) -> io::Result<()> {
+        self.stream.write_all(error).await
+    }
+
+    /// Lets the backend go on.
+    pub(crate) fn admit(self) -> Startup {
+        self.startup
     }
 }
 
@@ -132,6 +152,7 @@ pub(crate) struct Rejoined {
 struct Expected {
     wanted: mpsc::Sender<Wanted>,
     is_returning: bool,
+    introduced: Option<oneshot::Sender<Introduced>>,
 }
 
 /// Whom each call concerns.
@@ -161,6 +182,15 @@ impl Session {
         }
     }
 
+    /// Its client has TLS: gives what the backend will say of it.
+    pub(crate) fn introduction(&self) -> oneshot::Receiver<Introduced> {
+        let (introduced, introduction) = oneshot::channel();
+        if let Some(expected) = locked(&self.handovers.sessions).get_mut(&self.ends) {
+            expected.introduced = Some(introduced);
+        }
+        introduction
+    }
+
     /// Its backend lets the client in without a password.
     pub(crate) fn vouch(&self) {
         if let Some(expected) = locked(&self.handovers.sessions).get_mut(&self.ends) {
@@ -182,6 +212,7 @@ impl Handovers {
         let expected = Expected {
             wanted: ask,
             is_returning: false,
+            introduced: None,
         };
         locked(&self.sessions).insert(ends, expected);
         Session {
@@ -232,6 +263,23 @@ impl Handovers {
                     .get(&ends)
                     .is_some_and(|known| known.is_returning);
                 stream.write_all(&[if is_returning { YES } else { NO }]).await
+            }
+            (Call::Introduce(ends), _) => {
+                let waiting = locked(&self.sessions)
+                    .get_mut(&ends)
+                    .and_then(|known| known.introduced.take());
+                let Some(waiting) = waiting else {
+                    return stream.write_all(&[NO]).await;
+                };
+                stream.write_all(&[YES]).await?;
+                let startup = Startup::read_any(&mut stream).await.map_err(io::Error::other)?;
+                let sent = waiting.send(Introduced { startup, stream });
+                sent.map_err(|_| io::Error::other("the client has gone"))
+            }
+            (Call::Cancel(key), _) => {
+                stream
+                    .write_all(&[if self.loans.cancel(key)? { YES } else { NO }])
+                    .await
             }
             (Call::Handover(handover), _) => {
                 let wanted = Wanted { handover, stream };

@@ -1,9 +1,9 @@
 //! The cluster endpoint: a stable address in front of the current writer.
 //!
 //! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
-//! one. What passes is not looked at beyond the first messages, so encryption is between the client and PostgreSQL. A client that is
+//! one. What passes is not looked at beyond the first messages, so handshake and authentication are between the client and PostgreSQL. A client that is
 //! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
-//! wait for it, the client gets another one; an encrypted client is cut. Without the control process the last known writer stands, also across a restart of the
+//! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy.
 
 mod backend;

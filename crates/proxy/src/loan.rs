@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 
@@ -14,8 +14,8 @@ use control_plane::message::Instance;
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
-use slate::layout::{self, FILE_BYTES, HEADS_BYTES, ORIGIN};
-use slate::{Outlook, fields};
+use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN};
+use slate::{Heads, Outlook, fields};
 use wire_format::handover::{CancelKey, Handover};
 
 use crate::lock::locked;
@@ -67,7 +67,7 @@ impl Loans {
             .values()
             .filter(|(client, _)| client.pid.is_some() || !with_backend_only);
         let listed = wanted.map(|(client, slate)| LentClient {
-            tie: match client.pid.map(|_| outlook(slate)) {
+            tie: match client.pid.map(|_| heads(slate).map(|heads| heads.outlook())) {
                 Some(Ok(Outlook::Tied { tie, .. })) => Some(tie.name().to_owned()),
                 _ => None,
             },
@@ -77,10 +77,11 @@ impl Loans {
     }
 }
 
-fn outlook(slate: &File) -> io::Result<Outlook> {
-    let mut heads = [0; HEADS_BYTES];
-    slate.read_exact_at(&mut heads, 0)?;
-    Ok(layout::outlook(&heads))
+/// How the client of this slate stands.
+pub(crate) fn heads(slate: &File) -> io::Result<Heads> {
+    let mut heads = Heads([0; HEADS_BYTES]);
+    slate.read_exact_at(&mut heads.0, 0)?;
+    Ok(heads)
 }
 
 /// What the endpoint notes on a slate.
@@ -211,11 +212,11 @@ impl Loan {
 
     /// Exact while it has no backend.
     pub(crate) fn outlook(&self) -> io::Result<Outlook> {
-        outlook(&self.slate)
+        Ok(heads(&self.slate)?.outlook())
     }
 
-    pub(crate) fn slate(&self) -> BorrowedFd<'_> {
-        self.slate.as_fd()
+    pub(crate) fn slate(&self) -> &Arc<File> {
+        &self.slate
     }
 }
 

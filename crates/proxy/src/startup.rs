@@ -3,17 +3,14 @@
 use std::borrow::Cow;
 
 use slate::message;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use wire_format::handover::{CancelKey, RETURNING_OPTION};
+use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP_BYTES_MAX};
 
 use crate::seats::Class;
 
-/// `MAX_STARTUP_PACKET_LENGTH`.
-const STARTUP_BYTES_MAX: usize = 10_000;
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
-const CANCEL_REQUEST: u32 = 80_877_102;
 /// PostgreSQL's answers to who asks for encryption.
 pub(crate) const ACCEPTED: &[u8] = b"S";
 pub(crate) const DECLINED: &[u8] = b"N";
@@ -51,7 +48,8 @@ impl Startup {
         }
     }
 
-    async fn read_any(client: &mut TcpStream) -> Result<Startup, StartupError> {
+    /// Reads it, whatever it asks for.
+    pub(crate) async fn read_any(client: &mut (impl AsyncRead + Unpin)) -> Result<Startup, StartupError> {
         let length = client.read_u32().await?;
         if !(8..=STARTUP_BYTES_MAX as u32).contains(&length) {
             return Err(StartupError::Length(length));

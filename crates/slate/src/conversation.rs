@@ -3,6 +3,7 @@
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::HEAD_BYTES;
 use crate::outlook::{Outlook, Tie};
+use crate::record::Number;
 
 /// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
 const ATTEMPTS_MAX: u8 = 5;
@@ -88,6 +89,33 @@ pub(crate) struct Written {
     pub(crate) written: usize,
 }
 
+/// What a record carries that the backend has begun to send.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Sending {
+    /// So many of the outbox's next bytes.
+    Data(u16),
+    KeyUpdate,
+    End,
+}
+
+/// How far TLS is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Records {
+    /// The client has TLS: the kernel counts bytes of records.
+    pub(crate) is_used: bool,
+    /// Of the next record from the client, and of the next one to it.
+    pub(crate) receiving: Number,
+    pub(crate) sending: Number,
+    /// Bytes of [`Area::Records`] that are decrypted, and that the client has sent.
+    pub(crate) opened: u32,
+    pub(crate) received: u32,
+    /// The record that is being sent, and how many of its bytes have left.
+    pub(crate) at_hand: Option<Sending>,
+    pub(crate) sent: u32,
+    /// The client has asked for a new key.
+    pub(crate) owes_update: bool,
+}
+
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Conversation {
@@ -99,6 +127,7 @@ pub struct Conversation {
     pub(crate) unhanded: usize,
     pub(crate) sent: usize,
     pub(crate) outbox: Written,
+    pub(crate) records: Records,
     pub(crate) journal: Written,
     pub(crate) is_second_journal: bool,
     /// As the last `ReadyForQuery` said.
@@ -116,9 +145,23 @@ pub struct Conversation {
 impl Conversation {
     /// Adds what the kernel has counted since this was published.
     pub fn with_counts(mut self, received: usize, sent: usize) -> Conversation {
-        self.received += received;
-        self.sent += sent;
+        if self.records.is_used {
+            self.records.received += received as u32;
+            self.records.sent += sent as u32;
+        } else {
+            self.received += received;
+            self.sent += sent;
+        }
         self
+    }
+
+    /// The numbers of the next record of TLS from the client and of the next one to it, as the endpoint reads them.
+    #[inline]
+    pub fn numbers(&self) -> [[u8; 8]; 2] {
+        [
+            self.records.receiving.0.to_le_bytes(),
+            self.records.sending.0.to_le_bytes(),
+        ]
     }
 
     /// What becomes of the client if its backend ends now.
@@ -129,7 +172,7 @@ impl Conversation {
             Outlook::Over
         } else if let Some(&tie) = Tie::ALL.get(self.ties.trailing_zeros() as usize) {
             Outlook::Tied { tie, has_all }
-        } else if has_all && self.request.is_none() && (self.handed, self.unhanded) == (self.received, 0) {
+        } else if has_all && self.request.is_none() && self.has_handed_all() {
             Outlook::Idle
         } else {
             Outlook::Waiting { has_all }
@@ -176,6 +219,11 @@ impl Conversation {
         self.handed + wanted <= self.received
     }
 
+    #[inline]
+    fn has_handed_all(&self) -> bool {
+        (self.handed, self.unhanded, self.records.opened) == (self.received, 0, self.records.received)
+    }
+
     /// The first byte of the inbox that another backend would read.
     #[inline]
     pub(crate) fn needed_from(&self) -> usize {
@@ -196,6 +244,7 @@ impl Conversation {
         assert!(self.sent <= self.outbox.released);
         assert!(self.outbox.released <= self.outbox.written);
         assert!(self.outbox.written <= BOX_BYTES);
+        assert!(self.records.opened <= self.records.received);
         assert!(self.journal.released <= self.journal.written);
         assert!(self.journal.written <= self.journal_area().range().len());
     }

@@ -3,20 +3,22 @@
 //! | at | what | who writes it |
 //! |---|---|---|
 //! | 0 | which of the two heads counts, a `u32` | the backend |
-//! | [`head_at`] | a head: [`Outlook`] as two bytes, the kernel's counts, the [`Conversation`](crate::Conversation) | the backend |
+//! | [`head_at`] | a head: [`Outlook`](crate::Outlook) as two bytes, the kernel's counts, the numbers of records, the [`Conversation`](crate::Conversation) | the backend |
 //! | [`ORIGIN`] | how the client came, and where it is now | the endpoint |
-//! | [`Area::range`] | the inbox, the outbox, and the two journals of the session | the backend |
+//! | [`Area::range`] | the secrets of TLS, the inbox, the outbox, the records of TLS, and the two journals of the session | the backend |
 
 use std::ops::Range;
 
-use crate::outlook::Outlook;
+use crate::record::SECRETS_BYTES;
 
 /// Room for one head.
 pub const HEAD_BYTES: usize = 512;
 /// In a head: the `u32` in which the kernel counts the bytes that the backend has received since it published that head.
 pub const RECEIVED_AT: usize = 64;
+/// In a head: [`Conversation::numbers`](crate::Conversation::numbers).
+pub const NUMBERS_AT: usize = 136;
 /// What the endpoint reads to know how a client stands.
-pub const HEADS_BYTES: usize = head_at(2);
+pub const HEADS_BYTES: usize = head_at(2) + SECRETS_BYTES;
 /// The endpoint's own notes. A startup message has 10,000 bytes at most.
 pub const ORIGIN: Range<usize> = HEADS_BYTES..16 << 10;
 /// Room for what a client has sent, and as much for what it is to get.
@@ -37,10 +39,14 @@ pub const fn head_at(index: usize) -> usize {
 /// The parts that hold bytes of any length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Area {
+    /// The secrets of a client with TLS.
+    Secrets,
     /// What the client has sent.
     Inbox,
     /// What it is to get.
     Outbox,
+    /// What a client with TLS has sent, before it is decrypted.
+    Records,
     /// The changes of its session: the first journal, or the second.
     Journal(bool),
 }
@@ -50,19 +56,12 @@ impl Area {
     #[inline]
     pub const fn range(self) -> Range<usize> {
         let (at, bytes) = match self {
+            Area::Secrets => return head_at(2)..HEADS_BYTES,
             Area::Inbox => (0, BOX_BYTES),
             Area::Outbox => (BOX_BYTES, BOX_BYTES),
-            Area::Journal(is_second) => (2 * BOX_BYTES + is_second as usize * JOURNAL_BYTES, JOURNAL_BYTES),
+            Area::Records => (2 * BOX_BYTES, BOX_BYTES),
+            Area::Journal(is_second) => (3 * BOX_BYTES + is_second as usize * JOURNAL_BYTES, JOURNAL_BYTES),
         };
         ORIGIN.end + at..ORIGIN.end + at + bytes
-    }
-}
-
-/// How the client stands, by the first bytes of its slate.
-pub fn outlook(heads: &[u8; HEADS_BYTES]) -> Outlook {
-    let head = &heads[head_at(usize::from(heads[0] & 1))..];
-    match Outlook::decode([head[0], head[1]]) {
-        Outlook::Idle if head[RECEIVED_AT..RECEIVED_AT + 4] != [0; 4] => Outlook::Waiting { has_all: true },
-        outlook => outlook,
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The endpoint lends a client's socket to a backend, together with a file in memory: the slate. All bytes between the two pass
 //! through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone, the
-//! next one goes on from the slate.
+//! next one goes on from the slate. That holds for TLS, too: keys and the numbers of the records stand there.
 //!
 //! Invariants:
 //! - A backend may be killed at any instruction. What it published last, with the kernel's counts, is true then.
@@ -12,14 +12,18 @@
 
 mod conversation;
 pub mod fields;
+mod heads;
 pub mod layout;
 pub mod message;
 mod outlook;
+mod record;
 mod session;
 mod slate;
 
 pub use conversation::{Block, Commit, Completion, Conversation, Rest};
+pub use heads::{GOODBYE_BYTES_MAX, Heads};
 pub use outlook::{Outlook, Tie};
+pub use record::{Number, Secrets};
 pub use session::{Change, Session, Topic};
 pub use slate::{Answer, Board, Loss, Resumption, Slate, Verdict};
 

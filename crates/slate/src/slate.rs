@@ -5,6 +5,7 @@
 mod input;
 mod journal;
 mod output;
+mod records;
 mod resumption;
 
 use std::io;
@@ -16,6 +17,7 @@ use crate::conversation::{Commit, Conversation, Phase, Request, Rest};
 use crate::layout::Area;
 use crate::message::request;
 use crate::outlook::Tie;
+use crate::record::{Key, Secrets};
 
 /// The slate's memory and the client's socket, as a backend has them.
 ///
@@ -26,10 +28,21 @@ pub trait Board {
     fn area(&mut self, area: Area) -> &mut [u8];
     /// Makes this the conversation that counts, in one step.
     fn publish(&mut self, conversation: &Conversation);
-    /// Fills a part of the inbox from the socket, without waiting. 0: the client has closed it.
-    fn receive(&mut self, into: Range<usize>) -> io::Result<usize>;
+    /// Fills a part of an area from the socket, without waiting. 0: the client has closed it.
+    fn receive(&mut self, area: Area, into: Range<usize>) -> io::Result<usize>;
     /// Sends a part of the outbox, or its beginning, without waiting.
     fn send(&mut self, from: Range<usize>) -> io::Result<usize>;
+    /// The same for the rest of a record of TLS.
+    fn send_record(&mut self, rest: &[u8]) -> io::Result<usize>;
+}
+
+/// What a backend derives from the secrets of a client with TLS.
+struct Keys {
+    suite: u16,
+    client: Key,
+    server: Key,
+    /// Room for the record at hand.
+    record: Vec<u8>,
 }
 
 /// What a backend that has taken a client up does with the rest of a request that was cut off.
@@ -45,6 +58,7 @@ enum Catching {
 pub struct Slate<B> {
     board: B,
     conversation: Conversation,
+    keys: Option<Box<Keys>>,
     catching: Option<Catching>,
     /// The backend does not get the message at hand.
     is_discarding: bool,
@@ -61,8 +75,9 @@ pub struct Slate<B> {
 
 impl<B: Board> Slate<B> {
     /// Goes on from what the last backend has left; a new slate has the default.
-    pub fn take_up(board: B, left: Conversation) -> Slate<B> {
+    pub fn take_up(mut board: B, left: Conversation) -> Slate<B> {
         let mut slate = Slate {
+            keys: Secrets::read(board.area(Area::Secrets)).as_ref().map(Keys::new),
             board,
             conversation: left,
             catching: None,

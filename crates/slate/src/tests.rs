@@ -1,5 +1,7 @@
 //! A small server on a slate, killed before and after each of its steps, and a client that sends all its requests at once.
 
+mod encryption;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
@@ -21,6 +23,8 @@ struct World {
     piece_bytes: usize,
     /// Steps until the backend is killed.
     steps_left: usize,
+    /// Those of a client with TLS.
+    secrets: Option<Secrets>,
 }
 
 struct Killed;
@@ -35,6 +39,7 @@ impl World {
             to_client: Vec::new(),
             piece_bytes,
             steps_left: usize::MAX,
+            secrets: None,
         }
     }
 
@@ -51,7 +56,10 @@ impl World {
 
     /// A backend that has greeted its client.
     fn greet(&mut self) -> Slate<&mut World> {
-        let mut slate = Slate::take_up(self, Conversation::default());
+        let (secrets, mut slate) = (self.secrets.take(), Slate::take_up(self, Conversation::default()));
+        if let Some(secrets) = secrets {
+            slate.encrypt(&secrets, encryption::FIRST, encryption::FIRST);
+        }
         say(&mut slate, message::READY, b"I");
         flush(&mut slate);
         slate
@@ -74,14 +82,19 @@ impl Board for &mut World {
         self.step();
     }
 
-    fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
-        assert_eq!((self.counts.0, self.published.received), (0, into.start));
+    fn receive(&mut self, area: Area, into: Range<usize>) -> io::Result<usize> {
+        let received = match area {
+            Area::Records => self.published.records.received as usize,
+            _ => self.published.received,
+        };
+        assert_eq!((self.counts.0, received), (0, into.start));
+        assert!(!into.is_empty());
         let count = into.len().min(self.piece_bytes).min(self.from_client.len());
         if count == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let bytes: Vec<u8> = self.from_client.drain(..count).collect();
-        self.area(Area::Inbox)[into][..count].copy_from_slice(&bytes);
+        self.area(area)[into][..count].copy_from_slice(&bytes);
         self.counts.0 = count;
         self.step();
         Ok(count)
@@ -90,9 +103,14 @@ impl Board for &mut World {
     fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
         assert_eq!((self.counts.1, self.published.sent), (0, from.start));
         assert!(from.end <= self.published.outbox.released);
-        let count = from.len().min(self.piece_bytes);
-        let bytes = self.area(Area::Outbox)[from][..count].to_vec();
-        self.to_client.extend(bytes);
+        let bytes = self.area(Area::Outbox)[from].to_vec();
+        self.send_record(&bytes)
+    }
+
+    fn send_record(&mut self, rest: &[u8]) -> io::Result<usize> {
+        assert_eq!(self.counts.1, 0);
+        let count = rest.len().min(self.piece_bytes);
+        self.to_client.extend(&rest[..count]);
         self.counts.1 = count;
         self.step();
         Ok(count)
@@ -327,6 +345,7 @@ proptest! {
         lives in prop::collection::vec(0..150_usize, 1..4),
         piece_bytes in prop_oneof![Just(usize::MAX), 1000..5000_usize],
         knows: bool,
+        cuts in prop::option::of(encryption::cuts()),
     ) {
         let mut from_client = Vec::new();
         for (number, asked) in (0..).zip(&asked) {
@@ -335,7 +354,11 @@ proptest! {
             from_client.extend(whole(if asked.is_extended { b'E' } else { b'Q' }, &text));
             from_client.extend(message::SYNC.iter().filter(|_| asked.is_extended));
         }
-        let (mut world, mut volume) = (World::new(from_client, piece_bytes), Volume::default());
+        let mut world = match &cuts {
+            Some(cuts) => encryption::world(&from_client, cuts, piece_bytes),
+            None => World::new(from_client, piece_bytes),
+        };
+        let mut volume = Volume::default();
         world.greet();
         for life in lives.into_iter().chain([usize::MAX]) {
             world.steps_left = life;
@@ -345,7 +368,8 @@ proptest! {
             prop_assert!(world.left().outlook().can_move());
         }
         prop_assert_eq!(world.left().outlook(), Outlook::Idle);
-        check(&asked, &world.to_client, &volume, knows);
+        let heard = if cuts.is_some() { encryption::heard(&world.to_client).0 } else { world.to_client };
+        check(&asked, &heard, &volume, knows);
     }
 
     #[test]
@@ -460,7 +484,7 @@ fn a_request_that_ends_each_backend_is_given_up() {
 #[test]
 fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
     let mut heads = [0; HEADS_BYTES];
-    assert_eq!(layout::outlook(&heads), Outlook::Over);
+    assert_eq!(Heads(heads).outlook(), Outlook::Over);
     heads[0] = 1;
     for outlook in Tie::ALL
         .map(|tie| Outlook::Tied { tie, has_all: true })
@@ -468,8 +492,8 @@ fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
         .chain([Outlook::Idle])
     {
         heads[layout::head_at(1)..][..2].copy_from_slice(&outlook.encode());
-        assert_eq!(layout::outlook(&heads), outlook);
+        assert_eq!(Heads(heads).outlook(), outlook);
     }
     heads[layout::head_at(1) + RECEIVED_AT] = 9;
-    assert_eq!(layout::outlook(&heads), Outlook::Waiting { has_all: true });
+    assert_eq!(Heads(heads).outlook(), Outlook::Waiting { has_all: true });
 }

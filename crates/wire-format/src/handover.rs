@@ -12,7 +12,7 @@ use std::str::FromStr;
 
 /// The longest line.
 pub const LINE_BYTES_MAX: usize = 224;
-/// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and its slate unless it is encrypted.
+/// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and its slate if the endpoint knows its startup message.
 pub const YES: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it. Everything stays as it is.
 pub const NO: u8 = b'n';
@@ -27,6 +27,11 @@ pub const NEXT_RECALLED: u8 = b'C';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
 /// and its answer to one is the library's only chance to act before the authentication.
 pub const RETURNING_OPTION: &[u8] = b"_pq_.borealis_returning\0on\0";
+
+/// `MAX_STARTUP_PACKET_LENGTH`.
+pub const STARTUP_BYTES_MAX: usize = 10_000;
+/// Stands in the place of a protocol's version in a request to cancel a query.
+pub const CANCEL_REQUEST: u32 = 80_877_102;
 
 const GREETING: &str = "borealis-handover-3";
 
@@ -67,6 +72,11 @@ pub struct Handover {
 pub enum Call {
     /// Whether this connection stands for a client that was let in before, and has lost its backend.
     IsReturning(Ends),
+    /// This connection's client has TLS that a slate can go on with. After [`YES`] the process sends the client's startup message. The
+    /// endpoint closes the connection once the client has a seat, or after the error with which it is refused.
+    Introduce(Ends),
+    /// A client with TLS asks to cancel a query. [`YES`]: the key is that of a lent client, and the endpoint has done it.
+    Cancel(CancelKey),
     /// See there.
     Handover(Handover),
     /// The endpoint that lent the client has ended. Its socket and its slate come with this line, for the next one to watch.
@@ -84,6 +94,8 @@ impl fmt::Display for Call {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Call::IsReturning(ends) => writeln!(out, "{GREETING} returning {} {}", ends.endpoint, ends.server_port),
+            Call::Introduce(ends) => writeln!(out, "{GREETING} introduce {} {}", ends.endpoint, ends.server_port),
+            Call::Cancel(key) => writeln!(out, "{GREETING} cancel {key}"),
             Call::Handover(Handover {
                 ends,
                 sent,
@@ -120,6 +132,8 @@ impl FromStr for Call {
         };
         match words[..] {
             [GREETING, "returning", endpoint, port] => ends(endpoint, port).map(Call::IsReturning),
+            [GREETING, "introduce", endpoint, port] => ends(endpoint, port).map(Call::Introduce),
+            [GREETING, "cancel", key] => parsed(key).map(Call::Cancel),
             [
                 GREETING,
                 "handover",
@@ -175,6 +189,8 @@ mod tests {
             };
             for call in [
                 Call::IsReturning(ends),
+                Call::Introduce(ends),
+                Call::Cancel(u64::MAX),
                 Call::Handover(handover),
                 Call::Rejoin,
                 Call::List,
@@ -188,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in "(borealis-handover-3 (returning|handover|rejoin))?.*\n?") {
+        fn any_text_is_read_or_refused(text in "(borealis-handover-3 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
             if let Ok(call) = text.parse::<Call>() {
                 prop_assert!(call.to_string().parse() == Ok(call));
             }

@@ -1,7 +1,7 @@
 //! A client whose server ends amid its request or transaction is told the truth, and may go on.
 
 use anyhow::{Result, ensure};
-use system_tests::wire::{Wire, execute, message, parse, query, sync};
+use system_tests::wire::{Wire, encrypted, execute, message, parse, query, sync};
 use system_tests::{Cluster, SOON};
 
 const ROWS: &str = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), 'none') FROM t";
@@ -85,10 +85,17 @@ fn nothing_of_a_lost_transaction_can_be_committed() -> Result<()> {
 
 #[test]
 fn a_request_that_is_cut_off_gets_an_error_between_whole_messages() -> Result<()> {
-    const SLEEP: &str = "SELECT pg_sleep(600)";
     let cluster = with_table("lost-requests")?;
+    cut_off(&cluster, cluster.url())?;
+    cluster.script("TRUNCATE t; ALTER SYSTEM SET ssl = on;")?;
+    cluster.kill_writer()?;
+    cut_off(&cluster, &encrypted(cluster.url(), cluster.directory()))
+}
+
+fn cut_off(cluster: &Cluster, url: &str) -> Result<()> {
+    const SLEEP: &str = "SELECT pg_sleep(600)";
     let begun = |requests: &[Vec<u8>]| {
-        let mut wire = Wire::open(cluster.url())?;
+        let mut wire = Wire::open(url)?;
         wire.send(&requests.concat())?;
         anyhow::Ok(wire)
     };
@@ -110,8 +117,8 @@ fn a_request_that_is_cut_off_gets_an_error_between_whole_messages() -> Result<()
     let mut copying_out = begun(&[query(
         "COPY (SELECT repeat('x', 999) FROM generate_series(1, 100000)) TO STDOUT",
     )])?;
-    wait_until_waiting(&cluster, "PgSleep", 4)?;
-    wait_until_waiting(&cluster, "ClientWrite", 1)?;
+    wait_until_waiting(cluster, "PgSleep", 4)?;
+    wait_until_waiting(cluster, "ClientWrite", 1)?;
     cluster.kill_writer()?;
 
     assert_eq!(simple.answer()?, "E 40001, Z I");

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null_mut;
 use std::sync::atomic::{Ordering, compiler_fence};
 
-use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, RECEIVED_AT, head_at};
+use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, head_at};
 use slate::{Board, Conversation};
 
 /// What is published. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
@@ -19,19 +19,21 @@ struct Head {
     outlook: [u8; 2],
     receiving: libc::mmsghdr,
     sending: libc::mmsghdr,
+    numbers: [[u8; 8]; 2],
     conversation: Conversation,
 }
 
 const _: () = {
     assert!(size_of::<Head>() <= HEAD_BYTES);
     assert!(offset_of!(Head, receiving) + offset_of!(libc::mmsghdr, msg_len) == RECEIVED_AT);
+    assert!(offset_of!(Head, numbers) == NUMBERS_AT);
     assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
 };
 
 /// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
 /// [`Conversation`], which is kept as it stands in memory. Another version of the library takes no client up.
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
@@ -110,14 +112,24 @@ impl SharedBoard {
         self.memory.wrapping_add(head_at(selector as usize & 1)).cast()
     }
 
+    fn send_bytes(&self, bytes: *const [u8]) -> io::Result<usize> {
+        self.has_sent.set(true);
+        let (head, socket) = (self.head(self.selector()), self.socket);
+        // SAFETY: a field of the published head; one header, as `transfer` has filled it in. The kernel only reads the bytes.
+        unsafe {
+            let send = |header| libc::sendmmsg(socket, header, 1, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
+            SharedBoard::transfer(bytes.cast_mut(), &raw mut (*head).sending, send)
+        }
+    }
+
     /// Has `call` move these bytes by one message's header.
     fn transfer(
-        bytes: &mut [u8],
+        bytes: *mut [u8],
         header: *mut libc::mmsghdr,
         call: impl FnOnce(*mut libc::mmsghdr) -> c_int,
     ) -> io::Result<usize> {
         let mut piece = libc::iovec {
-            iov_base: bytes.as_mut_ptr().cast(),
+            iov_base: bytes.cast(),
             iov_len: bytes.len(),
         };
         // SAFETY: the header is in the mapping, and zero but for these two fields and its count. `piece` outlives the call.
@@ -152,6 +164,7 @@ impl Board for SharedBoard {
         // the compiler could change the order.
         unsafe {
             (*head).outlook = conversation.outlook().encode();
+            (*head).numbers = conversation.numbers();
             ((*head).receiving.msg_len, (*head).sending.msg_len) = (0, 0);
             (&raw mut (*head).conversation).write(*conversation);
             compiler_fence(Ordering::SeqCst);
@@ -160,7 +173,7 @@ impl Board for SharedBoard {
         }
     }
 
-    fn receive(&mut self, into: Range<usize>) -> io::Result<usize> {
+    fn receive(&mut self, area: Area, into: Range<usize>) -> io::Result<usize> {
         let follows_answer = self.has_sent.take();
         if follows_answer && self.waits_left != 0 {
             self.waits_left -= 1;
@@ -170,7 +183,7 @@ impl Board for SharedBoard {
         // SAFETY: a field of the published head; one header, as `transfer` has filled it in.
         let received = unsafe {
             let receive = |header| libc::recvmmsg(socket, header, 1, libc::MSG_DONTWAIT, null_mut());
-            SharedBoard::transfer(&mut self.area(Area::Inbox)[into], &raw mut (*head).receiving, receive)
+            SharedBoard::transfer(&raw mut self.area(area)[into], &raw mut (*head).receiving, receive)
         };
         if follows_answer && received.is_err() {
             self.waits_left = WAITS_IN_A_ROW;
@@ -179,12 +192,11 @@ impl Board for SharedBoard {
     }
 
     fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
-        self.has_sent.set(true);
-        let (head, socket) = (self.head(self.selector()), self.socket);
-        // SAFETY: as above.
-        unsafe {
-            let send = |header| libc::sendmmsg(socket, header, 1, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
-            SharedBoard::transfer(&mut self.area(Area::Outbox)[from], &raw mut (*head).sending, send)
-        }
+        let bytes = &raw const self.area(Area::Outbox)[from];
+        self.send_bytes(bytes)
+    }
+
+    fn send_record(&mut self, rest: &[u8]) -> io::Result<usize> {
+        self.send_bytes(rest)
     }
 }

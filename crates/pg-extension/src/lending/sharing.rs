@@ -1,7 +1,7 @@
 //! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that it is lent.
 //!
 //! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
-//! the same database with the same settings, and have the same libraries loaded.
+//! the same database with the same settings, cipher suite and certificate, and have the same libraries loaded.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -16,7 +16,7 @@ use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 
 use super::board::SharedBoard;
 use super::{loan, resumption, sequences, session, settings, watch};
-use crate::{client_socket, errors};
+use crate::{client_socket, encryption, errors};
 
 /// A change of clients costs as much as three short transactions. So a client that goes on at once keeps its backend for so many,
 const TURN_TRANSACTIONS_MAX: u32 = 16;
@@ -39,6 +39,8 @@ pub(super) fn note_login() {
     // A backend stays able to change its session's user for as long as it lives.
     let is_superuser = loan::IS_SUPERUSER.get();
     (session::identity(), is_superuser, settings::of_login()).hash(&mut hasher);
+    // PostgreSQL goes on showing those of the backend's first client.
+    (encryption::suite(), encryption::certificate()).hash(&mut hasher);
     LOGIN.get_or_init(|| hasher.finish());
 }
 

@@ -1,8 +1,10 @@
 //! PostgreSQL's way to a client that was lent: through the slate.
 //!
-//! What it sends goes through a table of functions, which is replaced. What it reads has none, so the server's address of `recv` is.
+//! What it sends goes through a table of functions, which is replaced. What it reads has none, so the server's addresses of `recv`
+//! and `SSL_read` are.
 //!
-//! Source: pqcomm.c (`internal_flush`, `pq_recvbuf`), be-secure.c (`secure_read`, `secure_write`) of PostgreSQL 15.
+//! Source: pqcomm.c (`internal_flush`, `pq_recvbuf`), be-secure.c (`secure_read`, `secure_write`), be-secure-openssl.c (`be_tls_read`)
+//! of PostgreSQL 15.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::io::{self, Read};
@@ -14,8 +16,9 @@ use slate::{Answer, Loss, Outlook, Topic, message};
 
 use super::{loan, resumption, session, sharing, watch};
 use crate::client_socket::FeBeWaitSet;
+use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
-use crate::{drain, memory_access, self_check};
+use crate::{drain, introduction, memory_access, self_check};
 
 /// What the functions answer when the client is gone.
 const EOF: c_int = -1;
@@ -23,6 +26,11 @@ const EOF: c_int = -1;
 const SOCKET_EVENT: c_int = 0;
 /// `WAIT_EVENT_CLIENT_WRITE`.
 const CLIENT_WRITE: u32 = pg_sys::PG_WAIT_CLIENT + 1;
+/// What `SSL_get_error` says (ssl.h).
+const SSL_ERROR_NONE: c_int = 0;
+const SSL_ERROR_WANT_READ: c_int = 2;
+const SSL_ERROR_SYSCALL: c_int = 5;
+const SSL_ERROR_ZERO_RETURN: c_int = 6;
 
 unsafe extern "C" {
     /// 0 unless the postmaster is ending all processes at once.
@@ -43,21 +51,28 @@ static OURS: Methods = Methods {
 };
 
 pub(super) fn install() {
-    let slot = self_check::find_import("recv", libc::recv as *const () as usize);
-    memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
-    // SAFETY: the slot has the address of a function of this type, is writable, and this is the postmaster with its one thread.
-    unsafe { *slot = recv as *const () as usize };
-    memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
+    let replaced: [(_, *const (), *const ()); 3] = [
+        ("recv", libc::recv as _, recv as _),
+        ("SSL_read", SSL_read as _, read_decrypted as _),
+        ("SSL_get_error", SSL_get_error as _, explain as _),
+    ];
+    for (name, stock, ours) in replaced {
+        let slot = self_check::find_import(name, stock as usize);
+        memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
+        // SAFETY: the slot has the address of a function of this type, is writable, and this is the postmaster with its one thread.
+        unsafe { *slot = ours as usize };
+        memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
+    }
 }
 
 pub(super) fn begin(socket: c_int) {
-    SOCKET.store(socket, Ordering::Relaxed);
     // SAFETY: plain variables of this process. The last word of an authentication waits in PostgreSQL's own buffer; if the client
     // is gone, the next message finds that out.
     unsafe {
         pg_sys::ffi::pg_guard_ffi_boundary(|| ((*METHODS).flush)());
         METHODS = &raw const OURS;
     }
+    SOCKET.store(socket, Ordering::Relaxed);
 }
 
 /// The signal to end at once is on its way, whose handler would tell the client that its connection ends.
@@ -75,13 +90,40 @@ unsafe extern "C-unwind" fn recv(socket: c_int, into: *mut c_void, bytes: usize,
             return libc::recv(socket, into, bytes, flags);
         }
         let into = std::slice::from_raw_parts_mut(into.cast(), bytes);
+        // The slate's own error is for a record of TLS that the client has not made.
         match guarded(|| read(into).map_err(|error| error.raw_os_error())) {
             Ok(count) => count as isize,
             Err(number) => {
-                *libc::__errno_location() = number.unwrap_or(libc::EIO);
+                *libc::__errno_location() = number.unwrap_or(libc::EBADMSG);
                 -1
             }
         }
+    }
+}
+
+unsafe extern "C-unwind" fn read_decrypted(connection: Opaque, into: *mut c_void, bytes: c_int) -> c_int {
+    // SAFETY: PostgreSQL's own arguments; OpenSSL has written as many bytes as it says.
+    unsafe {
+        if let socket @ 0.. = SOCKET.load(Ordering::Relaxed) {
+            return recv(socket, into, bytes as usize, 0) as c_int;
+        }
+        let count = SSL_read(connection, into, bytes);
+        if 0 < count {
+            guarded(|| introduction::overhear(connection, std::slice::from_raw_parts(into.cast(), count as usize)));
+        }
+        count
+    }
+}
+
+/// Says what the `result` of the last read means.
+unsafe extern "C-unwind" fn explain(connection: Opaque, result: c_int) -> c_int {
+    match result {
+        // SAFETY: PostgreSQL's own arguments.
+        _ if SOCKET.load(Ordering::Relaxed) < 0 => unsafe { SSL_get_error(connection, result) },
+        1.. => SSL_ERROR_NONE,
+        0 => SSL_ERROR_ZERO_RETURN,
+        _ if io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock => SSL_ERROR_WANT_READ,
+        _ => SSL_ERROR_SYSCALL,
     }
 }
 

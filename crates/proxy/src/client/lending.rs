@@ -3,12 +3,14 @@
 //! Invariant: at most one backend has a client. The endpoint takes it back only when the backend has said so or has ended, and kills one
 //! that could wake up.
 
+use std::fs::File;
 use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
-use slate::Outlook;
+use slate::{GOODBYE_BYTES_MAX, Heads, Outlook};
 use tokio::net::TcpStream;
 use wire_format::handover::{NEXT, NEXT_RECALLED, RECALL};
 
@@ -16,19 +18,18 @@ use super::Endpoint;
 use super::routing::{Found, Wish};
 use crate::backend::First;
 use crate::handover::{Given, Rejoined};
-use crate::loan::Loan;
+use crate::loan::{Loan, heads};
 use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
 use crate::pool::Seat;
 use crate::startup::{StartupError, fatal};
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
 const REJOIN_GRACE: Duration = Duration::from_secs(1);
-/// With this a client says goodbye.
-const TERMINATE: u8 = b'X';
 
 /// A client without a backend. If that is dropped, the proxy is ending, and tells the client so.
 struct Kept {
     client: Option<TcpStream>,
+    slate: Arc<File>,
     /// Whether the client stands between two messages.
     may_be_told: bool,
 }
@@ -40,11 +41,22 @@ impl Kept {
 
     /// Closes the client with these whole messages. One that does not read gets none.
     fn close_with(&mut self, messages: &[u8]) {
+        let tell = |client| {
+            let bytes = heads(&self.slate)?.last_words(messages);
+            io::Result::Ok(rustix::net::send(client, &bytes, rustix::net::SendFlags::NOSIGNAL)?)
+        };
         if let Some(client) = self.client.take().filter(|_| self.may_be_told)
-            && let Err(error) = rustix::net::send(&client, messages, rustix::net::SendFlags::NOSIGNAL)
+            && let Err(error) = tell(client)
         {
             tracing::debug!(%error, "proxy.disconnect");
         }
+    }
+
+    /// Waits until an idle client says something; `false` if that is its goodbye.
+    async fn speaks(&self) -> io::Result<bool> {
+        let mut first = [0; GOODBYE_BYTES_MAX];
+        let count = self.client().peek(&mut first).await?;
+        Ok(!Heads::is_goodbye(&mut first[..count], || heads(&self.slate))?)
     }
 
     fn close(&mut self, code: &str, text: &str) {
@@ -147,6 +159,7 @@ impl Endpoint {
         let (outlook, _counted) = (loan.outlook()?, KEPT.hold());
         let mut kept = Kept {
             client: Some(client),
+            slate: loan.slate().clone(),
             may_be_told: outlook.may_be_told(),
         };
         match outlook {
@@ -161,7 +174,7 @@ impl Endpoint {
                 kept.close("57P01", &text);
                 return Ok(None);
             }
-            Outlook::Idle if !speaks(kept.client()).await? => {
+            Outlook::Idle if !kept.speaks().await? => {
                 kept.may_be_told = false;
                 return Ok(None);
             }
@@ -196,7 +209,10 @@ impl Endpoint {
         };
         loan.note_instance(instance)?;
         let client = kept.client.take().expect("it was not closed").into_std()?;
-        let (files, is_recalled) = ([client.as_fd(), loan.slate()], backend.is_ok() && seat.is_wanted());
+        let (files, is_recalled) = (
+            [client.as_fd(), loan.slate().as_fd()],
+            backend.is_ok() && seat.is_wanted(),
+        );
         let given = match backend {
             Ok(free) => {
                 free.say(if is_recalled { NEXT_RECALLED } else { NEXT }, &files).await;
@@ -214,10 +230,4 @@ impl Endpoint {
             is_recalled,
         }))
     }
-}
-
-/// Waits until an idle client says something; `false` if that is its goodbye.
-async fn speaks(client: &TcpStream) -> io::Result<bool> {
-    let mut first = [0];
-    Ok(client.peek(&mut first).await? == 1 && first != [TERMINATE])
 }

@@ -1,5 +1,6 @@
 //! Finding a backend for a client: first an instance that takes clients, then a seat there.
 
+use std::io;
 use std::time::Duration;
 
 use control_plane::message::Instance;
@@ -8,11 +9,11 @@ use tokio::time::{Instant, timeout};
 
 use super::Endpoint;
 use crate::backend::{Backend, First};
-use crate::handover::Given;
-use crate::metrics::{HELD, Reason, WAITING};
+use crate::handover::{Given, Introduced};
+use crate::metrics::{HELD, Reason, WAITING, refused};
 use crate::pool::{Granted, Seat, Ticket};
 use crate::seats::{Class, Grant};
-use crate::startup::{Startup, StartupError};
+use crate::startup::{Startup, StartupError, fatal};
 
 /// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
@@ -86,13 +87,28 @@ impl Endpoint {
                 biased;
                 seat = ticket.granted() => granted = Some(seat),
                 () = self.unfit(&instance) => {}
-                () = tokio::time::sleep_until(deadline) => return Found::Nothing(Refusal {
-                    reason: Reason::NoBackend,
-                    text: format!("borealis: no backend was free for {:?}: {}", self.wait, ticket.in_the_way()),
-                }),
+                () = tokio::time::sleep_until(deadline) => return Found::Nothing(self.without_backend(&ticket)),
             }
             wish.instance = Some(instance);
         }
+    }
+
+    /// Waits for a seat for a client with TLS, whose handshake has bound it to this instance. `None`: it has none, and is not lent.
+    pub(super) async fn seat(&self, instance: &Instance, client: Introduced) -> io::Result<Option<(Startup, Seat)>> {
+        let Some(pools) = &self.pools else { return Ok(None) };
+        let mut ticket = pools.of(instance).wait(&client.startup.class(), true);
+        let counted = WAITING.hold();
+        let Ok((seat, grant)) = timeout(self.wait, ticket.granted()).await else {
+            let refusal = self.without_backend(&ticket);
+            refused(refusal.reason);
+            client.refuse(&fatal(refusal.reason.code(), &refusal.text)).await?;
+            return Ok(None);
+        };
+        drop(counted);
+        if let Grant::InPlaceOf(given) = grant {
+            given.retire().await;
+        }
+        Ok(Some((client.admit(), seat)))
     }
 
     /// Tries one instance after the other, as often as it takes. `granted` is a seat on that of the wish.
@@ -187,6 +203,17 @@ impl Endpoint {
         match &self.spread {
             Some(spread) => spread.left(instance).await,
             None => self.replaced(instance).await,
+        }
+    }
+
+    fn without_backend(&self, ticket: &Ticket) -> Refusal {
+        Refusal {
+            reason: Reason::NoBackend,
+            text: format!(
+                "borealis: no backend was free for {:?}: {}",
+                self.wait,
+                ticket.in_the_way()
+            ),
         }
     }
 

@@ -6,6 +6,7 @@ use super::{Board, Catching, Slate};
 use crate::conversation::{Block, Request, Rest};
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::{HEAD_BYTES, SYNC, request};
+use crate::record::CONTENT_BYTES_MAX;
 
 /// Bytes taken from the socket at once, as PostgreSQL does (`PQ_RECV_BUFFER_SIZE`).
 const RECEIVE_BYTES: usize = 8 << 10;
@@ -59,12 +60,20 @@ impl<B: Board> Slate<B> {
 
     fn receive(&mut self) -> io::Result<usize> {
         let conversation = &self.conversation;
-        if conversation.needed_from() == conversation.received || BOX_BYTES < conversation.received + RECEIVE_BYTES {
+        let room = if self.keys.is_some() {
+            CONTENT_BYTES_MAX
+        } else {
+            RECEIVE_BYTES
+        };
+        if conversation.needed_from() == conversation.received || BOX_BYTES < conversation.received + room {
             self.move_to_front();
         }
         self.publish();
+        if self.keys.is_some() {
+            return self.receive_data();
+        }
         let at = self.conversation.received;
-        let count = self.board.receive(at..at + RECEIVE_BYTES)?;
+        let count = self.board.receive(Area::Inbox, at..at + RECEIVE_BYTES)?;
         self.conversation.received += count;
         Ok(count)
     }

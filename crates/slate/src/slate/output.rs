@@ -63,8 +63,14 @@ impl<B: Board> Slate<B> {
     /// Sends what was released. After an error that says to wait, the caller waits and calls again.
     pub fn send(&mut self) -> io::Result<()> {
         while self.conversation.sent < self.conversation.outbox.released {
+            let count = match self.keys {
+                Some(_) => self.send_data()?,
+                None => self
+                    .board
+                    .send(self.conversation.sent..self.conversation.outbox.released)?,
+            };
             let conversation = &mut self.conversation;
-            conversation.sent += self.board.send(conversation.sent..conversation.outbox.released)?;
+            conversation.sent += count;
             if conversation.sent == conversation.outbox.written {
                 (conversation.sent, conversation.outbox) = (0, Written::default());
             }
@@ -81,6 +87,9 @@ impl<B: Board> Slate<B> {
     /// The client's socket is broken: what it was to get is dropped, and the session is over.
     pub fn give_up(&mut self) {
         (self.conversation.sent, self.conversation.outbox) = (0, Written::default());
+        // No other content may get the number of a record that has left in part.
+        let records = &mut self.conversation.records;
+        (records.sending, records.at_hand, records.sent) = (records.sending.next(), None, 0);
         self.end();
     }
 

@@ -1,0 +1,210 @@
+//! What PostgreSQL's OpenSSL knows of a client with TLS, so that the slate can go on without it.
+//!
+//! Handshake and authentication are PostgreSQL's own. OpenSSL tells the traffic secrets of TLS 1.3 as it would for a key log, and
+//! shows each record, which is counted here. A backend that gets such a client from another one gives PostgreSQL a connection to look
+//! at, for `pg_stat_ssl` and `sslinfo`.
+//!
+//! Invariant: once the slate has the secrets, OpenSSL sends nothing more.
+//!
+//! Source: be-secure-openssl.c (`be_tls_init`, `be_tls_close`), backend_status.c (`pgstat_bestart`) of PostgreSQL 15.
+
+use std::cell::RefCell;
+use std::ffi::{CStr, c_char, c_int, c_long, c_void};
+use std::ptr::null_mut;
+
+use pgrx::pg_sys;
+use slate::{Number, Secrets};
+
+use crate::client_socket::Port;
+use crate::errors;
+
+/// Kinds of what OpenSSL shows (ssl3.h): the head of a record, and a message of the handshake.
+const RECORD_HEAD: c_int = 0x100;
+const HANDSHAKE: c_int = 22;
+/// Messages after which their sender has another key.
+const FINISHED: u8 = 20;
+const KEY_UPDATE: u8 = 24;
+
+/// Any of OpenSSL's own structures.
+pub type Opaque = *mut c_void;
+type ContextHook = Option<unsafe extern "C-unwind" fn(Opaque, bool)>;
+type MessageCallback = unsafe extern "C" fn(c_int, c_int, c_int, *const u8, usize, Opaque, Opaque);
+
+// The server's own library: this one links none.
+unsafe extern "C" {
+    static mut openssl_tls_init_hook: ContextHook;
+    pub fn SSL_read(connection: Opaque, into: *mut c_void, bytes: c_int) -> c_int;
+    pub fn SSL_write(connection: Opaque, from: *const c_void, bytes: c_int) -> c_int;
+    pub fn SSL_get_error(connection: Opaque, result: c_int) -> c_int;
+    fn SSL_CTX_set_keylog_callback(context: Opaque, callback: unsafe extern "C" fn(Opaque, *const c_char));
+    fn SSL_CTX_set_msg_callback(context: Opaque, callback: MessageCallback);
+    fn SSL_has_pending(connection: Opaque) -> c_int;
+    fn SSL_set_quiet_shutdown(connection: Opaque, is_quiet: c_int);
+    fn SSL_get_current_cipher(connection: Opaque) -> Opaque;
+    fn SSL_CIPHER_get_protocol_id(cipher: Opaque) -> u16;
+    fn SSL_CIPHER_find(connection: Opaque, suite: *const [u8; 2]) -> Opaque;
+    fn TLS_method() -> Opaque;
+    fn SSL_CTX_new(method: Opaque) -> Opaque;
+    fn SSL_new(context: Opaque) -> Opaque;
+    fn SSL_SESSION_new() -> Opaque;
+    fn SSL_SESSION_set_cipher(session: Opaque, cipher: Opaque) -> c_int;
+    fn SSL_set_session(connection: Opaque, session: Opaque) -> c_int;
+    fn i2d_X509(certificate: Opaque, into: *mut *mut u8) -> c_int;
+    fn d2i_X509(reused: *mut Opaque, from: *mut *const u8, bytes: c_long) -> Opaque;
+}
+
+static mut PREVIOUS: ContextHook = None;
+
+/// What OpenSSL has told of one direction.
+#[derive(Default)]
+struct Direction {
+    secret: Vec<u8>,
+    /// Since its `Finished`.
+    records_count: u64,
+    has_updated_key: bool,
+}
+
+thread_local! {
+    /// From the client, and to it.
+    static DIRECTIONS: RefCell<[Direction; 2]> = RefCell::default();
+}
+
+/// In the postmaster, before it reads its certificate.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+    unsafe {
+        PREVIOUS = openssl_tls_init_hook;
+        openssl_tls_init_hook = Some(on_context);
+    }
+}
+
+/// An error of the hook before passes over this frame as it was raised.
+unsafe extern "C-unwind" fn on_context(context: Opaque, is_start: bool) {
+    // SAFETY: PostgreSQL's own arguments; both callbacks live as long as the library.
+    unsafe {
+        if let Some(previous) = PREVIOUS {
+            previous(context, is_start);
+        }
+        SSL_CTX_set_keylog_callback(context, on_secret);
+        SSL_CTX_set_msg_callback(context, on_message);
+    }
+}
+
+/// A line has a label, the client's random bytes and a secret, both in hexadecimal digits.
+unsafe extern "C" fn on_secret(_connection: Opaque, line: *const c_char) {
+    // SAFETY: OpenSSL gives a text.
+    let line = unsafe { CStr::from_ptr(line) }.to_string_lossy();
+    let (direction, digits) = match line.split(' ').collect::<Vec<_>>()[..] {
+        ["CLIENT_TRAFFIC_SECRET_0", _, digits] => (0, digits),
+        ["SERVER_TRAFFIC_SECRET_0", _, digits] => (1, digits),
+        _ => return,
+    };
+    let bytes = (0..digits.len()).step_by(2);
+    let secret: Option<_> = bytes
+        .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
+        .collect();
+    DIRECTIONS.with_borrow_mut(|both| both[direction].secret = secret.unwrap_or_default());
+}
+
+/// OpenSSL shows a message after the head of the record that ends it.
+unsafe extern "C" fn on_message(
+    is_sent: c_int,
+    _: c_int,
+    kind: c_int,
+    from: *const u8,
+    bytes: usize,
+    _: Opaque,
+    _: Opaque,
+) {
+    // SAFETY: OpenSSL shows so many bytes.
+    let first = (bytes != 0).then(|| unsafe { *from });
+    DIRECTIONS.with_borrow_mut(|both| {
+        let direction = &mut both[usize::from(is_sent != 0)];
+        match (kind, first) {
+            (RECORD_HEAD, _) => direction.records_count += 1,
+            (HANDSHAKE, Some(FINISHED)) => direction.records_count = 0,
+            (HANDSHAKE, Some(KEY_UPDATE)) => direction.has_updated_key = true,
+            _ => {}
+        }
+    });
+}
+
+/// The `Port` of this process, if its client has TLS.
+fn port() -> Option<&'static Port> {
+    // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
+    unsafe { pg_sys::MyProcPort.cast::<Port>().as_ref() }.filter(|port| port.ssl_in_use)
+}
+
+/// The cipher suite of this process's client, if that has TLS.
+pub fn suite() -> Option<u16> {
+    // SAFETY: a connection has its cipher once the handshake has ended.
+    port().map(|port| unsafe { SSL_CIPHER_get_protocol_id(SSL_get_current_cipher(port.ssl)) })
+}
+
+/// The certificate that the client has shown, in DER; empty if there is none.
+pub fn certificate() -> Vec<u8> {
+    let Some(peer) = port().map(|port| port.peer).filter(|peer| !peer.is_null()) else {
+        return Vec::new();
+    };
+    // SAFETY: the first call tells how much the second one writes.
+    unsafe {
+        let mut bytes = vec![
+            0;
+            i2d_X509(peer, null_mut())
+                .try_into()
+                .expect("it was read from these bytes")
+        ];
+        i2d_X509(peer, &mut bytes.as_mut_ptr());
+        bytes
+    }
+}
+
+/// Those of a client whose records the slate can make: it has TLS 1.3.
+pub fn secrets() -> Option<Secrets> {
+    DIRECTIONS.with_borrow(|[client, server]| Secrets::new(suite()?, &client.secret, &server.secret))
+}
+
+/// Whether OpenSSL has no bytes of the client that PostgreSQL has not read, and still has the first keys.
+pub fn is_settled() -> bool {
+    // SAFETY: PostgreSQL's own connection.
+    let has_pending = port().is_some_and(|port| unsafe { SSL_has_pending(port.ssl) } != 0);
+    !has_pending && DIRECTIONS.with_borrow(|both| both.iter().all(|direction| !direction.has_updated_key))
+}
+
+/// Takes the connection from OpenSSL. Gives its secrets, and the numbers of the next record from the client and of the next one to it.
+pub fn take() -> Option<(Secrets, [Number; 2])> {
+    let port = port()?;
+    // SAFETY: PostgreSQL's own connection. Its last record would have a number that the slate has used.
+    unsafe { SSL_set_quiet_shutdown(port.ssl, 1) };
+    let secrets = secrets().expect("the endpoint gives a slate only for a client that was introduced");
+    let numbers = DIRECTIONS.with_borrow(|both| both.each_ref().map(|direction| Number(direction.records_count)));
+    Some((secrets, numbers))
+}
+
+/// From now on PostgreSQL takes its plain connection for one with this cipher suite, and this [`certificate`].
+pub fn show(suite: u16, certificate: &[u8]) {
+    let made = |what: Opaque| match what.is_null() {
+        true => errors::die(
+            "OpenSSL does not take what the client began with".to_owned(),
+            "Connect again.",
+        ),
+        false => what,
+    };
+    // SAFETY: each structure is new, checked, and kept by the `Port` of this process to its end. The connection has no socket.
+    unsafe {
+        let (connection, session) = (made(SSL_new(made(SSL_CTX_new(TLS_method())))), made(SSL_SESSION_new()));
+        SSL_SESSION_set_cipher(session, made(SSL_CIPHER_find(connection, &suite.to_be_bytes())));
+        assert_eq!(SSL_set_session(connection, session), 1, "the connection has its method");
+        SSL_set_quiet_shutdown(connection, 1);
+        let port = pg_sys::MyProcPort.cast::<Port>();
+        if !certificate.is_empty() {
+            (*port).peer = made(d2i_X509(
+                null_mut(),
+                &mut certificate.as_ptr(),
+                certificate.len() as c_long,
+            ));
+            (*port).peer_cert_valid = true;
+        }
+        ((*port).ssl, (*port).ssl_in_use) = (connection, true);
+    }
+}

@@ -1,0 +1,107 @@
+//! The endpoint cannot read the first message of a client with TLS, so this process tells it, before PostgreSQL acts on it.
+//!
+//! A startup message waits here until the endpoint has a seat for its role and database; the process takes none of `max_connections`
+//! before that. A request to cancel a query is the endpoint's if it has lent that client, whose first backend may have another one by now.
+//!
+//! Source: postmaster.c (`BackendInitialize`, `ProcessStartupPacket`) of PostgreSQL 15.
+
+use std::cell::RefCell;
+use std::ffi::c_int;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
+use wire_format::handover::{CANCEL_REQUEST, Call, CancelKey, STARTUP_BYTES_MAX};
+
+use crate::encryption::{self, Opaque, SSL_write};
+use crate::{client_socket, endpoint};
+
+/// `STARTUP_PACKET_TIMEOUT` (timeout.h).
+const STARTUP_TIMEOUT: c_int = 0;
+
+// Without the guard of the binding: neither raises an error for a timeout that is registered.
+unsafe extern "C-unwind" {
+    static AuthenticationTimeout: c_int;
+    fn disable_timeout(timeout: c_int, keeps_indicator: bool);
+    fn enable_timeout_after(timeout: c_int, delay_ms: c_int);
+}
+
+thread_local! {
+    /// What there is of the first message; `None` once that is whole.
+    static FIRST: RefCell<Option<Vec<u8>>> = const { RefCell::new(Some(Vec::new())) };
+}
+
+/// PostgreSQL is about to get these bytes, which OpenSSL has decrypted on this `connection`.
+pub fn overhear(connection: Opaque, bytes: &[u8]) {
+    let whole = FIRST.with_borrow_mut(|first| {
+        first.as_mut()?.extend_from_slice(bytes);
+        let length = u32::from_be_bytes(*first.as_ref()?.first_chunk()?) as usize;
+        let mut message = first.take_if(|message| length.min(STARTUP_BYTES_MAX) <= message.len())?;
+        message.truncate(length);
+        // PostgreSQL refuses any other.
+        (8..=STARTUP_BYTES_MAX).contains(&length).then_some(message)
+    });
+    let Some(message) = whole else { return };
+    let key = message[4..].strip_prefix(&CANCEL_REQUEST.to_be_bytes());
+    let told = match key.map(<[u8; 8]>::try_from) {
+        Some(Ok(key)) => pass_on(CancelKey::from_be_bytes(key)),
+        None if encryption::secrets().is_some() => introduce(connection, &message),
+        _ => Ok(()),
+    };
+    if let Err(error) = told {
+        pgrx::log!("borealis: the endpoint has not heard of a client with TLS: {error}");
+    }
+}
+
+/// As PostgreSQL ends a process that has not touched shared memory yet (`process_startup_packet_die`).
+fn end() -> ! {
+    // SAFETY: a plain end.
+    unsafe { libc::_exit(1) }
+}
+
+/// The connection of a call that the endpoint has taken.
+fn call(call: Call) -> io::Result<Option<UnixStream>> {
+    let Some(stream) = endpoint::call(call, &[])? else {
+        return Ok(None);
+    };
+    Ok(endpoint::answer(&stream)?.map(|_| stream))
+}
+
+fn pass_on(key: CancelKey) -> io::Result<()> {
+    match call(Call::Cancel(key))? {
+        Some(_) => end(),
+        None => Ok(()),
+    }
+}
+
+fn introduce(connection: Opaque, startup: &[u8]) -> io::Result<()> {
+    let Some((client, ends)) = client_socket::connection() else {
+        return Ok(());
+    };
+    let Some(mut stream) = call(Call::Introduce(ends))? else {
+        return Ok(());
+    };
+    stream.write_all(startup)?;
+    let mut waits = [
+        PollFd::new(&stream, PollFlags::IN),
+        PollFd::new(&*client, PollFlags::RDHUP),
+    ];
+    // SAFETY: PostgreSQL has registered it, and has set it just so. The endpoint has a limit of its own.
+    unsafe {
+        disable_timeout(STARTUP_TIMEOUT, false);
+        let waited = retry_on_intr(|| poll(&mut waits, None));
+        enable_timeout_after(STARTUP_TIMEOUT, AuthenticationTimeout * 1000);
+        waited?;
+    }
+    if waits[0].revents().is_empty() {
+        end();
+    }
+    let mut refusal = Vec::new();
+    if stream.read_to_end(&mut refusal)? != 0 {
+        // SAFETY: PostgreSQL's own connection, whose socket takes a short message at once unless the client is gone.
+        unsafe { SSL_write(connection, refusal.as_ptr().cast(), refusal.len() as c_int) };
+        end();
+    }
+    Ok(())
+}

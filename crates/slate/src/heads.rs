@@ -1,0 +1,69 @@
+//! What the endpoint reads of a slate, and does with that for a client that has no backend.
+
+use crate::layout::{Area, HEADS_BYTES, NUMBERS_AT, RECEIVED_AT, head_at};
+use crate::message::request;
+use crate::outlook::Outlook;
+use crate::record::{self, CONTENT_BYTES_MAX, Content, Number, Secrets};
+
+/// A goodbye is no longer than this, with TLS or without, unless the client pads it.
+pub const GOODBYE_BYTES_MAX: usize = 32;
+
+/// The first bytes of a slate.
+pub struct Heads(pub [u8; HEADS_BYTES]);
+
+impl Heads {
+    /// How the client stands.
+    pub fn outlook(&self) -> Outlook {
+        let head = self.head();
+        match Outlook::decode([head[0], head[1]]) {
+            Outlook::Idle if head[RECEIVED_AT..RECEIVED_AT + 4] != [0; 4] => Outlook::Waiting { has_all: true },
+            outlook => outlook,
+        }
+    }
+
+    /// The bytes that tell a client these messages, if [it may be told](Outlook::may_be_told). No backend may get it afterwards.
+    pub fn last_words(&self, messages: &[u8]) -> Vec<u8> {
+        let Some(secrets) = self.secrets() else {
+            return messages.to_vec();
+        };
+        let (mut key, [_, mut number], mut records) = (secrets.server_key(), self.numbers(), Vec::new());
+        for content in messages
+            .chunks(CONTENT_BYTES_MAX)
+            .map(Content::Data)
+            .chain([Content::End])
+        {
+            key.seal(number, content, &mut records);
+            number = number.next();
+        }
+        records
+    }
+
+    /// Whether an idle client that sends these bytes first says goodbye with them. `heads` gives its slate's, if they are needed.
+    pub fn is_goodbye<E>(first: &mut [u8], heads: impl FnOnce() -> Result<Heads, E>) -> Result<bool, E> {
+        let Some(record) = record::wanted_bytes(first).and_then(|wanted| first.get_mut(..wanted)) else {
+            return Ok(matches!(first, [] | [request::TERMINATE, ..]));
+        };
+        let heads = heads()?;
+        let [number, _] = heads.numbers();
+        let content = heads
+            .secrets()
+            .and_then(|secrets| secrets.client_key().open(number, record));
+        Ok(matches!(
+            content,
+            Some(Content::End | Content::Data([request::TERMINATE, ..]))
+        ))
+    }
+
+    fn head(&self) -> &[u8] {
+        &self.0[head_at(usize::from(self.0[0] & 1))..]
+    }
+
+    fn secrets(&self) -> Option<Secrets> {
+        Secrets::read(&self.0[Area::Secrets.range()])
+    }
+
+    fn numbers(&self) -> [Number; 2] {
+        let (words, _) = self.head()[NUMBERS_AT..].as_chunks();
+        [words[0], words[1]].map(|word| Number(u64::from_le_bytes(word)))
+    }
+}
