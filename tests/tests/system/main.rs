@@ -26,6 +26,7 @@ mod leaving;
 mod log_export;
 mod log_files;
 mod losses;
+mod lost_clients;
 mod lost_quorum;
 mod lost_requests;
 mod metrics;
