@@ -13,15 +13,16 @@ use std::time::Duration;
 use control_plane::message::Instance;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::backend::{Backend, First};
-use crate::handover::{Handovers, Wanted};
+use crate::doorway::{Doorway, Place, STILL_LIMIT};
+use crate::handover::{Handovers, Introduced, Wanted};
 use crate::loan::{Loan, Notes};
 use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, refused};
 use crate::passage::OneWay;
-use crate::pool::Pools;
+use crate::pool::{Pools, Seat};
 use crate::postmaster::Postmasters;
 use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
@@ -53,8 +54,16 @@ pub(crate) struct Endpoint {
     pub(crate) wait: Duration,
     /// Whether PostgreSQL began to encrypt when a client last asked for it.
     pub(crate) encrypts: AtomicBool,
+    pub(crate) doorway: Doorway,
     /// Clients that were held stand in line here: the first one tries again for all.
     pub(crate) line: Mutex<()>,
+}
+
+/// What a client has said first.
+enum Beginning<'a> {
+    Plain(Startup),
+    /// It has asked for TLS, so only its backend can tell who it is.
+    Encrypted(Place<'a>),
 }
 
 impl Endpoint {
@@ -75,6 +84,7 @@ impl Endpoint {
         let mut startup = next_message(&mut client).await?;
         let (mut declined, mut held) = (None, Duration::ZERO);
         if startup.asks_for_encryption() && has_place {
+            let place = self.doorway.enter().await;
             // PostgreSQL's answer is the endpoint's.
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
                 Ok(routed) => routed,
@@ -83,8 +93,9 @@ impl Endpoint {
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
             if !answered(DECLINED) {
-                return self.connect(routed, client, None, held).await;
+                return self.connect(routed, client, Beginning::Encrypted(place), held).await;
             }
+            drop(place);
             startup = decline(&mut client).await?;
             routed.backend.answered += DECLINED.len();
             declined = Some(routed);
@@ -115,7 +126,7 @@ impl Endpoint {
             return Ok(None);
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
-            Ok(routed) => self.connect(routed, client, Some(startup), held).await,
+            Ok(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
             Err(refusal) => self.refuse(client, &startup, refusal).await,
         }
     }
@@ -161,24 +172,24 @@ impl Endpoint {
         }
     }
 
-    /// Lets a client talk to the backend that has taken its first message. Without a `plain` startup message, that is its wish for TLS.
+    /// Lets a client talk to the backend that has taken its first message.
     async fn connect(
         &self,
         routed: Routed,
         client: TcpStream,
-        plain: Option<Startup>,
+        beginning: Beginning<'_>,
         held: Duration,
     ) -> Result<Option<(Lent, Loan)>, StartupError> {
         HOLD_SECONDS.observe_duration(held);
         let is_replaced = self.replaced(&routed.instance);
         tokio::pin!(is_replaced);
-        let introduction = plain.is_none().then(|| routed.backend.session.introduction());
-        let mut login = plain.zip(routed.seat);
+        let (mut login, encrypted) = match beginning {
+            Beginning::Plain(startup) => (Some(startup).zip(routed.seat), None),
+            Beginning::Encrypted(place) => (None, Some((place, routed.backend.session.introduction()))),
+        };
         let seating = async {
-            if let Some(introduction) = introduction
-                && let Ok(introduced) = introduction.await
-            {
-                login = self.seat(&routed.instance, introduced).await?;
+            if let Some((place, introduction)) = encrypted {
+                login = self.seat_when_introduced(&routed.instance, place, introduction).await?;
             }
             std::future::pending::<io::Result<Infallible>>().await
         };
@@ -215,6 +226,26 @@ impl Endpoint {
             }
         }
         Ok(None)
+    }
+
+    /// A client with TLS before 1.3 is never introduced.
+    async fn seat_when_introduced(
+        &self,
+        instance: &Instance,
+        place: Place<'_>,
+        mut introduction: oneshot::Receiver<Introduced>,
+    ) -> io::Result<Option<(Startup, Seat)>> {
+        let introduced = match tokio::time::timeout(STILL_LIMIT, &mut introduction).await {
+            Ok(introduced) => introduced,
+            Err(_) => {
+                drop(place);
+                introduction.await
+            }
+        };
+        match introduced {
+            Ok(introduced) => self.seat(instance, introduced).await,
+            Err(_) => Ok(None),
+        }
     }
 
     /// Tells a client why it does not get in. One that asks for encryption reads that in plain only after it was told that there

@@ -8,6 +8,7 @@
 
 mod backend;
 mod client;
+mod doorway;
 mod handover;
 mod loan;
 mod lock;
@@ -171,6 +172,7 @@ pub async fn run(
             asking: asking.clone(),
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
+            doorway: Default::default(),
             line: Default::default(),
         };
         accept_clients(listener, Arc::new(endpoint), config.connections_max)

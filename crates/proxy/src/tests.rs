@@ -79,6 +79,7 @@ impl Instances {
             asking: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
+            doorway: Default::default(),
             line: Default::default(),
         })
     }

@@ -371,3 +371,20 @@ fn old_protocols_expired_certificates_and_bad_key_files_are_refused_with_their_r
     assert_eq!(said(&mut trusting(&cluster, &[ENCRYPTED]))?, "t|TLSv1.3");
     Ok(())
 }
+
+#[test]
+fn more_clients_log_in_at_once_than_postgresql_has_processes() -> Result<()> {
+    let cluster = Cluster::up(
+        "encrypted-crowd",
+        &["shared_buffers=16MB", "ssl=on", "max_connections=20"],
+    )?;
+    let url = encrypted(cluster.url(), cluster.directory());
+    let log_in = || Wire::open(&url).and_then(|mut wire| Ok((wire.sql("SELECT 1")?, wire)));
+    let crowd = std::thread::scope(|scope| {
+        let all: Vec<_> = (0..200).map(|_| scope.spawn(log_in)).collect();
+        let joined = all.into_iter().map(|one| one.join().expect("it does not panic"));
+        joined.collect::<Result<Vec<_>>>()
+    })?;
+    assert!(crowd.iter().all(|(answer, _)| answer == ONE));
+    Ok(())
+}

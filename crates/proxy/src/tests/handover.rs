@@ -52,6 +52,7 @@ impl Handing {
             asking: Arc::default(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
+            doorway: Default::default(),
             line: Default::default(),
         })
     }

@@ -1,0 +1,65 @@
+//! Clients that ask for encryption go to PostgreSQL a few at a time.
+//!
+//! Each is a process there before it has a seat, and PostgreSQL refuses everybody once it has too many. A line that stands still is
+//! left, though: the next one in it may want to cancel what the others wait for, or another database.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+/// Beyond its backends PostgreSQL has room for 40 processes at least (`MaxLivePostmasterChildren`, postmaster.c).
+const PLACES_COUNT: usize = 32;
+/// How long the line may stand still, and a handshake may keep its place.
+pub(crate) const STILL_LIMIT: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(crate) struct Doorway {
+    places: Semaphore,
+    entries_count: AtomicU64,
+}
+
+/// Kept until the client has a seat, or needs none. `None`: it has left the line.
+pub(crate) type Place<'a> = Option<SemaphorePermit<'a>>;
+
+impl Default for Doorway {
+    fn default() -> Doorway {
+        Doorway {
+            places: Semaphore::new(PLACES_COUNT),
+            entries_count: AtomicU64::new(0),
+        }
+    }
+}
+
+impl Doorway {
+    /// Waits for as long as the line moves.
+    pub(crate) async fn enter(&self) -> Place<'_> {
+        let mut entering = std::pin::pin!(self.places.acquire());
+        loop {
+            let before = self.entries_count.load(Ordering::Relaxed);
+            if let Ok(place) = tokio::time::timeout(STILL_LIMIT, &mut entering).await {
+                self.entries_count.fetch_add(1, Ordering::Relaxed);
+                return Some(place.expect("nobody closes it"));
+            }
+            if self.entries_count.load(Ordering::Relaxed) == before {
+                return None;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_line_that_stands_still_is_left() {
+        let (doorway, mut places) = (Doorway::default(), Vec::new());
+        for _ in 0..PLACES_COUNT {
+            places.push(doorway.enter().await.expect("a place"));
+        }
+        assert!(doorway.enter().await.is_none());
+        let (place, ()) = tokio::join!(doorway.enter(), async { drop(places.pop()) });
+        assert!(place.is_some());
+    }
+}
