@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::pg_sys;
 use wire_format::handover::{Call, Handover};
 
-use crate::client_socket::{Port, connection};
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
 use crate::lending::{self, SharedBoard};
 use crate::{client_socket, direct_clients, encryption, endpoint, errors, settings};
 
@@ -30,10 +30,7 @@ const BYTES_SENT_AT: usize = 200;
 const BYTES_RETRANSMITTED_AT: usize = 208;
 const TCP_INFO_BYTES: usize = 216;
 
-type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut Port, c_int)>;
-
 unsafe extern "C-unwind" {
-    static mut ClientAuthentication_hook: AuthenticationHook;
     fn pq_buffer_has_data() -> bool;
 }
 
@@ -55,8 +52,8 @@ pub fn install() {
     }
     // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
     unsafe {
-        PREVIOUS = ClientAuthentication_hook;
-        ClientAuthentication_hook = Some(after_authentication);
+        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
+        CLIENT_AUTHENTICATION_HOOK = Some(after_authentication);
     }
     encryption::install();
     lending::install();
@@ -74,17 +71,18 @@ pub fn ask_whether_returning() -> bool {
 }
 
 #[pgrx::pg_guard]
-unsafe extern "C-unwind" fn after_authentication(port: *mut Port, status: c_int) {
+unsafe extern "C-unwind" fn after_authentication(port: *mut pg_sys::Port, status: c_int) {
     // SAFETY: set in `install`; the library that hooked before expects to be called, with what we were given.
     if let Some(previous) = unsafe { PREVIOUS } {
         // SAFETY: as above.
-        unsafe { previous(port, status) };
+        unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status)) };
     }
     if status != STATUS_OK {
         return;
     }
     // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
-    let is_superuser = || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port).user_name, true)) };
+    let is_superuser =
+        || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port.cast::<Port>()).user_name, true)) };
     let is_superuser = connection().is_some() && is_superuser();
     let given = ask(is_superuser).unwrap_or_else(|error| {
         pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
