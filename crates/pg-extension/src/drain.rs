@@ -7,8 +7,7 @@ use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use pgrx::pg_sys::{self, PGPROC, QueryDesc};
+use pgrx::pg_sys::{self, PGPROC};
 use wire_format::feed::Drain;
 
 use crate::shared_memory;
@@ -24,30 +23,6 @@ const HELD_PAUSE_MS: i64 = 100;
 
 /// This backend waits before it reads, so what it has read may end.
 static HOLDS_READS: AtomicBool = AtomicBool::new(false);
-static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
-
-unsafe extern "C-unwind" {
-    // Without the guard of the binding: see `start_executor`.
-    fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
-}
-
-/// In the postmaster.
-pub fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS = pg_sys::ExecutorStart_hook;
-        pg_sys::ExecutorStart_hook = Some(start_executor);
-    }
-}
-
-/// An error of the statement passes over this frame as PostgreSQL raised it, so nothing here has a destructor.
-unsafe extern "C-unwind" fn start_executor(query: *mut QueryDesc, flags: c_int) {
-    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS` was set in `install`.
-    unsafe {
-        guarded(hold_if_late);
-        PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
-    }
-}
 
 /// Before a statement.
 pub fn hold_if_late() {

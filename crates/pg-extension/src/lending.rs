@@ -28,7 +28,7 @@ pub use board::SharedBoard;
 pub use loan::outlives_server;
 use pgrx::{pg_guard, pg_sys};
 use slate::{Change, Slate, Topic};
-pub use statements::Utility;
+pub use statements::{Utility, before_execution};
 
 use crate::{drain, encryption, last_words};
 

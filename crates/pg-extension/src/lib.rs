@@ -118,7 +118,6 @@ pub extern "C-unwind" fn _PG_init() {
     final_pages::install();
     logged_later::install();
     statements::install();
-    drain::install();
     cluster_functions::install();
     last_words::install();
     handover::install();

@@ -1,4 +1,5 @@
-//! Utility statements: what Borealis refuses, what it changes, and what needs more than the storage manager sees.
+//! The hooks at which statements begin. Of utility statements: what Borealis refuses, what it changes, and what needs more than the
+//! storage manager sees.
 //!
 //! Refused until it works: moving a database to another tablespace. Refused for good: setting what Borealis owns
 //! (`protected_settings`).
@@ -14,6 +15,7 @@ use crate::{
     auto_settings, commit_guard, databases, drain, errors, lending, protected_settings, range_maps, tablespaces,
 };
 
+static mut PREVIOUS_START: pg_sys::ExecutorStart_hook_type = None;
 static mut PREVIOUS_UTILITY: pg_sys::ProcessUtility_hook_type = None;
 static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
 
@@ -21,6 +23,8 @@ static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
 pub fn install() {
     // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
     unsafe {
+        PREVIOUS_START = pg_sys::ExecutorStart_hook;
+        pg_sys::ExecutorStart_hook = Some(start_executor);
         PREVIOUS_UTILITY = pg_sys::ProcessUtility_hook;
         pg_sys::ProcessUtility_hook = Some(utility);
         PREVIOUS_ACCESS = pg_sys::object_access_hook;
@@ -52,6 +56,7 @@ fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
 
 // PostgreSQL's own, without a guard around it: see `utility`.
 unsafe extern "C-unwind" {
+    fn standard_ExecutorStart(query: *mut pg_sys::QueryDesc, flags: c_int);
     #[link_name = "standard_ProcessUtility"]
     fn stock_utility(
         planned: *mut PlannedStmt,
@@ -63,6 +68,18 @@ unsafe extern "C-unwind" {
         receiver: *mut pg_sys::DestReceiver,
         completion: *mut pg_sys::QueryCompletion,
     );
+}
+
+/// Begins any other statement. An error passes over this frame as over that of [`utility`].
+unsafe extern "C-unwind" fn start_executor(query: *mut pg_sys::QueryDesc, flags: c_int) {
+    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_START` was set in `install`.
+    unsafe {
+        guarded(|| {
+            lending::before_execution();
+            drain::hold_if_late();
+        });
+        PREVIOUS_START.unwrap_or(standard_ExecutorStart)(query, flags);
+    }
 }
 
 /// Executes a utility statement.

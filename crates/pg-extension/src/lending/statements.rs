@@ -2,9 +2,8 @@
 //!
 //! Source: postgres.c (`exec_simple_query`, `exec_execute_message`), pquery.c (`ProcessQuery`, `PortalRun`) of PostgreSQL 15.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_void};
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{
     self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
 };
@@ -14,20 +13,17 @@ use slate::{Change, Completion, Rest, Tie, Topic};
 use super::{loan, own_transaction, prepared, session};
 use crate::errors;
 
-static mut PREVIOUS_START: pg_sys::ExecutorStart_hook_type = None;
 static mut PREVIOUS_END: pg_sys::ExecutorEnd_hook_type = None;
 
 // Without the guard of the binding: an error of the statement passes over our frames as PostgreSQL raised it.
 unsafe extern "C-unwind" {
-    fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
     fn standard_ExecutorEnd(query: *mut QueryDesc);
 }
 
 pub(super) fn install() {
     // SAFETY: hooks are plain variables, and this is the postmaster with its one thread; the library is never unloaded.
     unsafe {
-        (PREVIOUS_START, PREVIOUS_END) = (pg_sys::ExecutorStart_hook, pg_sys::ExecutorEnd_hook);
-        pg_sys::ExecutorStart_hook = Some(start_executor);
+        PREVIOUS_END = pg_sys::ExecutorEnd_hook;
         pg_sys::ExecutorEnd_hook = Some(end_executor);
         pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut());
     }
@@ -39,7 +35,8 @@ fn refuse_doomed() -> ! {
     errors::raise(PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE, text, "")
 }
 
-fn before_execution() {
+/// Before a statement does anything.
+pub fn before_execution() {
     let is_doomed = loan::in_request(|loan| {
         loan.slate.note_execution();
         loan.is_doomed
@@ -49,16 +46,8 @@ fn before_execution() {
     }
 }
 
-unsafe extern "C-unwind" fn start_executor(query: *mut QueryDesc, flags: c_int) {
-    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_START` was set in `install`.
-    unsafe {
-        guarded(before_execution);
-        PREVIOUS_START.unwrap_or(standard_ExecutorStart)(query, flags);
-    }
-}
-
 unsafe extern "C-unwind" fn end_executor(query: *mut QueryDesc) {
-    // SAFETY: as above. The query has its plan and its state until the call below.
+    // SAFETY: called from PostgreSQL; `PREVIOUS_END` was set in `install`. The query has its plan and its state until the call below.
     unsafe {
         let tag = match (*query).operation {
             CmdType::CMD_INSERT => CommandTag::CMDTAG_INSERT,
