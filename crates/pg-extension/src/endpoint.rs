@@ -1,16 +1,12 @@
 //! Calls to the endpoint, whose answers may bring files.
 
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use rustix::io::{Errno, retry_on_intr};
-use rustix::net::{
-    AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recvmsg, sendmsg, socket_with,
-};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use wire_format::handover::{Call, YES};
 
 use crate::settings;
@@ -27,19 +23,9 @@ pub fn call(call: Call, files: &[BorrowedFd<'_>]) -> io::Result<Option<UnixStrea
         connected => connected?,
     }
     stream.set_nonblocking(false)?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut attached = SendAncillaryBuffer::new(&mut space);
-    assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
     // A new socket takes a line whole.
     let line = call.to_string();
-    retry_on_intr(|| {
-        sendmsg(
-            &stream,
-            &[IoSlice::new(line.as_bytes())],
-            &mut attached,
-            SendFlags::NOSIGNAL,
-        )
-    })?;
+    retry_on_intr(|| file_passing::send(&stream, line.as_bytes(), files))?;
     Ok(Some(stream))
 }
 
@@ -63,19 +49,8 @@ pub fn answer(stream: &UnixStream) -> io::Result<Option<Vec<OwnedFd>>> {
 /// The endpoint's next word, and the files that come with it.
 pub fn hear(stream: &UnixStream) -> Result<(u8, Vec<OwnedFd>), Errno> {
     let mut word = [0];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-    let mut attached = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(
-        stream,
-        &mut [IoSliceMut::new(&mut word)],
-        &mut attached,
-        RecvFlags::CMSG_CLOEXEC,
-    )?;
-    let files = attached.drain().filter_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(files) => Some(files),
-        _ => None,
-    });
-    (received.bytes == 1)
-        .then(|| (word[0], files.flatten().collect()))
-        .ok_or(Errno::CONNRESET)
+    match file_passing::receive(stream, &mut word)? {
+        (1, files) => Ok((word[0], files)),
+        _ => Err(Errno::CONNRESET),
+    }
 }

@@ -5,18 +5,14 @@
 //! The first message of a client with TLS reaches the endpoint this way, too.
 
 use std::collections::HashMap;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
-    recvmsg, sendmsg,
-};
+use rustix::net::RecvFlags;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
@@ -90,17 +86,7 @@ impl Given {
 
     /// Sends a word, with these files. A backend that does not get it has ended, or ends when it has waited long enough.
     pub(crate) async fn say(&self, word: u8, files: &[BorrowedFd<'_>]) {
-        let send = || {
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-            let mut attached = SendAncillaryBuffer::new(&mut space);
-            assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
-            Ok(sendmsg(
-                &self.stream,
-                &[IoSlice::new(&[word])],
-                &mut attached,
-                SendFlags::NOSIGNAL,
-            )?)
-        };
+        let send = || Ok(file_passing::send(&self.stream, &[word], files)?);
         if let Err(error) = self.stream.async_io(Interest::WRITABLE, send).await {
             tracing::debug!(%error, "proxy.handover");
             // One that lives on would keep its client waiting.
@@ -313,20 +299,9 @@ impl Handovers {
 async fn hear(stream: &UnixStream) -> io::Result<(Call, Vec<OwnedFd>)> {
     let receive = || {
         let mut line = [0; LINE_BYTES_MAX];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-        let mut attached = RecvAncillaryBuffer::new(&mut space);
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut line)],
-            &mut attached,
-            RecvFlags::CMSG_CLOEXEC,
-        )?;
-        let files = attached.drain().filter_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(files) => Some(files),
-            _ => None,
-        });
-        let call = String::from_utf8_lossy(&line[..received.bytes]).parse();
-        Ok((call.map_err(io::Error::other)?, files.flatten().collect()))
+        let (count, files) = file_passing::receive(stream, &mut line)?;
+        let call = String::from_utf8_lossy(&line[..count]).parse();
+        Ok((call.map_err(io::Error::other)?, files))
     };
     stream.async_io(Interest::READABLE, receive).await
 }
