@@ -27,28 +27,29 @@ fn fifteen_readers_see_all_writes_in_one_order_and_a_sixteenth_is_refused() -> R
     let readers = readers.collect::<Result<Vec<_>>>()?;
     assert_eq!(readers.len(), 15);
     let (url, mut seen, began) = (cluster.url(), Vec::new(), Instant::now());
-    std::thread::scope(|scope| {
-        let writing = ["a", "b"].map(|table| {
-            let counting =
-                format!("DO $$ BEGIN FOR i IN 1..150 LOOP UPDATE {table} SET n = i; COMMIT; END LOOP; END $$");
-            scope.spawn(move || Session::open(url)?.sql(&counting))
-        });
-        // Readers may lag behind all of the writing: they are asked until each in a row has shown its end.
-        for reader in readers.iter().cycle() {
-            if seen.ends_with(&[(150, 150); 15]) || SOON < began.elapsed() {
-                break;
+    // The writers pause halfway, since readers may lag behind all of the writing.
+    for (first, last) in [(1, 75), (76, 150)] {
+        std::thread::scope(|scope| {
+            let writing = ["a", "b"].map(|table| {
+                let steps = format!("FOR i IN {first}..{last} LOOP UPDATE {table} SET n = i; COMMIT; END LOOP");
+                scope.spawn(move || Session::open(url)?.sql(&format!("DO $$ BEGIN {steps}; END $$")))
+            });
+            for reader in readers.iter().cycle() {
+                if seen.ends_with(&[(last, last); 15]) || SOON < began.elapsed() {
+                    break;
+                }
+                let both: u32 = reader.sql("SELECT 1000 * a.n + b.n FROM a, b")?.parse()?;
+                seen.push((both / 1000, both % 1000));
             }
-            let both: u32 = reader.sql("SELECT 1000 * a.n + b.n FROM a, b")?.parse()?;
-            seen.push((both / 1000, both % 1000));
-        }
-        writing
-            .into_iter()
-            .try_for_each(|one| one.join().expect("it does not panic").map(drop))
-    })?;
-    ensure!(seen.ends_with(&[(150, 150); 15]), "{:?}", seen.last());
+            writing
+                .into_iter()
+                .try_for_each(|one| one.join().expect("it does not panic").map(drop))
+        })?;
+        ensure!(seen.ends_with(&[(last, last); 15]), "{:?}", seen.last());
+    }
     seen.sort_unstable();
     seen.dedup();
-    ensure!(seen.is_sorted_by_key(|(_, b)| b), "{seen:?}");
+    ensure!(1 < seen.len() && seen.is_sorted_by_key(|(_, b)| b), "{seen:?}");
     Ok(())
 }
 
