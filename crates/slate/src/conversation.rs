@@ -130,6 +130,8 @@ pub struct Conversation {
     pub(crate) records: Records,
     pub(crate) journal: Written,
     pub(crate) is_second_journal: bool,
+    /// The journal's size when it was last written anew.
+    pub(crate) session_bytes: u32,
     /// As the last `ReadyForQuery` said.
     pub(crate) block: Block,
     pub(crate) request: Option<Request>,

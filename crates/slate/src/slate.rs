@@ -69,8 +69,6 @@ pub struct Slate<B> {
     has_unnamed: bool,
     /// The outbox ends amid a message.
     is_amid_message: bool,
-    /// The journal's size when it was last written anew.
-    session_bytes: usize,
 }
 
 impl<B: Board> Slate<B> {
@@ -86,7 +84,6 @@ impl<B: Board> Slate<B> {
             unnamed: None,
             has_unnamed: left.has_begun(),
             is_amid_message: false,
-            session_bytes: 0,
         };
         slate.conversation.attempts += 1;
         slate.publish();

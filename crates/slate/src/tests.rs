@@ -448,8 +448,18 @@ fn a_journal_grows_with_the_session_and_not_with_its_age() {
     for name in 0..10_000 {
         assert!(answer(name, 100, name % 100 != 0).journal.written < 32 << 10);
     }
-    assert_eq!(answer(1, SESSION_BYTES_MAX / 2, false).outlook(), Outlook::Idle);
-    assert!(answer(2, SESSION_BYTES_MAX, false).is_tied(Tie::Size));
+    let large = answer(1, SESSION_BYTES_MAX / 2, false);
+    assert_eq!(large.outlook(), Outlook::Idle);
+    let mut slate = world.take_up();
+    slate.settle();
+    assert_eq!(
+        slate.conversation().is_second_journal,
+        large.is_second_journal,
+        "nor with its backends"
+    );
+    slate.keep_statement(b"more", &vec![1; SESSION_BYTES_MAX]);
+    slate.settle();
+    assert!(slate.conversation().is_tied(Tie::Size));
 }
 
 #[test]

@@ -19,5 +19,5 @@ pub(super) fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
 /// Whether a context's name, or its further one, is this.
 pub(super) fn is(name: *const c_char, wanted: &CStr) -> bool {
     // SAFETY: both of a context's names are null or texts.
-    !name.is_null() && unsafe { CStr::from_ptr(name) } == wanted
+    !name.is_null() && unsafe { libc::strcmp(name, wanted.as_ptr()) } == 0
 }

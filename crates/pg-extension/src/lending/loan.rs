@@ -45,7 +45,7 @@ pub(super) struct Prologue {
     pub(super) resumption: Option<Resumption>,
     /// Messages that it reads before the client's.
     pub(super) input: VecDeque<u8>,
-    /// The last `ParameterStatus` of each name that it has sent meanwhile.
+    /// The last `ParameterStatus` of each name that it has sent meanwhile, or to its last client where this one was told otherwise.
     pub(super) parameters: Parameters,
 }
 

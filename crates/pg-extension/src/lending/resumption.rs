@@ -51,7 +51,7 @@ pub(super) fn restore(previous: &Session<'_>) {
     let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
     let journal = loan::with(|loan| {
         loan.prologue.as_mut()?.resumption = Some(loan.slate.resume(verdict));
-        Some(loan.slate.session().journal())
+        Some(loan.slate.journal().to_vec())
     });
     let journal = journal.flatten().expect("there is a prologue");
     let kept = Session::read(&journal).expect("a session has written it");
@@ -110,6 +110,7 @@ pub(super) fn restore(previous: &Session<'_>) {
         prologue.parameters.extend(
             previous
                 .all(Topic::Parameter)
+                .filter(|(name, body)| kept.get(Topic::Parameter, name) != Some(body))
                 .map(|(name, body)| (name.to_vec(), body.to_vec())),
         );
         match kept.get(Topic::Unnamed, &[]) {

@@ -98,7 +98,7 @@ pub(super) fn change_client() -> bool {
         }
         loan.slate.settle();
         let fits = !loan.slate.conversation().is_tied(Tie::Size);
-        fits.then(|| loan.slate.session().journal())
+        fits.then(|| loan.slate.journal().to_vec())
     });
     let Some(journal) = journal.flatten() else { return false };
     let previous = Session::read(&journal).expect("a session has written it");

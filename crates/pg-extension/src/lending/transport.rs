@@ -164,10 +164,12 @@ fn end_prologue() {
         Answer::Completion(completion) => resumption::complete(completion),
         Answer::Error(loss) => drop(write(message::ERROR, &loss.error())),
     }
-    loan::with(|loan| {
-        let session = loan.slate.session();
-        parameters.retain(|name, body| session.get(Topic::Parameter, name) != Some(body));
-    });
+    if !parameters.is_empty() {
+        loan::with(|loan| {
+            let session = loan.slate.session();
+            parameters.retain(|name, body| session.get(Topic::Parameter, name) != Some(body));
+        });
+    }
     for body in parameters.values() {
         write(message::PARAMETER, body);
     }

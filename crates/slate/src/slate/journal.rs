@@ -42,8 +42,12 @@ impl<B: Board> Slate<B> {
 
     /// What the session has.
     pub fn session(&mut self) -> Session<'_> {
-        let journal = &self.board.area(self.conversation.journal_area())[..self.conversation.journal.written];
-        Session::read(journal).expect("only `note` writes the journal")
+        Session::read(self.journal()).expect("only `note` writes the journal")
+    }
+
+    /// The same unread, for a caller that keeps a copy while the slate goes on.
+    pub fn journal(&mut self) -> &[u8] {
+        &self.board.area(self.conversation.journal_area())[..self.conversation.journal.written]
     }
 
     /// The `Parse` at hand has made the statement without a name. A `Bind` of one that is too long fails on the next backend.
@@ -72,10 +76,10 @@ impl<B: Board> Slate<B> {
     /// The caller publishes the conversation before it changes anything else.
     pub(super) fn release_journal(&mut self) {
         self.note_unnamed();
-        if 2 * self.session_bytes + SLACK_BYTES < self.conversation.journal.written {
+        if 2 * self.conversation.session_bytes as usize + SLACK_BYTES < self.conversation.journal.written {
             let journal = self.session().journal();
-            self.session_bytes = journal.len();
             let conversation = &mut self.conversation;
+            conversation.session_bytes = journal.len() as u32;
             conversation.is_second_journal ^= true;
             conversation.journal.written = journal.len();
             self.board.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
