@@ -3,6 +3,7 @@
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::HEAD_BYTES;
 use crate::outlook::{Outlook, Tie};
+use crate::patience::Patience;
 use crate::record::Number;
 
 /// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
@@ -140,8 +141,8 @@ pub struct Conversation {
     pub(crate) attempts: u8,
     /// The session may have seen the log up to here. No reader that has less goes on with it.
     pub seen: u64,
-    /// For so many more turns no backend waits for the client's next request.
-    pub turns_unawaited: u8,
+    /// Whether backends wait for the client's next request.
+    pub patience: Patience,
 }
 
 impl Conversation {

@@ -115,9 +115,9 @@ impl<B: Board> Slate<B> {
         self.conversation.seen = self.conversation.seen.max(lsn);
     }
 
-    /// See [`Conversation::turns_unawaited`].
-    pub fn note_turns_unawaited(&mut self, turns_count: u8) {
-        self.conversation.turns_unawaited = turns_count;
+    /// A backend has looked for the next request of a client that others wait behind, as [`Conversation::patience`] said.
+    pub fn note_look(&mut self, was_silent: bool) {
+        self.conversation.patience.note_look(was_silent);
     }
 
     /// A statement is about to be executed: no backend does that a second time.

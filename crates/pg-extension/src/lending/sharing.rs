@@ -27,8 +27,6 @@ const REPLY_LIMIT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 4_000_000,
 };
-/// One that took longer is not waited for in so many turns.
-const TURNS_WITHOUT_WAIT: u8 = 15;
 
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
@@ -68,8 +66,8 @@ pub(super) fn is_turn_over() -> bool {
         if outlook != Outlook::Idle {
             return false;
         }
-        let (board, unawaited) = (loan.slate.board(), loan.slate.conversation().turns_unawaited);
-        let limit = if unawaited == 0 {
+        let (board, patience) = (loan.slate.board(), loan.slate.conversation().patience);
+        let limit = if patience.waits() {
             REPLY_LIMIT
         } else {
             Timespec::default()
@@ -79,10 +77,7 @@ pub(super) fn is_turn_over() -> bool {
             &mut [PollFd::from_borrowed_fd(board.files()[0], PollFlags::IN)],
             Some(&limit),
         ) == Ok(0);
-        if is_silent {
-            loan.slate
-                .note_turns_unawaited(unawaited.checked_sub(1).unwrap_or(TURNS_WITHOUT_WAIT));
-        }
+        loan.slate.note_look(is_silent);
         is_silent
     });
     is_over == Some(true)

@@ -1,0 +1,55 @@
+//! Whether a backend waits for its client's next request while other clients wait for it.
+//!
+//! That pays for a client that goes on at once, and is lost on one that thinks. One late request says little on a busy machine, where
+//! each needless change of clients makes the others later still. So patience ends by degrees.
+
+/// A client that is always late is waited for once, and then not in so many turns.
+const TURNS_UNAWAITED_MAX: u8 = 15;
+
+/// See the module.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Patience {
+    /// For so many more turns no backend waits.
+    turns_unawaited: u8,
+    /// What that becomes when the next wait is in vain.
+    next_turns_unawaited: u8,
+}
+
+impl Patience {
+    /// Whether the backend waits. If not, it takes only a request that is there.
+    pub fn waits(self) -> bool {
+        self.turns_unawaited == 0
+    }
+
+    pub(crate) fn note_look(&mut self, was_silent: bool) {
+        match (self.waits(), was_silent) {
+            (true, true) => {
+                self.turns_unawaited = self.next_turns_unawaited;
+                self.next_turns_unawaited = TURNS_UNAWAITED_MAX.min(2 * self.turns_unawaited + 1);
+            }
+            (true, false) => self.next_turns_unawaited /= 2,
+            (false, true) => self.turns_unawaited -= 1,
+            (false, false) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_late_request_costs_nothing_and_a_client_that_thinks_is_seldom_waited_for() {
+        let mut patience = Patience::default();
+        for was_silent in [true, false, true, false] {
+            patience.note_look(was_silent);
+            assert!(patience.waits());
+        }
+        let mut turn = || {
+            let waits = patience.waits();
+            patience.note_look(true);
+            waits
+        };
+        assert_eq!((0..50).filter(|_| turn()).collect::<Vec<_>>(), [0, 1, 3, 7, 15, 31, 47]);
+    }
+}
