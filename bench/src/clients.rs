@@ -1,4 +1,5 @@
-//! Clients that share backends: their speed beside clients with backends of their own and beside PgBouncer, and what idle ones cost.
+//! Clients that share backends: their speed beside clients with backends of their own and beside PgBouncer, what idle ones cost, and
+//! clients with TLS beside those of stock PostgreSQL.
 
 use std::fmt::Write;
 use std::process::Child;
@@ -77,6 +78,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         .idle
         .min(files_max.map_or(u64::MAX, |files| (files - OTHER_FILES) / 2));
     text += &idle_clients(&cluster, &stock, count as usize)?;
+    text += &encrypted(&cluster, &stock, sizes)?;
     machine.publish("Clients that share backends", &text)
 }
 
@@ -140,6 +142,49 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         )?;
     }
     Ok(text)
+}
+
+/// Comes last: from here on libpq takes TLS unless it is told otherwise.
+fn encrypted(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
+    const CLIENTS_COUNT: usize = 8;
+    let folder = cluster.directory().join("tls").display().to_string();
+    let ports = [cluster.port(), stock.port()];
+    cluster.pgbench(&["-i", "-q", "-s", "7", &url(stock.port())])?;
+    let verified = |port| format!("{}?sslmode=verify-full&sslrootcert={folder}/ca.crt", url(port));
+    for port in ports {
+        let mut wire = Wire::open(&url(port))?;
+        for statement in [
+            &format!("ALTER SYSTEM SET ssl_cert_file = '{folder}/server.crt'"),
+            &format!("ALTER SYSTEM SET ssl_key_file = '{folder}/server.key'"),
+            "ALTER SYSTEM SET ssl = on",
+            "SELECT pg_reload_conf()",
+        ] {
+            let answer = wire.sql(statement)?;
+            ensure!(!answer.starts_with('E'), "{statement}: {answer}");
+        }
+        cluster.wait_for("TLS", SOON, |_| Ok(Wire::open(&verified(port)).is_ok()))?;
+    }
+    let rate = |url: &str| {
+        let (clients, each) = (
+            CLIENTS_COUNT.to_string(),
+            (sizes.statements / CLIENTS_COUNT).max(1).to_string(),
+        );
+        transactions_a_second(&cluster.pgbench(&["-n", "-S", "-j", "2", "-c", &clients, "-t", &each, url])?)
+    };
+    let (mut of_stock, mut of_plain) = (Vec::new(), Vec::new());
+    // Both servers have the table in their buffers then.
+    ports.into_iter().try_for_each(|port| rate(&verified(port)).map(drop))?;
+    for _ in 0..sizes.rounds {
+        let ours = rate(&verified(cluster.port()))?;
+        of_stock.push(ours / rate(&verified(stock.port()))?);
+        of_plain.push(ours / rate(&format!("{}?sslmode=disable", url(cluster.port())))?);
+    }
+    Ok(format!(
+        "\n| select-only, {CLIENTS_COUNT} clients with TLS 1.3 | times as fast |\n|---|---|\n| as stock PostgreSQL with TLS | {} |\n\
+         | as without TLS | {} |\n",
+        ratios(&of_stock)?,
+        ratios(&of_plain)?
+    ))
 }
 
 /// What `pgbench` says of itself, without the time in which it connects.
