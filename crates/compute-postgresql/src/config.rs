@@ -13,9 +13,11 @@ use volume::SegmentKinds;
 pub const ENDPOINT_SOCKET: &str = "run/endpoint.sock";
 
 /// Where in the cluster's directory the certificate is that PostgreSQL shows unless its settings name another.
-pub const CERTIFICATE_FILE: &str = "tls/server.crt";
+pub const CERTIFICATES_FOLDER: &str = "tls";
+/// Its name there, which stock PostgreSQL looks for in the data directory.
+pub const CERTIFICATE_FILE: &str = "server.crt";
 /// The same, of its key.
-pub const CERTIFICATE_KEY_FILE: &str = "tls/server.key";
+pub const CERTIFICATE_KEY_FILE: &str = "server.key";
 
 /// In the environment of an instance process: where the agent keeps the page cache's memory.
 pub const CACHE_MEMORY: &str = "BOREALIS_CACHE_MEMORY";

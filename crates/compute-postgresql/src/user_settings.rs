@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE};
+use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER};
 use crate::files::{DirectoryError, at, replace};
 use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles};
 
@@ -62,13 +62,14 @@ pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(),
         "# Made at every start. Your settings stand in {}.\n{COMPRESSION}\n{defaults}",
         directory.join(SETTINGS).display(),
     );
-    for (setting, stock, ours) in [
-        ("ssl_cert_file", "server.crt", CERTIFICATE_FILE),
-        ("ssl_key_file", "server.key", CERTIFICATE_KEY_FILE),
+    for (setting, name) in [
+        ("ssl_cert_file", CERTIFICATE_FILE),
+        ("ssl_key_file", CERTIFICATE_KEY_FILE),
     ] {
         // A file that somebody has put where stock PostgreSQL looks for it counts.
-        if !data.join(stock).exists() {
-            text.push_str(&format!("{setting} = {}\n", quoted(&directory.join(ours))));
+        if !data.join(name).exists() {
+            let path = directory.join(CERTIFICATES_FOLDER).join(name);
+            text.push_str(&format!("{setting} = {}\n", quoted(&path)));
         }
     }
     for path in [SETTINGS, ENVIRONMENT_SETTINGS].map(|name| directory.join(name)) {

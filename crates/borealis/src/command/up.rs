@@ -196,8 +196,9 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         cluster.store(layout)?;
     }
     installation::install(layout)?;
-    let authority = setup::certificates::provide(layout.directory())?;
-    println!("certificate authority, for `ssl = on`: {}", authority.display());
+    if let Some(authority) = setup::certificates::provide(layout.directory())? {
+        println!("certificate authority, for `ssl = on`: {}", authority.display());
+    }
     if arguments.foreground {
         return in_foreground(layout, cluster.port, arguments.retention);
     }
