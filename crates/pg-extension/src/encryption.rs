@@ -46,6 +46,8 @@ unsafe extern "C" {
     fn TLS_method() -> Opaque;
     fn SSL_CTX_new(method: Opaque) -> Opaque;
     fn SSL_new(context: Opaque) -> Opaque;
+    fn SSL_get_session(connection: Opaque) -> Opaque;
+    fn SSL_SESSION_get_max_fragment_length(session: Opaque) -> u8;
     fn SSL_SESSION_new() -> Opaque;
     fn SSL_SESSION_set_cipher(session: Opaque, cipher: Opaque) -> c_int;
     fn SSL_set_session(connection: Opaque, session: Opaque) -> c_int;
@@ -159,8 +161,12 @@ pub fn certificate() -> Vec<u8> {
     }
 }
 
-/// Those of a client whose records the slate can make: it has TLS 1.3.
+/// Those of a client whose records the slate can make: it has TLS 1.3, and takes records of any length.
 pub fn secrets() -> Option<Secrets> {
+    // SAFETY: a connection has its session once the handshake has ended. 1 to 4 name a limit (RFC 6066, section 4).
+    if let 1..=4 = unsafe { SSL_SESSION_get_max_fragment_length(SSL_get_session(port()?.ssl)) } {
+        return None;
+    }
     DIRECTIONS.with_borrow(|[client, server]| Secrets::new(suite()?, &client.secret, &server.secret))
 }
 
