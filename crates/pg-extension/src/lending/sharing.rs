@@ -18,7 +18,7 @@ use super::board::SharedBoard;
 use super::{loan, resumption, sequences, session, settings, watch};
 use crate::{client_socket, encryption, errors};
 
-/// A change of clients costs as much as three short transactions. So a client that goes on at once keeps its backend for so many,
+/// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
 const TURN_TRANSACTIONS_MAX: u32 = 16;
 /// or so long after the first,
 const TURN: Duration = Duration::from_millis(40);
