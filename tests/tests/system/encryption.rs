@@ -313,7 +313,7 @@ fn clients_with_tls_take_turns_and_wait_within_the_limits() -> Result<()> {
 
 #[test]
 fn old_protocols_expired_certificates_and_bad_key_files_are_refused_with_their_reason() -> Result<()> {
-    let mut cluster = Cluster::up("bad-encryption", &["shared_buffers=16MB", "ssl=on"])?;
+    let mut cluster = Cluster::up("keys", &["shared_buffers=16MB", "ssl=on"])?;
     let older = |version: &str| {
         let mut psql = trusting(&cluster, &[ENCRYPTED]);
         said(
@@ -369,6 +369,14 @@ fn old_protocols_expired_certificates_and_bad_key_files_are_refused_with_their_r
     std::fs::remove_dir_all(&folder)?;
     cluster.start()?;
     assert_eq!(said(&mut trusting(&cluster, &[ENCRYPTED]))?, "t|TLSv1.3");
+    cluster.borealis(&["clone", "second"])?;
+    let status: serde_json::Value =
+        serde_json::from_str(&cluster.borealis(&["status", "--json", "--cluster", "second"])?)?;
+    let url = status["endpoints"]["cluster"]
+        .as_str()
+        .context("the clone's endpoint")?;
+    let mut wire = Wire::open(&encrypted(url, cluster.directory()))?;
+    assert_eq!(wire.sql("SELECT 1")?, ONE, "a clone has the same authority");
     Ok(())
 }
 

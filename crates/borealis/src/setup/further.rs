@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
+use compute_postgresql::config::CERTIFICATES_FOLDER;
 use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, SettingsFiles};
 use proxy::ProxyConfig;
 
@@ -100,7 +101,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     cluster.store(layout)
 }
 
-/// Makes what is missing of its folders, and leads its PostgreSQL to the directory's library.
+/// Makes what is missing of its folders, and leads its PostgreSQL to the directory's library and certificates.
 pub(super) fn prepare(layout: &Layout) -> Result<()> {
     let directory = layout.directory();
     FOLDERS.iter().try_for_each(|name| make_folder(&directory.join(name)))?;
@@ -109,6 +110,11 @@ pub(super) fn prepare(layout: &Layout) -> Result<()> {
         // A program that copied the directory has followed the link.
         remove_folder(&link)?;
         std::os::unix::fs::symlink("../../lib", &link).with_context(|| format!("make {}", link.display()))?;
+    }
+    let link = directory.join(CERTIFICATES_FOLDER);
+    if !link.is_symlink() && !link.exists() {
+        std::os::unix::fs::symlink(format!("../../{CERTIFICATES_FOLDER}"), &link)
+            .with_context(|| format!("make {}", link.display()))?;
     }
     Ok(())
 }
