@@ -10,18 +10,17 @@
 
 use std::ffi::{c_int, c_void};
 use std::io;
-use std::mem::ManuallyDrop;
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
-use wire_format::handover::{Call, Ends, Handover};
+use wire_format::handover::{Call, Handover};
 
-use crate::client_socket::Port;
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
 use crate::lending::{self, SharedBoard};
-use crate::{client_socket, direct_clients, endpoint, errors, settings};
+use crate::{client_socket, direct_clients, encryption, endpoint, errors, settings};
 
 const STATUS_OK: c_int = 0;
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
@@ -31,10 +30,7 @@ const BYTES_SENT_AT: usize = 200;
 const BYTES_RETRANSMITTED_AT: usize = 208;
 const TCP_INFO_BYTES: usize = 216;
 
-type AuthenticationHook = Option<unsafe extern "C-unwind" fn(*mut Port, c_int)>;
-
 unsafe extern "C-unwind" {
-    static mut ClientAuthentication_hook: AuthenticationHook;
     fn pq_buffer_has_data() -> bool;
 }
 
@@ -56,9 +52,10 @@ pub fn install() {
     }
     // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
     unsafe {
-        PREVIOUS = ClientAuthentication_hook;
-        ClientAuthentication_hook = Some(after_authentication);
+        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
+        CLIENT_AUTHENTICATION_HOOK = Some(after_authentication);
     }
+    encryption::install();
     lending::install();
 }
 
@@ -73,30 +70,19 @@ pub fn ask_whether_returning() -> bool {
     IS_RETURNING.load(Ordering::Relaxed)
 }
 
-/// PostgreSQL's connection to its client, if that could be the endpoint.
-fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
-    // SAFETY: an open socket that PostgreSQL keeps, and that is not closed by what stands around it here.
-    let client = ManuallyDrop::new(unsafe { TcpStream::from_raw_fd(client_socket::own()?) });
-    // A unix socket has no such addresses.
-    let ends = Ends {
-        endpoint: client.peer_addr().ok()?,
-        server_port: client.local_addr().ok()?.port(),
-    };
-    Some((client, ends))
-}
-
 #[pgrx::pg_guard]
-unsafe extern "C-unwind" fn after_authentication(port: *mut Port, status: c_int) {
+unsafe extern "C-unwind" fn after_authentication(port: *mut pg_sys::Port, status: c_int) {
     // SAFETY: set in `install`; the library that hooked before expects to be called, with what we were given.
     if let Some(previous) = unsafe { PREVIOUS } {
         // SAFETY: as above.
-        unsafe { previous(port, status) };
+        unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status)) };
     }
     if status != STATUS_OK {
         return;
     }
     // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
-    let is_superuser = || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port).user_name, true)) };
+    let is_superuser =
+        || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port.cast::<Port>()).user_name, true)) };
     let is_superuser = connection().is_some() && is_superuser();
     let given = ask(is_superuser).unwrap_or_else(|error| {
         pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
@@ -129,7 +115,7 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
     // SAFETY: reads two plain variables of this process.
     let buffered = unsafe { pq_buffer_has_data() };
     let is_quiet = matches!(client.peek(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock);
-    if buffered || !is_quiet {
+    if buffered || !is_quiet || !encryption::is_settled() {
         return Ok(None);
     }
     // SAFETY: plain variables of this process.

@@ -2,29 +2,27 @@
 //!
 //! A backend asks for its client's socket once the client is authenticated. It gets it if nothing is on its way, and from
 //! then on the endpoint only watches. A backend that has outlived the proxy brings its client to the next one.
+//! The first message of a client with TLS reaches the endpoint this way, too.
 
 use std::collections::HashMap;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
+use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage, SendFlags,
-    recvmsg, sendmsg,
-};
+use rustix::net::RecvFlags;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, RETURNED, YES};
 
 use crate::loan::Loans;
 use crate::lock::locked;
+use crate::startup::Startup;
 
 /// How long a backend may take to ask.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
@@ -54,6 +52,24 @@ impl Wanted {
     }
 }
 
+/// A client with TLS, whose backend goes on with its login when this is dropped.
+pub(crate) struct Introduced {
+    pub(crate) startup: Startup,
+    stream: UnixStream,
+}
+
+impl Introduced {
+    /// Has the backend send the client this error, and end.
+    pub(crate) async fn refuse(mut self, error: &[u8]) -> io::Result<()> {
+        self.stream.write_all(error).await
+    }
+
+    /// Lets the backend go on.
+    pub(crate) fn admit(self) -> Startup {
+        self.startup
+    }
+}
+
 /// A backend that has a client, or had one.
 pub(crate) struct Given {
     stream: UnixStream,
@@ -70,17 +86,7 @@ impl Given {
 
     /// Sends a word, with these files. A backend that does not get it has ended, or ends when it has waited long enough.
     pub(crate) async fn say(&self, word: u8, files: &[BorrowedFd<'_>]) {
-        let send = || {
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-            let mut attached = SendAncillaryBuffer::new(&mut space);
-            assert!(attached.push(SendAncillaryMessage::ScmRights(files)));
-            Ok(sendmsg(
-                &self.stream,
-                &[IoSlice::new(&[word])],
-                &mut attached,
-                SendFlags::NOSIGNAL,
-            )?)
-        };
+        let send = || Ok(file_passing::send(&self.stream, &[word], files)?);
         if let Err(error) = self.stream.async_io(Interest::WRITABLE, send).await {
             tracing::debug!(%error, "proxy.handover");
             // One that lives on would keep its client waiting.
@@ -132,6 +138,7 @@ pub(crate) struct Rejoined {
 struct Expected {
     wanted: mpsc::Sender<Wanted>,
     is_returning: bool,
+    introduced: Option<oneshot::Sender<Introduced>>,
 }
 
 /// Whom each call concerns.
@@ -161,6 +168,15 @@ impl Session {
         }
     }
 
+    /// Its client has TLS: gives what the backend will say of it.
+    pub(crate) fn introduction(&self) -> oneshot::Receiver<Introduced> {
+        let (introduced, introduction) = oneshot::channel();
+        if let Some(expected) = locked(&self.handovers.sessions).get_mut(&self.ends) {
+            expected.introduced = Some(introduced);
+        }
+        introduction
+    }
+
     /// Its backend lets the client in without a password.
     pub(crate) fn vouch(&self) {
         if let Some(expected) = locked(&self.handovers.sessions).get_mut(&self.ends) {
@@ -182,6 +198,7 @@ impl Handovers {
         let expected = Expected {
             wanted: ask,
             is_returning: false,
+            introduced: None,
         };
         locked(&self.sessions).insert(ends, expected);
         Session {
@@ -233,6 +250,23 @@ impl Handovers {
                     .is_some_and(|known| known.is_returning);
                 stream.write_all(&[if is_returning { YES } else { NO }]).await
             }
+            (Call::Introduce(ends), _) => {
+                let waiting = locked(&self.sessions)
+                    .get_mut(&ends)
+                    .and_then(|known| known.introduced.take());
+                let Some(waiting) = waiting else {
+                    return stream.write_all(&[NO]).await;
+                };
+                stream.write_all(&[YES]).await?;
+                let startup = Startup::read_any(&mut stream).await.map_err(io::Error::other)?;
+                let sent = waiting.send(Introduced { startup, stream });
+                sent.map_err(|_| io::Error::other("the client has gone"))
+            }
+            (Call::Cancel(key), _) => {
+                stream
+                    .write_all(&[if self.loans.cancel(key)? { YES } else { NO }])
+                    .await
+            }
             (Call::Handover(handover), _) => {
                 let wanted = Wanted { handover, stream };
                 let refused = match locked(&self.sessions).get(&handover.ends) {
@@ -265,20 +299,9 @@ impl Handovers {
 async fn hear(stream: &UnixStream) -> io::Result<(Call, Vec<OwnedFd>)> {
     let receive = || {
         let mut line = [0; LINE_BYTES_MAX];
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
-        let mut attached = RecvAncillaryBuffer::new(&mut space);
-        let received = recvmsg(
-            stream,
-            &mut [IoSliceMut::new(&mut line)],
-            &mut attached,
-            RecvFlags::CMSG_CLOEXEC,
-        )?;
-        let files = attached.drain().filter_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(files) => Some(files),
-            _ => None,
-        });
-        let call = String::from_utf8_lossy(&line[..received.bytes]).parse();
-        Ok((call.map_err(io::Error::other)?, files.flatten().collect()))
+        let (count, files) = file_passing::receive(stream, &mut line)?;
+        let call = String::from_utf8_lossy(&line[..count]).parse();
+        Ok((call.map_err(io::Error::other)?, files))
     };
     stream.async_io(Interest::READABLE, receive).await
 }

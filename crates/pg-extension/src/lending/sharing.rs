@@ -1,7 +1,7 @@
 //! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that it is lent.
 //!
 //! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
-//! the same database with the same settings, and have the same libraries loaded.
+//! the same database with the same settings, cipher suite and certificate, and have the same libraries loaded.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
@@ -16,9 +16,9 @@ use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 
 use super::board::SharedBoard;
 use super::{loan, resumption, sequences, session, settings, watch};
-use crate::{client_socket, errors};
+use crate::{client_socket, encryption, errors};
 
-/// A change of clients costs as much as three short transactions. So a client that goes on at once keeps its backend for so many,
+/// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
 const TURN_TRANSACTIONS_MAX: u32 = 16;
 /// or so long after the first,
 const TURN: Duration = Duration::from_millis(40);
@@ -27,8 +27,6 @@ const REPLY_LIMIT: Timespec = Timespec {
     tv_sec: 0,
     tv_nsec: 4_000_000,
 };
-/// One that took longer is not waited for in so many turns.
-const TURNS_WITHOUT_WAIT: u8 = 15;
 
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
@@ -39,6 +37,8 @@ pub(super) fn note_login() {
     // A backend stays able to change its session's user for as long as it lives.
     let is_superuser = loan::IS_SUPERUSER.get();
     (session::identity(), is_superuser, settings::of_login()).hash(&mut hasher);
+    // PostgreSQL goes on showing those of the backend's first client.
+    (encryption::suite(), encryption::certificate()).hash(&mut hasher);
     LOGIN.get_or_init(|| hasher.finish());
 }
 
@@ -66,8 +66,8 @@ pub(super) fn is_turn_over() -> bool {
         if outlook != Outlook::Idle {
             return false;
         }
-        let (board, unawaited) = (loan.slate.board(), loan.slate.conversation().turns_unawaited);
-        let limit = if unawaited == 0 {
+        let (board, patience) = (loan.slate.board(), loan.slate.conversation().patience);
+        let limit = if patience.waits() {
             REPLY_LIMIT
         } else {
             Timespec::default()
@@ -77,10 +77,7 @@ pub(super) fn is_turn_over() -> bool {
             &mut [PollFd::from_borrowed_fd(board.files()[0], PollFlags::IN)],
             Some(&limit),
         ) == Ok(0);
-        if is_silent {
-            loan.slate
-                .note_turns_unawaited(unawaited.checked_sub(1).unwrap_or(TURNS_WITHOUT_WAIT));
-        }
+        loan.slate.note_look(is_silent);
         is_silent
     });
     is_over == Some(true)
@@ -96,7 +93,7 @@ pub(super) fn change_client() -> bool {
         }
         loan.slate.settle();
         let fits = !loan.slate.conversation().is_tied(Tie::Size);
-        fits.then(|| loan.slate.session().journal())
+        fits.then(|| loan.slate.journal().to_vec())
     });
     let Some(journal) = journal.flatten() else { return false };
     let previous = Session::read(&journal).expect("a session has written it");
