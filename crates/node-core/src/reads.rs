@@ -18,6 +18,9 @@ pub fn is_read(request: &Request) -> bool {
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
+            | Request::FetchHistory { .. }
+            | Request::ReadFlushes { .. }
+            | Request::FillSegment { .. }
             | Request::ReadFlushHeader { .. }
     )
 }
@@ -52,6 +55,10 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
         Read::Layers { heir, floor } => Response::LayersShared {
             floor: floor.max(store.share_layers(id, heir)?),
         },
+        Read::Flushes(asked) => Response::Flushes(store.flushes(id, &asked)?),
+        Read::Fill(from, versions) => store
+            .take_archived(id, &from, &versions)
+            .map(|()| Response::SegmentFilled)?,
         Read::Batches { positions, bytes_max } => {
             let bytes_max = bytes_max.min(BATCHES_BYTES_MAX);
             Response::Batches(store.read_batches(id, &positions, bytes_max as usize)?)

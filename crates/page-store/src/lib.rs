@@ -14,6 +14,7 @@
 //! - Memory is bounded by [`StoreConfig`]: tables, cached blocks, and one block per file while layers are merged.
 
 mod activity;
+mod archived;
 mod block;
 mod cache;
 mod catalog;

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use timeline::Path;
 use units::{Epoch, Lsn, PageKey, Position, SegmentId};
-use wire_format::log::{LogAsked, LogPart, LoggedFlush};
+use wire_format::log::{Flushes, LogAsked, LogPart, LoggedFlush};
+use wire_format::message::VersionsAsked;
 use wire_format::{CodecError, Item};
 
 use crate::error::ReadError;
@@ -30,6 +31,8 @@ const RECORDS_AT_ONCE_MIN: usize = 64;
 const RECORDS_AT_ONCE_MAX: usize = 1024;
 /// Parts of the log that are looked at for one answer: there may be none of the segment in them.
 const RANGES_AT_ONCE: u64 = 64;
+/// Flush headers after which an answer that has nothing else takes no further part of the log.
+const FLUSHES_AT_ONCE: usize = 20_000;
 /// An answer goes on at least so far.
 const ANSWER_BYTES_MIN: usize = 4096;
 /// Bytes that a record or a flush takes in an answer besides its content, about.
@@ -51,6 +54,32 @@ impl PageStore {
             Some(folded) if asked.after < folded => Err(ReadError::Collected(folded)),
             _ => self.noting_loss(&segment, part),
         }
+    }
+
+    /// The headers of some of the flushes that the path sees above the LSN of `after`, from the first one on that is still here.
+    pub fn flushes(&self, segment: SegmentId, asked: &VersionsAsked) -> Result<Flushes, ReadError> {
+        let segment = self.indexed_segment(segment)?;
+        let reading = LogReading {
+            segment: &segment,
+            path: &asked.path,
+            blocks: &self.blocks,
+        };
+        let (after, mut through) = (asked.after.lsn, asked.through.lsn);
+        let (first, mut flushes) = (Range::of(after).0, Vec::new());
+        for range in first..=Range::of(through).0 {
+            if FLUSHES_AT_ONCE <= flushes.len() || first + RANGES_AT_ONCE <= range {
+                through = Lsn::from_raw((range << RANGE_BITS) - 1);
+                break;
+            }
+            flushes.extend(self.noting_loss(&segment, reading.flushes(Range(range), after, through))?);
+        }
+        // After everything was looked at: what was folded meanwhile may be missing.
+        let folded = segment.horizon().map_or(Lsn::ZERO, |horizon| horizon.fold_point());
+        Ok(Flushes {
+            through,
+            floor: folded.max(asked.floor.lsn),
+            flushes,
+        })
     }
 }
 
@@ -111,7 +140,7 @@ impl LogReading<'_> {
         let first = Range::of(asked.after).0;
         let last = Range::of(asked.through).0.min(first + RANGES_AT_ONCE);
         for range in first..=last {
-            let flushes = self.flushes(Range(range), asked)?;
+            let flushes = self.flushes(Range(range), asked.after, asked.through)?;
             let mut records = self.records(Range(range), asked)?;
             // One that ends in an earlier part may stand here, too (see `encode_all`).
             let given = answer.part.through;
@@ -156,19 +185,15 @@ impl LogReading<'_> {
         Ok(true)
     }
 
-    fn flushes(&self, range: Range, asked: &LogAsked) -> Result<Vec<LoggedFlush>, ReadError> {
-        let versions = self.segment.visible(
-            &Key::Flushes(range),
-            self.path,
-            Position::ZERO,
-            asked.through,
-            self.blocks,
-        )?;
+    fn flushes(&self, range: Range, after: Lsn, through: Lsn) -> Result<Vec<LoggedFlush>, ReadError> {
+        let versions = self
+            .segment
+            .visible(&Key::Flushes(range), self.path, Position::ZERO, through, self.blocks)?;
         let mut flushes = Vec::new();
         for version in versions {
             let end = version.position.lsn;
             if let Value::Header(header) = version.value
-                && asked.after < end
+                && after < end
             {
                 flushes.push(KeptHeader::decode(header, end).map_err(malformed)?.flush);
             }

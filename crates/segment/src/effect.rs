@@ -4,7 +4,7 @@ use bytes::Bytes;
 use timeline::Path;
 use units::{Lsn, PageKey, Position, SegmentId};
 use wire_format::log::LogAsked;
-use wire_format::message::{Member, Request, Response, VersionsAsked};
+use wire_format::message::{Member, Request, Response, VersionCursor, Versions, VersionsAsked};
 use wire_format::{CatalogKey, EncodedBatch};
 
 /// What the shell has to do, in this order.
@@ -82,6 +82,10 @@ pub enum Read {
         /// Versions that only reads below this need may be missing, whatever was folded since the node's start.
         floor: Lsn,
     },
+    /// Flush headers, whatever keys and bytes are named.
+    Flushes(VersionsAsked),
+    /// No read, but as long a piece of work: an unborn segment keeps versions of an archive, from this cursor on.
+    Fill(VersionCursor, Versions),
     /// These batches, oldest first, up to about so many bytes, at least one.
     Batches {
         /// Their names.

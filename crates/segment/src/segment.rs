@@ -215,6 +215,9 @@ impl Segment {
             | Request::ReadPages { .. }
             | Request::ScanCatalog { .. }
             | Request::ReadLog { .. }
+            | Request::FetchHistory { .. }
+            | Request::ReadFlushes { .. }
+            | Request::FillSegment { .. }
             | Request::ReadFlushHeader { .. } => self.permit(request).map(Effect::Read),
             Request::Status | Request::VolumeStatus { .. } | Request::Scrub => {
                 Err(malformed("a question to the node, not to a segment"))

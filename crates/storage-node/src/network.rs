@@ -241,9 +241,10 @@ async fn answer_all(
                     reply.send(&served.node.standing(segment));
                     true
                 }
-                request @ Request::FetchVersions { .. } => {
-                    served.copies.send(ReadWork { reply, request }).await.is_ok()
-                }
+                request @ (Request::FetchVersions { .. }
+                | Request::FetchHistory { .. }
+                | Request::ReadFlushes { .. }
+                | Request::FillSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),
                 request if is_read(&request) => match reads::answer_at_once(&served.node, &request) {
                     Some(response) => {
                         reply.send(&response);

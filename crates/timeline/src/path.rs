@@ -105,6 +105,18 @@ impl Path {
         of.map_or(Position::ZERO, |branch| Position::new(branch.epoch, lsn))
     }
 
+    /// The history that leads to `position` and sees nothing behind it; `None` if this one does not see it. No reign has the
+    /// epoch of its last timeline.
+    pub fn ending_at(&self, position: Position) -> Option<Path> {
+        let before = self.0.iter().take_while(|branch| branch.epoch <= position.epoch);
+        let end = Branch {
+            epoch: Epoch::from_raw(u64::MAX),
+            parent: position,
+        };
+        let path = Path::new(before.copied().chain([end]).collect());
+        path.ok().filter(|_| self.sees(position))
+    }
+
     /// What is left along this history of something that was true of everything up to `position`: up to where the timeline
     /// of its epoch was left. A timeline that is not on the path leaves nothing.
     pub fn reach(&self, position: Position) -> Position {
@@ -154,6 +166,18 @@ mod tests {
         );
         assert_eq!(path.reach(position(4, 5000)), position(4, 5000));
         assert_eq!(path.reach(position(2, 90)), Position::ZERO);
+    }
+
+    #[test]
+    fn a_history_can_be_ended_wherever_it_has_been() {
+        let path = path(&[(1, 0, 0), (2, 1, 100), (3, 2, 100), (4, 3, 150)]).unwrap();
+        let names = [0, 100, 101, 151].map(|lsn| path.position_of(Lsn::from_raw(lsn)));
+        let expected = [Position::ZERO, position(1, 100), position(3, 101), position(4, 151)];
+        assert_eq!(names, expected);
+        let ended = path.ending_at(position(3, 120)).unwrap();
+        assert!(ended.sees(position(1, 100)) && ended.sees(position(3, 120)));
+        assert!(!ended.sees(position(3, 121)) && !ended.sees(position(4, 151)));
+        assert_eq!(path.ending_at(position(3, 151)), None);
     }
 
     /// Every page read carries the path, however many reigns the volume has seen.

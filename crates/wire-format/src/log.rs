@@ -34,6 +34,17 @@ pub struct LogPart {
     pub flushes: Vec<LoggedFlush>,
 }
 
+/// Flush headers without their records.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Flushes {
+    /// The answer goes up to here. Lower than what was asked for: ask again from here on.
+    pub through: Lsn,
+    /// Of those that end at or below this, some may be missing.
+    pub floor: Lsn,
+    /// In order.
+    pub flushes: Vec<LoggedFlush>,
+}
+
 /// What is known of a flush, but for its catalog entries.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LoggedFlush {
@@ -82,6 +93,20 @@ impl LoggedFlush {
 }
 
 layout! { struct LogAsked { path, after, offset, through, bytes_max } }
+
+layout! { struct Flushes { through, floor, flushes } }
+
+impl Element for LoggedFlush {
+    fn write(&self, out: &mut Writer) {
+        out.lsn(self.end);
+        LoggedFlush::write(self, out);
+    }
+
+    fn read(input: &mut Reader, of: &'static str) -> Result<LoggedFlush, CodecError> {
+        let end = input.lsn(of)?;
+        LoggedFlush::read(input, end)
+    }
+}
 
 impl Element for LogPart {
     fn write(&self, out: &mut Writer) {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
-use crate::log::{LogAsked, LogPart};
+use crate::log::{Flushes, LogAsked, LogPart};
 pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
 pub use crate::versions::{VersionCursor, Versions, VersionsAsked};
 use crate::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
@@ -212,6 +212,28 @@ pub enum Request {
         members: Vec<Member>,
         floor: Lsn,
     },
+    /// Give the versions that lead from `after` to `through`, and no others, of the keys from `from` on. The asker knows that
+    /// `through` is durable, also where the segment has slept since before that was announced. This is how an archive is fed.
+    FetchHistory {
+        segment: SegmentId,
+        after: Position,
+        through: Position,
+        from: VersionCursor,
+        bytes_max: u32,
+    },
+    /// Give the headers of the flushes that end above `after` and lead to `through`, as far as group 0 still has them.
+    ReadFlushes {
+        segment: SegmentId,
+        after: Lsn,
+        through: Position,
+    },
+    /// Let an unborn segment of a fork keep versions that an archive had. A pass begins with an empty `from`, goes on where the last
+    /// versions ended, and is durable once those without a next are answered.
+    FillSegment {
+        segment: SegmentId,
+        from: VersionCursor,
+        versions: Versions,
+    },
 }
 
 impl Request {
@@ -233,6 +255,9 @@ impl Request {
             | Request::TellReach { segment, .. }
             | Request::ShareLayers { segment, .. }
             | Request::BeginSegment { segment, .. }
+            | Request::FetchHistory { segment, .. }
+            | Request::ReadFlushes { segment, .. }
+            | Request::FillSegment { segment, .. }
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
             Request::Status | Request::VolumeStatus { .. } | Request::Scrub => None,
         }
@@ -368,4 +393,8 @@ pub enum Response {
     Reach { complete: Lsn, last: Lsn },
     /// The heir names the layers, durably. They may lack versions that only reads below `floor` need.
     LayersShared { floor: Lsn },
+    /// Flush headers, oldest first.
+    Flushes(Flushes),
+    /// The versions are written.
+    SegmentFilled,
 }

@@ -36,6 +36,9 @@ layout! {
         18 => ShareLayers { segment, heir, path, needed },
         19 => BeginSegment { segment, epoch, members, floor },
         20 => VolumeStatus { volume },
+        40 => FetchHistory { segment, after, through, from, bytes_max },
+        41 => ReadFlushes { segment, after, through },
+        42 => FillSegment { segment, from, versions },
     }
 }
 
@@ -58,6 +61,8 @@ layout! {
         15 => Log(part),
         16 => Reach { complete, last },
         17 => LayersShared { floor },
+        40 => Flushes(flushes),
+        41 => SegmentFilled,
     }
 }
 

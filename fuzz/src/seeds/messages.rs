@@ -114,6 +114,11 @@ fn requests() -> Vec<Request> {
         },
         Request::Status,
         Request::Scrub,
+        Request::ReadFlushes {
+            segment,
+            after: lsn(2000),
+            through: at(2, 4000),
+        },
     ]
 }
 

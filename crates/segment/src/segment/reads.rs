@@ -24,6 +24,9 @@ impl Segment {
             | Request::ReadFlushHeader { .. }
             | Request::ReadLog { .. }
             | Request::ShareLayers { .. }
+            | Request::FetchHistory { .. }
+            | Request::ReadFlushes { .. }
+            | Request::FillSegment { .. }
                 if self.is_tail() =>
             {
                 Err(Refusal::LogOnly)
@@ -114,6 +117,26 @@ impl Segment {
             }
             Request::ShareLayers { heir, path, needed, .. } => self.permit_sharing(*heir, path, *needed),
             Request::ReadLog { asked, .. } => self.permit_log(asked).map(Read::Log),
+            Request::FetchHistory {
+                after,
+                through,
+                from,
+                bytes_max,
+                ..
+            } => Ok(Read::Versions(VersionsAsked {
+                from: from.clone(),
+                bytes_max: *bytes_max,
+                ..self.permit_history(*after, *through)?
+            })),
+            Request::ReadFlushes { after, through, .. } => {
+                let after = Position::new(Epoch::ZERO, *after);
+                self.permit_history(after, *through).map(Read::Flushes)
+            }
+            Request::FillSegment { from, versions, .. } => {
+                let is_unborn = self.state.copying && self.vouches && self.peers().is_empty();
+                let fill = is_unborn.then(|| Read::Fill(from.clone(), versions.clone()));
+                fill.ok_or_else(|| crate::segment::malformed("only an unborn segment is filled"))
+            }
             Request::FetchBatches {
                 path,
                 after,
@@ -176,6 +199,26 @@ impl Segment {
             });
         }
         Ok(asked.clone())
+    }
+
+    /// Exactly what leads to `through`. A path that sees a position has its whole history, whichever reign the segment heard of last.
+    fn permit_history(&self, after: Position, through: Position) -> Result<VersionsAsked, Refusal> {
+        self.require_vouching()?;
+        let unknown = Refusal::UnknownTimeline { epoch: through.epoch };
+        let path = self.state.path.ending_at(through).ok_or(unknown)?;
+        let (complete, needed) = (self.complete_and_synced(), through);
+        if complete.lsn < needed.lsn {
+            return Err(Refusal::NotComplete { complete, needed });
+        }
+        Ok(VersionsAsked {
+            path,
+            after,
+            from: Default::default(),
+            until: Default::default(),
+            bytes_max: 0,
+            through,
+            floor: higher(self.fold_point(), self.state.reads_from),
+        })
     }
 
     /// The history of one reign: of the installed one. A reign that is over may read until its successor is installed, no longer.

@@ -280,7 +280,13 @@ fn carry_out(batches: &[EncodedBatch], read: Read) -> Response {
                 marks: header.marks.clone(),
             }
         }
-        Read::Pages { .. } | Read::Catalog { .. } | Read::Versions(_) | Read::Log(_) | Read::Layers { .. } => {
+        Read::Pages { .. }
+        | Read::Catalog { .. }
+        | Read::Versions(_)
+        | Read::Log(_)
+        | Read::Layers { .. }
+        | Read::Flushes(_)
+        | Read::Fill(..) => {
             unreachable!("see `may_read`")
         }
     }

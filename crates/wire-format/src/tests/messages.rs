@@ -195,6 +195,20 @@ fn request() -> impl Strategy<Value = Request> {
         }),
         Just(Request::Status),
         Just(Request::Scrub),
+        (segment(), position(), position(), any::<u32>()).prop_map(|(segment, after, through, bytes_max)| {
+            Request::FetchHistory {
+                segment,
+                after,
+                through,
+                from: VersionCursor::default(),
+                bytes_max,
+            }
+        }),
+        (segment(), lsn(), position()).prop_map(|(segment, after, through)| Request::ReadFlushes {
+            segment,
+            after,
+            through
+        }),
     ]
 }
 

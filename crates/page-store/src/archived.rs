@@ -1,0 +1,91 @@
+//! What comes from an archive into an unborn segment.
+//!
+//! Invariants:
+//! - Its passes have one part, and the number zero: those that the segment makes by itself come later, and count from one.
+//! - An empty cursor begins a pass. Any other has to go on with the one under way, which a restart ends.
+
+use std::collections::BTreeMap;
+
+use units::SegmentId;
+use wire_format::message::{VersionCursor, Versions};
+
+use crate::block::entries;
+use crate::error::ReadError;
+use crate::incoming::PassPart;
+use crate::key::{Key, Version, order};
+use crate::layer::unpack;
+use crate::layer::writer::checked_runs;
+use crate::segment_store::{Incoming, SegmentStore};
+use crate::store::PageStore;
+
+const PART: PassPart = PassPart {
+    pass: 0,
+    part: 0,
+    parts: 1,
+};
+/// Bytes of blocks that are unpacked in memory to make one layer of several runs.
+const SORTED_BYTES_MAX: usize = 16 << 20;
+
+impl PageStore {
+    /// Takes versions that an archive had. They are durable once the last of their pass is taken.
+    pub fn take_archived(&self, id: SegmentId, from: &VersionCursor, versions: &Versions) -> Result<(), ReadError> {
+        let segment = self.segment(id)?;
+        let begins = *from == VersionCursor::default();
+        // Many small rounds come as the runs of one pass. A layer for each would cost three syncs and an open file.
+        if begins
+            && versions.next.is_none()
+            && 1 < versions.runs.len()
+            && let Some(sorted) = sorted(versions)?
+        {
+            return self.write_sorted(&segment, sorted);
+        }
+        let follows = {
+            let mut incoming = segment.incoming.lock();
+            if begins && incoming.pass == PART.pass {
+                *incoming = Incoming::default();
+            }
+            begins || incoming.parts.contains_key(&PART.part)
+        };
+        match follows && self.take_versions(id, PART, from, versions)? {
+            true => Ok(()),
+            false => Err(ReadError::Malformed(
+                "the versions do not follow those before".to_owned(),
+            )),
+        }
+    }
+
+    fn write_sorted(&self, segment: &SegmentStore, sorted: BTreeMap<Key, Vec<Version>>) -> Result<(), ReadError> {
+        let mut writer = self.layer_writer();
+        for (key, mut versions) in sorted {
+            order(&mut versions);
+            let pushed = versions.iter().try_for_each(|version| writer.push(&key, version));
+            pushed.map_err(|error| ReadError::io("a new layer", &error))?;
+        }
+        let taken = self.change_layers(segment, &[], writer.finish()?, 0)?;
+        self.counters.repaired(taken.as_deref());
+        segment.note_late();
+        Ok(())
+    }
+}
+
+/// The versions of all runs, by their keys; `None`: they are too many.
+fn sorted(versions: &Versions) -> Result<Option<BTreeMap<Key, Vec<Version>>>, ReadError> {
+    let (mut sorted, mut bytes) = (BTreeMap::<Key, Vec<Version>>::new(), 0);
+    for (run, content) in checked_runs(versions)? {
+        for block in &run.blocks {
+            let block = unpack(&content[block.offset as usize..block.end() as usize]).map_err(ReadError::Malformed)?;
+            bytes += block.len();
+            if SORTED_BYTES_MAX < bytes {
+                return Ok(None);
+            }
+            let mut entries = entries(block);
+            while let Some((key, version)) = entries
+                .next()
+                .map_err(|error| ReadError::Malformed(error.to_string()))?
+            {
+                sorted.entry(key).or_default().push(version);
+            }
+        }
+    }
+    Ok(Some(sorted))
+}
