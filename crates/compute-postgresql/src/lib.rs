@@ -53,6 +53,8 @@ mod starting_point;
 pub mod state;
 pub mod user_settings;
 
+pub use server::log_needed_from;
+
 use std::net::SocketAddr;
 
 use compute::InstanceError;

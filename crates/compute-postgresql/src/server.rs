@@ -35,6 +35,11 @@ use crate::replication::{Replication, knock};
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::{inheritance, starting_point};
 
+/// A reign that begins at `cut` needs the log above this: it makes the last page again.
+pub fn log_needed_from(cut: Lsn) -> Lsn {
+    Lsn::from_raw(cut.raw() - cut.raw() % WAL_PAGE_BYTES)
+}
+
 /// A data directory that PostgreSQL can start on.
 pub(crate) struct Restored {
     pub(crate) volume: VolumeId,
@@ -192,7 +197,7 @@ impl Server for Running {
 
     /// The next reign makes the log's last page again, wherever this one stops.
     fn log_needed_from(&self, durable: Lsn) -> Lsn {
-        Lsn::from_raw(durable.raw() - durable.raw() % WAL_PAGE_BYTES)
+        log_needed_from(durable)
     }
 
     fn tick(&mut self, status: &mut InstanceStatus) {

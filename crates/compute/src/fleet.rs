@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use control_plane::Client;
-use control_plane::message::{self, StorageWish};
+use control_plane::message::{self, BackupHold, StorageWish};
 use node_link::{Caller, NodeLink};
 use tokio::time::{Instant, timeout};
 use units::VolumeId;
@@ -44,6 +44,8 @@ pub(crate) struct FleetWatch {
     pub(crate) registry: RefCell<Vec<message::StorageNode>>,
     /// The order for a backtrack that waited when the control process was last asked.
     pub(crate) backtrack: Cell<Option<u64>>,
+    /// What the backup still had to fetch then; everything, before the control process has told.
+    pub(crate) backup_hold: Cell<Option<BackupHold>>,
 }
 
 impl FleetWatch {
@@ -58,6 +60,11 @@ impl FleetWatch {
             fleet: RefCell::default(),
             registry: RefCell::default(),
             backtrack: Cell::new(None),
+            backup_hold: Cell::new(Some(BackupHold {
+                epoch: 0,
+                lsn: 0,
+                backlog_bytes: u64::MAX,
+            })),
         });
         let weak = Rc::downgrade(&watch);
         tokio::task::spawn_local(async move {
@@ -177,6 +184,7 @@ impl FleetWatch {
             retention_seconds: told.retention_seconds,
         });
         self.backtrack.set(told.backtrack);
+        self.backup_hold.set(told.backup_hold);
         self.registry.replace(told.nodes);
     }
 }
@@ -231,7 +239,7 @@ fn heat_limits(settings: &message::HeatSettings) -> HeatLimits {
 }
 
 /// A node, as placement understands it. One whose entry makes no sense is left alone.
-fn storage_node(node: &message::StorageNode) -> Option<StorageNode> {
+pub fn storage_node(node: &message::StorageNode) -> Option<StorageNode> {
     let wish = match &node.wish {
         StorageWish::Keep => Wish::Keep,
         StorageWish::Replace(copies) => Wish::Replace(copies.iter().filter_map(|copy| copy.parse().ok()).collect()),

@@ -3,13 +3,16 @@
 //! Invariants:
 //! - The floor is at most what any read under way and any reader's hold needs, what was durable a retention window ago, and the log that the engine
 //!   needs for its next start.
+//! - It waits for what the backup has not fetched, as long as that is no more than the backlog.
 //! - Another window is in the volume's descriptor before it counts, so that the next reign keeps no less.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use control_plane::message::BackupHold;
+use timeline::Path;
 use tokio::time::Instant;
-use units::Lsn;
+use units::{Epoch, Lsn, Position};
 use volume::retention::{self, Retention};
 use volume::{FlushParts, VolumeDescriptor};
 use wire_format::{CatalogEntry, CatalogKey};
@@ -18,6 +21,15 @@ use crate::system::now_us;
 
 /// Between two looks at the disks. A window has some 32 steps to give.
 const DISKS_PAUSE: Duration = Duration::from_secs(2);
+
+/// Above where the backup needs every version of this history. After a backtrack that is where its own history was left.
+pub(crate) fn held_for_backup(hold: Option<BackupHold>, path: &Path, durable: Lsn) -> Lsn {
+    hold.map_or(Lsn::MAX, |hold| {
+        let held = path.reach(Position::new(Epoch::from_raw(hold.epoch), Lsn::from_raw(hold.lsn)));
+        held.lsn
+            .max(Lsn::from_raw(durable.raw().saturating_sub(hold.backlog_bytes)))
+    })
+}
 
 /// The floor, and the window that it keeps.
 pub(crate) struct Floor {

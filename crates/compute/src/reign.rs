@@ -16,7 +16,7 @@ use crate::ended::Ended;
 use crate::epoch;
 use crate::feed::Feed;
 use crate::fleet::is_short_of_room;
-use crate::floor::Floor;
+use crate::floor::{Floor, held_for_backup};
 use crate::holding::Holding;
 use crate::pages::PageSource;
 use crate::pauses::Stage;
@@ -195,7 +195,12 @@ impl<D: Database> Reign<'_, D> {
             .source
             .lowest_read_point()
             .min(self.server.log_needed_from(durable))
-            .min(self.feed.held());
+            .min(self.feed.held())
+            .min(held_for_backup(
+                self.process.watch.backup_hold.get(),
+                self.shipping.shipper.path(),
+                durable,
+            ));
         let (descriptor, nodes) = (self.holding.holder.descriptor(), &self.process.watch.registry);
         self.floor.watch_disks(|| is_short_of_room(&nodes.borrow(), descriptor));
         let floor = self.floor.tick(descriptor, durable, needed);

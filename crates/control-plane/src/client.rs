@@ -7,8 +7,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::message::{
-    Backtrack, ControlAnswer, ControlRequest, Discarded, Heartbeat, Histories, Instance, Leaving, Roster, StorageWish,
-    StoredVolume,
+    Backtrack, BackupHold, ControlAnswer, ControlRequest, Discarded, Heartbeat, Histories, Instance, Leaving, Roster,
+    StorageWish, StoredVolume,
 };
 
 /// How long one answer may take.
@@ -166,6 +166,11 @@ impl Client {
     /// Wants old versions to be kept for so long.
     pub async fn set_retention(&self, seconds: u64) -> Result<(), ControlError> {
         self.ask(&ControlRequest::SetRetention { seconds }).await.map(|_| ())
+    }
+
+    /// Wants the writer's floor to wait for the backup, or no longer.
+    pub async fn set_backup_hold(&self, hold: Option<BackupHold>) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::SetBackupHold(hold)).await.map(drop)
     }
 
     /// Wants something of a storage node.

@@ -5,7 +5,9 @@
 //! - A volume is the cluster's, planned, left or discarded, and moves from one to the next in one change. Only the segments of
 //!   discarded ones are ever removed: what the store has never heard of may be somebody's only copy.
 
-use crate::message::{Backtrack, Discarded, Histories, Instance, Leaving, LeftVolume, StorageWish, StoredVolume};
+use crate::message::{
+    Backtrack, BackupHold, Discarded, Histories, Instance, Leaving, LeftVolume, StorageWish, StoredVolume,
+};
 use crate::store::{Change, Store, StoreError, json, parsed};
 
 /// Volumes that a cluster keeps after it has left them; beyond it the oldest is discarded.
@@ -28,6 +30,7 @@ const LEFT: &str = "left/";
 const WISH: &str = "wish/";
 const WRITER_NAME: &str = "writer_name";
 const WRITER_ADDRESS: &str = "writer_address";
+const BACKUP_HOLD: &str = "backup_hold";
 const RETENTION_SECONDS: &str = "retention_seconds";
 
 /// The store as one cluster sees it. Where a change answers `false`, it came too late and nothing was done.
@@ -298,6 +301,16 @@ impl Cluster<'_> {
     pub(crate) fn set_retention_seconds(&self, seconds: u64) -> Result<(), StoreError> {
         self.store
             .change(|change| change.set_number(&self.key(RETENTION_SECONDS), seconds))
+    }
+
+    pub(crate) fn backup_hold(&self) -> Result<Option<BackupHold>, StoreError> {
+        let text = self.store.text(&self.key(BACKUP_HOLD))?;
+        text.map_or(Ok(None), |text| parsed(BACKUP_HOLD, &text))
+    }
+
+    pub(crate) fn set_backup_hold(&self, hold: Option<BackupHold>) -> Result<(), StoreError> {
+        self.store
+            .change(|change| change.replace_text(&self.key(BACKUP_HOLD), &json(&hold)).map(drop))
     }
 
     /// What an operator wants of a further cluster's copies on a node. The registry has the first cluster's wishes.

@@ -120,6 +120,19 @@ pub enum ControlRequest {
         /// [`Discarded::number`].
         number: u64,
     },
+    /// Where the writer's floor is to wait for the cluster's backup; `None`: nowhere.
+    SetBackupHold(Option<BackupHold>),
+}
+
+/// What a backup still has to fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BackupHold {
+    /// The epoch of the position above which it needs every version.
+    pub epoch: u64,
+    /// Its LSN.
+    pub lsn: u64,
+    /// No more log than this is kept for it.
+    pub backlog_bytes: u64,
 }
 
 /// An order to go on from another place of the cluster's histories.
@@ -255,6 +268,9 @@ pub struct Roster {
     /// The number of the order for a backtrack, if one waits.
     #[serde(default)]
     pub backtrack: Option<u64>,
+    /// What the cluster's backup still has to fetch, if it has one.
+    #[serde(default)]
+    pub backup_hold: Option<BackupHold>,
 }
 
 /// When copies move away from full and slow disks by themselves: one at a time, and only where another disk is clearly better.

@@ -46,7 +46,7 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::Storage => 8,
         ControlRequest::Wish { .. } => 9,
         ControlRequest::ForgetStorage { .. } => 10,
-        ControlRequest::SetRetention { .. } => 11,
+        ControlRequest::SetRetention { .. } | ControlRequest::SetBackupHold(_) => 11,
         ControlRequest::AddCluster | ControlRequest::RemoveCluster => 12,
         ControlRequest::SkipEpochs { .. }
         | ControlRequest::PlanFork { .. }

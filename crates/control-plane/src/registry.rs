@@ -132,6 +132,7 @@ impl Registry {
         Ok(Roster {
             retention_seconds: cluster.retention_seconds()?,
             backtrack: cluster.backtrack()?.map(|order| order.number),
+            backup_hold: cluster.backup_hold()?,
             ..roster
         })
     }
@@ -159,6 +160,7 @@ impl Registry {
             heat: self.config.heat.clone(),
             retention_seconds: None,
             backtrack: None,
+            backup_hold: None,
         }
     }
 }

@@ -232,6 +232,7 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
             Ok(ControlAnswer::Done)
         }
         ControlRequest::Of { cluster, request } => answer_further(state, &cluster, *request),
+        ControlRequest::SetBackupHold(hold) => cluster.set_backup_hold(hold).map(|()| ControlAnswer::Done),
         ControlRequest::AddCluster => cluster.add().map(|()| ControlAnswer::Done),
         ControlRequest::RemoveCluster => Ok(done_or(cluster.remove()?, || "the first cluster stays".to_owned())),
         ControlRequest::SkipEpochs { through } => store.skip_epochs(through).map(|()| ControlAnswer::Done),
