@@ -11,6 +11,7 @@
 mod input;
 mod log;
 pub mod mutation;
+mod objects;
 mod pages;
 mod protocol;
 mod seeds;
@@ -55,6 +56,7 @@ pub const TARGETS: &[Target] = &[
     target_of("store-journal", store::journal),
     target_of("store-layer", store::layer),
     target_of("store-manifest", store::manifest),
+    target_of("archive-object", objects::object),
     target_of("replication", protocol::replication),
 ];
 

@@ -43,6 +43,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "store-journal" => vec![journal::journal()],
         "store-layer" => vec![store::layer_with_image(), store::layer_with_index()],
         "store-manifest" => store::manifest_seeds(),
+        "archive-object" => crate::objects::seeds(),
         "replication" => vec![messages::walsender()],
         other => unreachable!("there is no target {other}"),
     }

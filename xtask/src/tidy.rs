@@ -46,6 +46,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     // Nothing: a specification that shares code with what it specifies shares its errors.
     ("specification", &[]),
     ("node-link", &["units", "wire-format"]),
+    ("object-store", &[]),
+    ("archive", &["units", "timeline", "wire-format", "object-store"]),
     ("supervision", &[]),
     ("telemetry", &[]),
     (
@@ -115,6 +117,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "borealis",
         &[
+            "archive",
+            "object-store",
             "units",
             "redo",
             "quorum",

@@ -1,0 +1,414 @@
+//! Keeps an archive up to date, a small step at a time. Any step may fail, and is then taken again.
+//!
+//! Invariants:
+//! - The hold is at or below what the newest list, and a base under way, leave to be fetched.
+//! - A list that may have reached the store is offered again, unchanged, until that is known.
+//! - A list's token is kept before the list is written.
+
+use std::collections::BTreeMap;
+
+use object_store::Store;
+use timeline::Path;
+use units::{Lsn, Position};
+
+use crate::catalog::{Catalog, is_beside};
+use crate::envelope::Object;
+use crate::error::ArchiveError;
+use crate::format::{List, ObjectName, Round, Snapshot};
+use crate::objects::{self, is_made};
+use crate::plan::Wanted;
+use crate::source::{Look, Source};
+use crate::transfer::Transfer;
+use crate::{lists, snapshots, sweep};
+
+/// While nothing is written, a list says so this often.
+const IDLE_US_MAX: u64 = 300_000_000;
+/// Objects that one step removes.
+const REMOVALS_AT_ONCE: usize = 16;
+
+/// What an archiver does. The others go on while one of them fails.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Task {
+    /// Adds what is new.
+    Round,
+    /// Makes another base beside the rounds.
+    Base,
+    /// Removes what nothing names.
+    Sweep,
+}
+
+/// How far a task is after a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Progress {
+    /// It has more to do now.
+    GoesOn,
+    /// It has not.
+    Done,
+}
+
+/// The one writer of an archive.
+pub struct Archiver {
+    keep_us: u64,
+    /// `None`: the store has to be read.
+    catalog: Option<Catalog>,
+    round: Option<Transfer>,
+    base: Option<Transfer>,
+    /// A list that may or may not be in the store.
+    offered: Option<List>,
+    /// It has written a list: none of an earlier process can arrive any more.
+    has_written: bool,
+    /// The next round is to have a list even if nothing is new.
+    wants_list: bool,
+    /// Where the floor was told to wait.
+    held: Option<Position>,
+    /// `None`: it has to be looked for.
+    garbage: Option<Vec<String>>,
+    /// The last time at which the archive was seen to have everything.
+    quiet_us: u64,
+}
+
+impl Archiver {
+    /// One that keeps every time of the last `keep_us`.
+    pub fn new(keep_us: u64) -> Archiver {
+        Archiver {
+            keep_us,
+            catalog: None,
+            round: None,
+            base: None,
+            offered: None,
+            has_written: false,
+            wants_list: false,
+            held: None,
+            garbage: None,
+            quiet_us: 0,
+        }
+    }
+
+    /// The archive, once it was read.
+    pub fn catalog(&self) -> Option<&Catalog> {
+        self.catalog.as_ref()
+    }
+
+    /// The last time at which the archive was seen to have everything.
+    pub fn quiet_us(&self) -> u64 {
+        self.quiet_us
+    }
+
+    /// Bytes of a base that is under way, if one is.
+    pub fn base_bytes(&self) -> Option<u64> {
+        let mut transfers = self.round.iter().chain(&self.base);
+        transfers.find(|one| one.after == Position::ZERO).map(Transfer::bytes)
+    }
+
+    /// The next round is to have a list even if nothing is new: somebody wants the store itself to say so.
+    pub fn want_list(&mut self) {
+        self.wants_list = true;
+    }
+
+    /// One step of a task: about one object.
+    pub fn step(&mut self, task: Task, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        let stepped = self.settle(store, source).and_then(|()| match task {
+            Task::Round => self.step_round(store, source),
+            Task::Base => self.step_base(store, source),
+            Task::Sweep => self.step_sweep(store, source),
+        });
+        match (&stepped, task) {
+            (Err(ArchiveError::Overtaken { .. }), Task::Round) => (self.round, self.garbage) = (None, None),
+            (Err(ArchiveError::Overtaken { .. }), _) => (self.base, self.garbage) = (None, None),
+            (Err(ArchiveError::Source(_)), _) => self.drop_what_was_left(source),
+            _ => {}
+        }
+        self.check();
+        stepped
+    }
+
+    /// After a backtrack nobody gives the rest of what was under way. If the look fails, a later one tells.
+    fn drop_what_was_left(&mut self, source: &mut dyn Source) {
+        let Ok(look) = source.look() else { return };
+        for transfer in [&mut self.round, &mut self.base] {
+            if transfer
+                .take_if(|transfer| transfer.look.volume != look.volume)
+                .is_some()
+            {
+                self.garbage = None;
+            }
+        }
+    }
+
+    /// Reads the store if need be, and learns what became of the list that was offered.
+    fn settle(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        if self.catalog.is_none() {
+            let catalog = Catalog::load(store)?;
+            if catalog.list.number < lists::numbers(store)?.1 {
+                // Nobody knows which snapshots a newest list names that cannot be read.
+                return Err(catalog.unread.first().cloned().unwrap_or(ArchiveError::Foreign));
+            }
+            catalog.require_own(&source.tokens()?)?;
+            self.catalog = Some(catalog);
+        }
+        if self.known().list.number == 0 && self.offered.is_none() {
+            self.offer(source, None, |_| ())?;
+        }
+        self.commit(store, source)
+    }
+
+    fn known(&self) -> &Catalog {
+        self.catalog.as_ref().expect("every step begins by reading it")
+    }
+
+    fn next_number(&self) -> u64 {
+        self.known().list.number + 1
+    }
+
+    /// Makes the next list, as yet in memory.
+    fn offer(
+        &mut self,
+        source: &mut dyn Source,
+        round: Option<Round>,
+        change: impl FnOnce(&mut List),
+    ) -> Result<(), ArchiveError> {
+        let catalog = self.known();
+        let mut list = catalog.next_list(source.random()?, round.clone());
+        // Only with a round that goes on, and counting it: after a backtrack the one under way may stand on any other.
+        if let Some(round) = round.filter(|round| !is_beside(round)) {
+            let mut then = catalog.clone();
+            then.list.rounds.push(round);
+            let needed = then.first_needed(source.now_us().saturating_sub(self.keep_us));
+            list.first = list.first.max(needed.unwrap_or(0));
+        }
+        change(&mut list);
+        // One that an earlier process offered under this number may still arrive.
+        let mut tokens = source.tokens()?;
+        let newest = tokens.iter().position(|token| *token == catalog.list.token);
+        tokens.drain(..newest.unwrap_or(0));
+        tokens.push(list.token);
+        source.keep_tokens(&tokens)?;
+        self.offered = Some(list);
+        Ok(())
+    }
+
+    fn commit(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        let (Some(list), Some(catalog)) = (&self.offered, &mut self.catalog) else {
+            return Ok(());
+        };
+        let before = List::name(catalog.list.number);
+        if 1 < list.number && store.get(&before)?.is_none() {
+            // Somebody has emptied the store: rounds on what is gone would be good for nothing.
+            *self = Archiver::new(self.keep_us);
+            return Err(ArchiveError::Missing(before));
+        }
+        if !is_made(store, &List::name(list.number), &list.encode())? {
+            return Err(self.begin_anew(store, source));
+        }
+        if catalog.list.first < list.first || list.snapshots.len() < catalog.list.snapshots.len() {
+            self.garbage = None;
+        }
+        catalog.advance(list.clone());
+        (self.offered, self.has_written) = (None, true);
+        Ok(())
+    }
+
+    /// The store has a list that this archiver did not write. The answer says whose it is.
+    fn begin_anew(&mut self, store: &dyn Store, source: &mut dyn Source) -> ArchiveError {
+        *self = Archiver::new(self.keep_us);
+        let late = || ArchiveError::Source("a list of an earlier backup process has arrived late".to_owned());
+        self.settle(store, source).err().unwrap_or_else(late)
+    }
+
+    /// Tells the floor to wait for what lies above `cut`, and for a base under way.
+    fn hold(&mut self, source: &mut dyn Source, path: &Path, cut: Position) -> Result<(), ArchiveError> {
+        let lowest = self
+            .base
+            .as_ref()
+            .map_or(cut.lsn, |base| base.through.position.lsn.min(cut.lsn));
+        let hold = path.position_of(source.log_needed_from(lowest));
+        if self.held != Some(hold) {
+            source.hold(hold)?;
+            self.held = Some(hold);
+        }
+        Ok(())
+    }
+
+    fn step_round(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        if self.round.is_none() {
+            self.round = self.begin_round(source)?;
+        }
+        let number = self.next_number();
+        let Some(transfer) = &mut self.round else {
+            return Ok(Progress::Done);
+        };
+        transfer.advance(store, source, number)?;
+        let Some(transfer) = self.round.as_ref().filter(|transfer| transfer.is_done()) else {
+            return Ok(Progress::GoesOn);
+        };
+        let has_more = transfer.has_more();
+        let round = self.finish(transfer, store, source)?;
+        let (path, end) = (round.path.clone(), round.through.position);
+        self.offer(source, Some(round), |_| ())?;
+        (self.round, self.wants_list) = (None, false);
+        self.commit(store, source)?;
+        self.hold(source, &path, end)?;
+        Ok(if has_more { Progress::GoesOn } else { Progress::Done })
+    }
+
+    fn begin_round(&mut self, source: &mut dyn Source) -> Result<Option<Transfer>, ArchiveError> {
+        if self.held.is_none() && self.known().last().is_none() {
+            // Before the look that the first copy begins with.
+            let look = source.look()?;
+            self.hold(source, &look.path, look.path.position_of(look.durable))?;
+        }
+        let (seen_us, look) = (source.now_us(), source.look()?);
+        if self.base.take_if(|base| base.look.volume != look.volume).is_some() {
+            self.garbage = None;
+        }
+        let after = self.known().reach(&look.path);
+        if after != Position::ZERO {
+            self.hold(source, &look.path, after)?;
+        } else if self.held.is_none() {
+            // Once only: the writer hears of it late, and would pass a hold that moves with every attempt.
+            self.hold(source, &look.path, look.path.position_of(look.durable))?;
+        }
+        let last = self.known().last().cloned();
+        let is_other_volume = last.as_ref().is_some_and(|last| last.volume != look.volume);
+        if is_other_volume && look.durable <= look.path.start().lsn {
+            return Err(ArchiveError::Source(
+                "the writer has not begun since the backtrack".to_owned(),
+            ));
+        }
+        // The first round of a volume reaches that volume's own log: the times begin anew there.
+        let beyond = if is_other_volume {
+            look.path.start().lsn
+        } else {
+            Lsn::ZERO
+        };
+        if let Some(transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond)? {
+            return Ok(Some(transfer));
+        }
+        let Some(last) = last.filter(|last| last.through.position == after) else {
+            return Err(ArchiveError::Source(
+                "no storage node knows of a durable flush yet".to_owned(),
+            ));
+        };
+        if look.is_quiet && look.durable == after.lsn {
+            self.quiet_us = seen_us;
+        }
+        let is_due = self.wants_list || last.until_us.saturating_add(IDLE_US_MAX) < self.quiet_us;
+        let is_due = is_due || objects::digest(&source.settings()?.encode()) != last.settings.digest;
+        Ok(is_due.then(|| Transfer::of(look, seen_us, after, last.through, BTreeMap::new())))
+    }
+
+    fn finish(&self, transfer: &Transfer, store: &dyn Store, source: &mut dyn Source) -> Result<Round, ArchiveError> {
+        let (last, number, content) = (self.known().last(), self.next_number(), source.settings()?.encode());
+        // A base stands on nothing of earlier rounds.
+        let is_same =
+            |last: &&Round| transfer.after != Position::ZERO && last.settings.digest == objects::digest(&content);
+        let settings = match last.filter(is_same) {
+            Some(last) => last.settings.clone(),
+            None => objects::write(store, (number, source.random()?), &content)?,
+        };
+        transfer.finish(store, source, number, (last, settings))
+    }
+
+    /// A base beside the rounds ends where the last round does: the floor waits there, so the later ones stand on it.
+    fn step_base(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        let since_us = source.now_us().saturating_sub(self.keep_us);
+        if self.base.is_none()
+            && self.round.is_none()
+            && self.known().wants_base(since_us)
+            && let Some(last) = self.known().last()
+        {
+            let (look, cut) = (source.look()?, last.through);
+            if look.volume == last.volume {
+                let ends = source.ends(cut.position.lsn)?;
+                let look = Look {
+                    is_quiet: false,
+                    ..look
+                };
+                self.base = Some(Transfer::of(look, 0, Position::ZERO, cut, ends));
+            }
+        }
+        let number = self.next_number();
+        let Some(transfer) = &mut self.base else {
+            return Ok(Progress::Done);
+        };
+        transfer.advance(store, source, number)?;
+        let Some(transfer) = self.base.as_ref().filter(|transfer| transfer.is_done()) else {
+            return Ok(Progress::GoesOn);
+        };
+        let round = self.finish(transfer, store, source)?;
+        self.offer(source, Some(round), |_| ())?;
+        self.base = None;
+        self.commit(store, source).map(|()| Progress::Done)
+    }
+
+    fn step_sweep(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        // A list that an earlier process has offered may name objects that look like garbage.
+        if self.garbage.is_none() && self.has_written {
+            let under_way = self.round.iter().chain(&self.base).flat_map(|transfer| &transfer.data);
+            self.garbage = sweep::garbage(store, self.known(), under_way, source.now_us())?;
+            if self.garbage.is_none() {
+                return Err(self.begin_anew(store, source));
+            }
+        }
+        let Some(garbage) = &mut self.garbage else {
+            return Ok(Progress::Done);
+        };
+        for _ in 0..REMOVALS_AT_ONCE {
+            let Some(name) = garbage.last() else {
+                return Ok(Progress::Done);
+            };
+            store.remove(name)?;
+            garbage.pop();
+        }
+        Ok(Progress::GoesOn)
+    }
+
+    /// Keeps the newest cut under a name. After an error of the store the snapshot may still come to be.
+    pub fn create_snapshot(
+        &mut self,
+        name: &str,
+        store: &dyn Store,
+        source: &mut dyn Source,
+    ) -> Result<Snapshot, ArchiveError> {
+        self.settle(store, source)?;
+        let catalog = self.known();
+        snapshots::require_room(catalog, name)?;
+        let plan = catalog.plan(store, &Wanted::Newest)?;
+        let object: ObjectName = objects::write(store, (self.next_number(), source.random()?), &plan.encode())?;
+        let snapshot = Snapshot {
+            name: name.to_owned(),
+            at_us: catalog.last().map_or(plan.cut.at_us, |last| last.until_us),
+            bytes: plan.bytes(),
+            plan: object,
+        };
+        self.offer(source, None, |list| list.snapshots.push(snapshot.clone()))?;
+        self.commit(store, source).map(|()| snapshot)
+    }
+
+    /// Forgets a snapshot; the next sweep removes what only it named.
+    pub fn remove_snapshot(
+        &mut self,
+        name: &str,
+        store: &dyn Store,
+        source: &mut dyn Source,
+    ) -> Result<(), ArchiveError> {
+        self.settle(store, source)?;
+        self.known().snapshot(name)?;
+        self.offer(source, None, |list| list.snapshots.retain(|one| one.name != name))?;
+        self.commit(store, source)
+    }
+
+    /// Panics if an invariant does not hold.
+    fn check(&self) {
+        let Some(catalog) = &self.catalog else {
+            assert!(self.offered.is_none() && self.round.is_none() && self.base.is_none());
+            return;
+        };
+        if let Some(list) = &self.offered {
+            assert_eq!(list.number, catalog.list.number + 1, "lists have no holes");
+        }
+        if let (Some(base), Some(held)) = (&self.base, self.held) {
+            assert!(held.lsn <= base.through.position.lsn, "the floor waits for a base");
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! What an archive has, and what follows from it: which cuts and times can be had, what is still needed. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use timeline::Path;
+use units::{Lsn, Position};
+
+use crate::error::ArchiveError;
+use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
+
+/// What a round weighs at least: a restore asks for its objects and makes a layer of it, however small it is.
+const ROUND_BYTES_MIN: u64 = 256 << 10;
+/// What the rounds on a base weigh at least before another base is worth it.
+const GENERATION_BYTES_MIN: u64 = if cfg!(test) { 2 << 20 } else { 256 << 20 };
+
+/// The archive as of its newest list.
+#[derive(Clone, Default, Debug)]
+pub struct Catalog {
+    /// That list, with all rounds that count. Its number is zero where there is none.
+    pub list: List,
+    /// Why lists could not be read. Their rounds are not known.
+    pub unread: Vec<ArchiveError>,
+}
+
+/// Times of which each can be had, in microseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Span {
+    /// The first.
+    pub from_us: u64,
+    /// The last.
+    pub until_us: u64,
+}
+
+/// For each round that stands on a base, directly or not, the place of the round that it stands on; `None` for a base.
+pub(crate) struct Footing(BTreeMap<usize, Option<usize>>);
+
+impl Footing {
+    /// The places of the rounds that can be used, rising.
+    pub(crate) fn whole(&self) -> impl DoubleEndedIterator<Item = usize> {
+        self.0.keys().copied()
+    }
+
+    /// A round that can be used, and all that it stands on, down to the base.
+    pub(crate) fn chain(&self, top: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(top), |place| self.0[place])
+    }
+}
+
+impl Catalog {
+    /// Oldest first.
+    pub fn rounds(&self) -> &[Round] {
+        &self.list.rounds
+    }
+
+    /// The snapshot of this name.
+    pub fn snapshot(&self, name: &str) -> Result<&Snapshot, ArchiveError> {
+        let found = self.list.snapshots.iter().find(|snapshot| snapshot.name == name);
+        found.ok_or_else(|| ArchiveError::NoSnapshot(name.to_owned()))
+    }
+
+    /// Refuses an archive whose newest list has none of these tokens. A directory that was put back to an earlier state is refused,
+    /// too: it gives epochs out again that the archive has with other log.
+    pub(crate) fn require_own(&self, tokens: &[u64]) -> Result<(), ArchiveError> {
+        let is_own = self.list.number == 0 || (!self.list.is_of_copies && tokens.contains(&self.list.token));
+        is_own.then_some(()).ok_or(ArchiveError::Foreign)
+    }
+
+    /// Bytes of the objects that its rounds name.
+    pub fn bytes(&self) -> u64 {
+        let objects = self.rounds().iter().flat_map(Round::objects);
+        let objects: BTreeMap<u64, &ObjectName> = objects.map(|object| (object.random, object)).collect();
+        bytes_of(objects.into_values())
+    }
+
+    /// Which round stands on which. A base is preferred, so that earlier ones are not needed for ever.
+    pub(crate) fn footing(&self) -> Footing {
+        let rounds = self.rounds();
+        let mut places: Vec<usize> = (0..rounds.len()).collect();
+        // What a round stands on begins lower.
+        places.sort_by_key(|place| rounds[*place].after);
+        let (mut footing, mut ends) = (BTreeMap::new(), BTreeMap::new());
+        for place in places {
+            let after = rounds[place].after;
+            let inside = || {
+                footing
+                    .keys()
+                    .copied()
+                    .find(|below: &usize| rounds[*below].covers(after))
+            };
+            let below = ends.get(&after).copied().or_else(inside);
+            if below.is_some() || rounds[place].is_base() {
+                footing.insert(place, below);
+                ends.entry(rounds[place].through.position).or_insert(place);
+            }
+        }
+        Footing(footing)
+    }
+
+    /// The catalog without these rounds, and without those that a plan would put on them.
+    pub(crate) fn without(&self, is_lost: impl Fn(&Round) -> bool) -> Catalog {
+        let (rounds, footing, mut kept) = (self.rounds(), self.footing(), BTreeSet::new());
+        let mut places: Vec<usize> = footing.whole().collect();
+        places.sort_by_key(|place| rounds[*place].after);
+        for place in places {
+            if !is_lost(&rounds[place]) && footing.0[&place].is_none_or(|below| kept.contains(&below)) {
+                kept.insert(place);
+            }
+        }
+        let mut left = self.clone();
+        left.list.rounds = kept.into_iter().map(|place| rounds[place].clone()).collect();
+        left
+    }
+
+    /// The last round that went on with the history. A base that was made beside the rounds ends where an earlier one does.
+    pub fn last(&self) -> Option<&Round> {
+        self.rounds().iter().rfind(|round| !is_beside(round))
+    }
+
+    /// The highest cut along this history that can be had: the next round begins there.
+    pub(crate) fn reach(&self, path: &Path) -> Position {
+        let rounds = self
+            .footing()
+            .whole()
+            .map(|place| &self.rounds()[place])
+            .collect::<Vec<_>>();
+        let shared = rounds.into_iter().filter_map(|round| {
+            let cut = path.position_of(shared_end(round, path));
+            round.covers(cut).then_some(cut)
+        });
+        shared.max().unwrap_or(Position::ZERO)
+    }
+
+    /// The times that can be had, in the order of the rounds. What lies between two spans is a gap.
+    pub fn spans(&self) -> Vec<Span> {
+        let (mut spans, mut before): (Vec<Span>, Option<&Round>) = (Vec::new(), None);
+        for round in self.footing().whole().map(|place| &self.rounds()[place]) {
+            let follows = before.is_some_and(|before| before.through.position == round.after);
+            match spans.last_mut() {
+                Some(span) if follows && round.begins_us.is_none() => {
+                    span.from_us = span.from_us.min(round.earliest_us);
+                    span.until_us = span.until_us.max(round.until_us);
+                }
+                _ if is_beside(round) => continue,
+                _ => spans.push(Span {
+                    from_us: round.begins_us.unwrap_or(round.earliest_us),
+                    until_us: round.until_us,
+                }),
+            }
+            before = Some(round);
+        }
+        spans
+    }
+
+    /// The number of the oldest round that is needed to have every time from `since_us` on, and the newest cut.
+    pub(crate) fn first_needed(&self, since_us: u64) -> Option<u64> {
+        let (rounds, footing) = (self.rounds(), self.footing());
+        let going_on: Vec<usize> = footing.whole().filter(|place| !is_beside(&rounds[*place])).collect();
+        let recent = going_on.iter().position(|place| since_us <= rounds[*place].until_us);
+        // The round before it has the cut of the times up to its first one.
+        let oldest = recent.unwrap_or(going_on.len()).saturating_sub(1);
+        let mut needed = BTreeSet::new();
+        for top in &going_on[oldest..] {
+            for place in footing.chain(*top) {
+                if !needed.insert(place) {
+                    break;
+                }
+            }
+        }
+        needed.first().map(|place| rounds[*place].number)
+    }
+
+    /// Whether another base is worth its bytes: the rounds on the last one outweigh it, or only it keeps those before
+    /// `since_us` from going.
+    pub(crate) fn wants_base(&self, since_us: u64) -> bool {
+        let (rounds, footing) = (self.rounds(), self.footing());
+        let Some(top) = footing.whole().rfind(|place| !is_beside(&rounds[*place])) else {
+            return false;
+        };
+        let end = rounds[top].through.position;
+        if rounds
+            .iter()
+            .any(|round| round.is_base() && round.through.position == end)
+        {
+            return false;
+        }
+        let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
+        let Some(base) = chain.pop() else { return false };
+        let weight = |sum: u64, round: &&Round| sum.saturating_add(round.bytes().max(ROUND_BYTES_MIN));
+        base.bytes().max(GENERATION_BYTES_MIN) <= chain.iter().fold(0, weight) || base.until_us < since_us
+    }
+
+    /// The list that follows, with the rounds that it stands for.
+    pub(crate) fn next_list(&self, token: u64, round: Option<Round>) -> List {
+        let number = self.list.number + 1;
+        let is_within = |round: &&Round| number - round.number < List::reach(number);
+        let rounds = self.rounds().iter().filter(is_within).cloned();
+        List {
+            number,
+            token,
+            is_of_copies: self.list.is_of_copies,
+            first: self.list.first.max(1),
+            rounds: rounds.chain(round.map(|round| Round { number, ..round })).collect(),
+            snapshots: self.list.snapshots.clone(),
+        }
+    }
+
+    /// The list that follows is in the store.
+    pub(crate) fn advance(&mut self, mut list: List) {
+        assert_eq!(list.number, self.list.number + 1, "lists have no holes");
+        assert!(self.list.first <= list.first, "what has gone does not come back");
+        let mut rounds = std::mem::take(&mut self.list.rounds);
+        rounds.extend(list.rounds.pop().filter(|round| round.number == list.number));
+        rounds.retain(|round| list.first <= round.number);
+        self.list = List { rounds, ..list };
+        self.check();
+    }
+
+    /// Panics if an invariant does not hold.
+    pub(crate) fn check(&self) {
+        let List {
+            first, number, rounds, ..
+        } = &self.list;
+        assert!(
+            rounds.is_sorted_by(|one, next| one.number < next.number),
+            "a list brings one round"
+        );
+        assert!(rounds.iter().all(|round| (*first..=*number).contains(&round.number)));
+    }
+}
+
+/// Whether it is a base that adds no time of its own.
+pub(crate) fn is_beside(round: &Round) -> bool {
+    round.is_base() && round.begins_us.is_none()
+}
+
+/// Up to where `path` has the history that leads to the round's end.
+fn shared_end(round: &Round, path: &Path) -> Lsn {
+    let shared = round.path.branches().iter().rev().find_map(|branch| {
+        let of_round = round.path.visible_end(branch.epoch)?;
+        Some(of_round.min(path.visible_end(branch.epoch)?))
+    });
+    shared.unwrap_or(Lsn::ZERO).min(round.through.position.lsn)
+}

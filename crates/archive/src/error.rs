@@ -1,0 +1,102 @@
+//! What can go wrong with an archive.
+
+use object_store::StoreError;
+use units::Lsn;
+
+/// Why an archive does not take or give something. Times are microseconds since 1970.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The store does not do its part.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The cluster does not do its part.
+    #[error("{0}")]
+    Source(String),
+    /// An object that a list names is not there.
+    #[error("{0} is missing in the store")]
+    Missing(String),
+    /// An object is not as it was written.
+    #[error("{name} is damaged: {why}")]
+    Damaged {
+        /// The object.
+        name: String,
+        /// How it shows.
+        why: String,
+    },
+    /// Another build wrote it.
+    #[error(
+        "{name} has format version {found}, this build reads version {}",
+        crate::envelope::FORMAT_VERSION
+    )]
+    Version {
+        /// The object.
+        name: String,
+        /// Its version.
+        found: u8,
+    },
+    /// This directory did not write the newest list.
+    #[error("the store holds another cluster's archive, or one that a copy of this directory has written to")]
+    Foreign,
+    /// The store overwrites objects.
+    #[error("the store does not honour If-None-Match: it would let one list overwrite another")]
+    Overwrites,
+    /// Storage nodes have folded what a round was to fetch.
+    #[error("old versions up to {floor} were folded while those up to {through} were uploaded")]
+    Overtaken {
+        /// The round's end.
+        through: Lsn,
+        /// Where old versions begin.
+        floor: Lsn,
+    },
+    /// There is nothing to restore.
+    #[error("the store has no finished backup")]
+    Empty,
+    /// The archive does not have that time.
+    #[error("the backup does not have that time")]
+    NotThen {
+        /// The nearest time before it that it has.
+        before_us: Option<u64>,
+        /// The nearest time after it.
+        after_us: Option<u64>,
+    },
+    /// The archive does not have that place of the log.
+    #[error("the backup does not have the volume as of {0}")]
+    NotThere(Lsn),
+    /// No snapshot has that name.
+    #[error("there is no snapshot {0}")]
+    NoSnapshot(String),
+    /// One has that name.
+    #[error("there is a snapshot {0} already")]
+    SnapshotExists(String),
+    /// There is no room for one more.
+    #[error("an archive has at most {0} snapshots")]
+    TooManySnapshots(usize),
+    /// The store signs no URLs.
+    #[error("a folder has no links")]
+    NoLinks,
+}
+
+impl ArchiveError {
+    /// What to do about it.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            ArchiveError::Store(error) => error.hint(),
+            ArchiveError::Source(_) => "`borealis status` shows which daemons answer",
+            ArchiveError::Missing(_) | ArchiveError::Damaged { .. } => {
+                "`borealis backup verify` says which seconds can be had without it"
+            }
+            ArchiveError::Version { .. } => "use the build that wrote it",
+            ArchiveError::Foreign => "name a prefix or a folder that is empty",
+            ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
+            ArchiveError::Overtaken { .. } => "it begins anew; a larger --backlog gives it more time",
+            ArchiveError::Empty => "check the URL; `borealis backup` shows how far the first copy is",
+            ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) => {
+                "name one that it has, or leave --at away for the newest"
+            }
+            ArchiveError::NoSnapshot(_) => "`borealis snapshot list` shows them",
+            ArchiveError::SnapshotExists(_) => "choose another name",
+            ArchiveError::TooManySnapshots(_) => "`borealis snapshot remove NAME` removes one",
+            ArchiveError::NoLinks => "`borealis snapshot copy` puts the snapshot into a bucket, or into another folder",
+        }
+    }
+}

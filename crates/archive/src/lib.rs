@@ -1,0 +1,40 @@
+//! A volume's history in an object store (`docs/formats/archive.md`).
+//!
+//! An [`Archiver`] adds one [`Round`] after the other: the versions that lead from one cut to a later one. A [`Catalog`] knows the
+//! rounds, and a [`Plan`] names the objects that make a volume as of one cut.
+//!
+//! Invariants:
+//! - A list names only objects that are there. It is made only if its number is free, and never changed.
+//! - An object goes only after a list that does without it is there.
+//! - What the archive has is decided by paths and positions alone, never by a volume's identity.
+//! - No clock, socket, file or random number but those of the store and the [`Source`].
+
+mod archiver;
+mod catalog;
+mod envelope;
+mod error;
+mod format;
+mod gathering;
+mod lists;
+mod objects;
+mod plan;
+mod snapshots;
+mod source;
+mod sweep;
+mod transfer;
+mod verify;
+
+pub use archiver::{Archiver, Progress, Task};
+pub use catalog::{Catalog, Span};
+pub use envelope::{FORMAT_VERSION, Object};
+pub use error::ArchiveError;
+pub use format::{Cut, Cuts, List, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot};
+pub use gathering::Gathering;
+pub use objects::{read, read_each};
+pub use plan::Wanted;
+pub use snapshots::{SNAPSHOTS_MAX, copy_snapshot, open_share, share_snapshot};
+pub use source::{Look, Source};
+pub use verify::{Verdict, probe, verify};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,69 @@
+//! What an archiver asks of the cluster that it works for.
+
+use std::collections::BTreeMap;
+
+use timeline::Path;
+use units::{GroupId, Lsn, Position, VolumeId};
+use wire_format::log::Flushes;
+use wire_format::message::{VersionCursor, Versions};
+
+use crate::error::ArchiveError;
+use crate::format::{Settings, Shape};
+
+/// How the volume stands.
+#[derive(Clone, Debug)]
+pub struct Look {
+    /// Another one after each backtrack.
+    pub volume: VolumeId,
+    /// What it is like; it has every group that has a part in a durable flush.
+    pub shape: Shape,
+    /// Its history.
+    pub path: Path,
+    /// Up to where that is durable.
+    pub durable: Lsn,
+    /// No copy of group 0 has all flush headers below this.
+    pub floor: Lsn,
+    /// Nothing above `durable` was acknowledged before this look began.
+    pub is_quiet: bool,
+}
+
+/// The cluster, and the world beside the store. Its errors are [`ArchiveError::Source`], and any question may be asked again.
+pub trait Source {
+    /// The wall clock, in microseconds since 1970.
+    fn now_us(&self) -> u64;
+
+    /// A number that nobody has drawn before.
+    fn random(&mut self) -> Result<u64, ArchiveError>;
+
+    /// How the volume stands now. The questions that follow are about this volume.
+    fn look(&mut self) -> Result<Look, ArchiveError>;
+
+    /// Some of the flush headers above `after` that lead to `through`.
+    fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError>;
+
+    /// Of each group the end of its last batch at or below a durable cut, as a read quorum of its copies tells it.
+    fn ends(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>, ArchiveError>;
+
+    /// Some of the versions of a group that lead from the first position to the second.
+    fn versions(
+        &mut self,
+        group: GroupId,
+        between: (Position, Position),
+        from: &VersionCursor,
+    ) -> Result<Versions, ArchiveError>;
+
+    /// A volume that is to begin at `cut` needs the log above this.
+    fn log_needed_from(&self, cut: Lsn) -> Lsn;
+
+    /// The writer's floor is to wait here, as long as the backlog permits.
+    fn hold(&mut self, position: Position) -> Result<(), ArchiveError>;
+
+    /// The cluster's settings.
+    fn settings(&mut self) -> Result<Settings, ArchiveError>;
+
+    /// The tokens that were kept last.
+    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError>;
+
+    /// Keeps the tokens of the lists that may be the newest of this directory, durably.
+    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError>;
+}

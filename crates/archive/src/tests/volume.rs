@@ -1,0 +1,268 @@
+//! A volume of counters that knows every version: a flush adds to one, and an image is a sum.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use object_store::Store;
+use timeline::{Branch, Path};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
+use wire_format::Element;
+use wire_format::codec::{Reader, Writer};
+use wire_format::log::{Flushes, LoggedFlush};
+use wire_format::message::{VersionCursor, Versions};
+use wire_format::versions::{BlockName, Run};
+
+use super::store::Dice;
+use crate::{ArchiveError, Cut, Look, Parts, Plan, Settings, Shape, Source, read};
+
+const GROUPS: u32 = 3;
+const KEYS: u32 = 2;
+const LOG_PAGE_BYTES: u64 = 32;
+
+/// Its position, whether it is an image, and its number.
+type Version = (Position, (bool, u64));
+
+#[derive(Clone)]
+pub(super) struct Flush {
+    pub(super) cut: Cut,
+    counter: (GroupId, u32),
+}
+
+#[derive(Clone)]
+pub(super) struct Volume {
+    pub(super) dice: Dice,
+    pub(super) now_us: u64,
+    pub(super) path: Path,
+    /// Every flush that was ever durable, of all timelines.
+    pub(super) flushes: Vec<Flush>,
+    pub(super) backlog: u64,
+    pub(super) failing_percent: u64,
+    pub(super) settings: u8,
+    backtracks: u8,
+    durable: Lsn,
+    floor: Lsn,
+    hold: Option<Position>,
+    tokens: Vec<u64>,
+}
+
+impl Volume {
+    pub(super) fn new(seed: u64) -> Volume {
+        let (epoch, parent) = (Epoch::from_raw(1), Position::ZERO);
+        let mut volume = Volume {
+            dice: Dice(seed),
+            now_us: 1 << 40,
+            path: Path::new(vec![Branch { epoch, parent }]).unwrap(),
+            flushes: Vec::new(),
+            backlog: u64::MAX,
+            failing_percent: 0,
+            settings: 0,
+            backtracks: 0,
+            durable: Lsn::ZERO,
+            floor: Lsn::ZERO,
+            hold: None,
+            tokens: Vec::new(),
+        };
+        (0..10).for_each(|_| volume.write());
+        volume
+    }
+
+    pub(super) fn end(&self) -> Position {
+        self.path.position_of(self.durable)
+    }
+
+    /// One flush, and the floor follows as far as it may.
+    pub(super) fn write(&mut self) {
+        self.now_us += 1 + self.dice.below(1_000_000);
+        self.durable = self.durable.advanced_by(1 + self.dice.below(20));
+        // The last group sleeps most of the time.
+        let group = GroupId::from_raw([0, 0, 0, 1, 1, 1, 1, 2][self.dice.below(8) as usize]);
+        let (position, at_us) = (Position::new(self.path.epoch(), self.durable), self.now_us);
+        let counter = (group, self.dice.below(KEYS.into()) as u32);
+        self.flushes.push(Flush {
+            cut: Cut { position, at_us },
+            counter,
+        });
+        let limit = Lsn::from_raw(self.durable.raw().saturating_sub(self.backlog));
+        let held = self.hold.map_or(Lsn::MAX, |hold| self.path.reach(hold).lsn.max(limit));
+        self.floor = self.floor.max(held.min(self.log_needed_from(self.durable)));
+    }
+
+    /// Another reign, which begins at `cut` of this history.
+    pub(super) fn open(&mut self, path: &Path, cut: Position) {
+        let epoch = self.path.epoch().next();
+        let kept = path.branches().iter().filter(|branch| branch.epoch <= cut.epoch);
+        self.path = Path::new(kept.copied().chain([Branch { epoch, parent: cut }]).collect()).unwrap();
+        (self.durable, self.floor) = (cut.lsn, self.floor.min(self.log_needed_from(cut.lsn)));
+    }
+
+    /// Goes to any flush of a history.
+    pub(super) fn backtrack(&mut self, path: &Path) {
+        let cuts: Vec<Position> = self.along(path).map(|flush| flush.cut.position).collect();
+        let cut = cuts[cuts.len() - 1 - self.dice.below(cuts.len().min(30) as u64) as usize];
+        self.open(path, cut);
+        self.backtracks += 1;
+    }
+
+    fn along<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Flush> {
+        self.flushes.iter().filter(|flush| path.sees(flush.cut.position))
+    }
+
+    /// A copy that is complete up to `through` answers, and tells how far it has folded.
+    fn copy(&mut self, through: Position) -> Result<Lsn, ArchiveError> {
+        if !self.path.sees(through) || self.dice.below(100) < self.failing_percent {
+            return Err(ArchiveError::Source("no copy answers".to_owned()));
+        }
+        Ok(Lsn::from_raw(self.floor.raw().saturating_sub(self.dice.below(2) * 100)))
+    }
+
+    /// Panics unless the plan gives every counter as it was, and the log's last page.
+    pub(super) fn check(&self, store: &dyn Store, plan: &Plan) {
+        let path = plan.path.ending_at(plan.cut.position).unwrap();
+        let mut restored: BTreeMap<(GroupId, u32), BTreeMap<Position, (bool, u64)>> = BTreeMap::new();
+        read::<Settings>(store, &plan.settings).unwrap();
+        for part in plan
+            .data
+            .iter()
+            .flat_map(|name| read::<Parts>(store, name).unwrap().parts)
+        {
+            let (key, versions) = <(u32, Vec<Version>)>::read(&mut Reader::new(part.content), "test").unwrap();
+            assert!(versions.iter().all(|(position, _)| position.epoch <= plan.epoch_max));
+            let seen = versions.into_iter().filter(|(position, _)| path.sees(*position));
+            restored.entry((part.group, key)).or_default().extend(seen);
+        }
+        let mut expected = BTreeMap::new();
+        for Flush { cut, counter } in self.along(&path) {
+            *expected.entry(*counter).or_default() += cut.at_us;
+            if self.log_needed_from(plan.cut.position.lsn) < cut.position.lsn {
+                assert_eq!(
+                    restored[counter].get(&cut.position),
+                    Some(&(false, cut.at_us)),
+                    "{cut:?}"
+                );
+            }
+        }
+        let add = |sum: u64, (is_image, number): &(bool, u64)| if *is_image { *number } else { sum + number };
+        restored.retain(|_, versions| !versions.is_empty());
+        let sums = restored
+            .iter()
+            .map(|(counter, versions)| (*counter, versions.values().fold(0, add)));
+        assert_eq!(sums.collect::<BTreeMap<_, _>>(), expected, "as of {:?}", plan.cut);
+    }
+}
+
+impl Source for Volume {
+    fn now_us(&self) -> u64 {
+        self.now_us
+    }
+
+    fn random(&mut self) -> Result<u64, ArchiveError> {
+        Ok(self.dice.below(u64::MAX))
+    }
+
+    fn look(&mut self) -> Result<Look, ArchiveError> {
+        Ok(Look {
+            volume: VolumeId::from_bytes([self.backtracks; 16]),
+            shape: Shape {
+                engine: EngineId::POSTGRESQL_15,
+                group_blocks: 8,
+                stripe_blocks: 1,
+                has_tails: true,
+                groups_count: GROUPS,
+            },
+            path: self.path.clone(),
+            durable: self.durable,
+            floor: self.copy(self.end())?,
+            is_quiet: true,
+        })
+    }
+
+    fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError> {
+        let (floor, through) = (self.copy(through)?, through.lsn.min(after.advanced_by(90)));
+        let logged = self.along(&self.path).map(|flush| LoggedFlush {
+            end: flush.cut.position.lsn,
+            boundary: flush.cut.position.lsn,
+            written_at_us: flush.cut.at_us,
+            groups: vec![flush.counter.0],
+            page_flags: Vec::new(),
+        });
+        let flushes = logged.filter(|flush| after < flush.end && flush.end <= through && floor <= flush.end);
+        let flushes = flushes.collect();
+        Ok(Flushes {
+            through,
+            floor,
+            flushes,
+        })
+    }
+
+    fn ends(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>, ArchiveError> {
+        let ends = self
+            .along(&self.path)
+            .map(|flush| (flush.counter.0, flush.cut.position.lsn));
+        Ok(ends.filter(|(_, end)| *end <= cut).collect())
+    }
+
+    fn versions(
+        &mut self,
+        group: GroupId,
+        (after, through): (Position, Position),
+        from: &VersionCursor,
+    ) -> Result<Versions, ArchiveError> {
+        let (floor, key) = (self.copy(through)?, u32::from(from.key.first().copied().unwrap_or(0)));
+        let own = self.along(&self.path).filter(|flush| flush.counter == (group, key));
+        let (folded, kept): (Vec<Cut>, Vec<Cut>) =
+            own.map(|flush| flush.cut).partition(|cut| cut.position.lsn <= floor);
+        let image = folded
+            .last()
+            .map(|last| (last.position, (true, folded.iter().map(|cut| cut.at_us).sum())));
+        let versions = image
+            .into_iter()
+            .chain(kept.iter().map(|cut| (cut.position, (false, cut.at_us))));
+        let versions: Vec<Version> = versions.filter(|(at, _)| after < *at && *at <= through).collect();
+        let mut out = Writer::default();
+        (key, versions).write(&mut out);
+        let block = BlockName {
+            first_key: Bytes::new(),
+            bytes: out.written().len() as u32,
+            checksum: 0,
+        };
+        Ok(Versions {
+            runs: vec![Run {
+                blocks: vec![block],
+                ..Run::default()
+            }],
+            content: out.finish(),
+            next: (key + 1 < KEYS).then(|| VersionCursor {
+                key: vec![key as u8 + 1].into(),
+                above: Position::ZERO,
+            }),
+            through,
+            floor: self.path.position_of(floor),
+            splits: Vec::new(),
+            bytes_expected: 0,
+        })
+    }
+
+    fn log_needed_from(&self, cut: Lsn) -> Lsn {
+        Lsn::from_raw(cut.raw() - cut.raw() % LOG_PAGE_BYTES)
+    }
+
+    fn hold(&mut self, position: Position) -> Result<(), ArchiveError> {
+        self.copy(self.end())?;
+        self.hold = Some(position);
+        Ok(())
+    }
+
+    fn settings(&mut self) -> Result<Settings, ArchiveError> {
+        let files = vec![("settings".to_owned(), vec![self.settings].into())];
+        Ok(Settings { files })
+    }
+
+    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError> {
+        Ok(self.tokens.clone())
+    }
+
+    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError> {
+        self.tokens = tokens.to_vec();
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! One round on its way from the storage nodes to the store. After an error it goes on where it was.
+//!
+//! Invariant: no copy that gave a part had folded anything that the round's end needs. So every version of the round is there, or
+//! an image within the round that stands for it, whichever copies gave the parts.
+
+use std::collections::BTreeMap;
+
+use object_store::Store;
+use units::{GroupId, Lsn, Position};
+use wire_format::message::VersionCursor;
+
+use crate::envelope::Object;
+use crate::error::ArchiveError;
+use crate::format::{Cut, Cuts, ObjectName, Part, Parts, Round, bytes_of};
+use crate::objects;
+use crate::source::{Look, Source};
+
+/// An object takes no further part once it has so many bytes.
+const OBJECT_BYTES: usize = if cfg!(test) { 64 } else { 8 << 20 };
+/// A round takes no further flushes once it has so many cuts: they are in memory.
+const CUTS_MAX: usize = if cfg!(test) { 12 } else { 1 << 20 };
+
+/// A round that is being fetched and uploaded.
+pub(crate) struct Transfer {
+    pub(crate) look: Look,
+    /// The clock before the look.
+    seen_us: u64,
+    pub(crate) after: Position,
+    pub(crate) through: Cut,
+    cuts: Vec<(Lsn, u64)>,
+    /// The highest floor that a copy has told.
+    floor: Lsn,
+    /// The groups that have more to give, each with its last batch.
+    ends: BTreeMap<GroupId, Lsn>,
+    /// Where the first of them goes on.
+    from: VersionCursor,
+    fetched: Parts,
+    pub(crate) data: Vec<ObjectName>,
+}
+
+impl Transfer {
+    /// For what is durable above `after`, at least up to a cut above `beyond`; `None`: there is no such cut.
+    pub(crate) fn begin(
+        source: &mut dyn Source,
+        (look, seen_us): (Look, u64),
+        after: Position,
+        beyond: Lsn,
+    ) -> Result<Option<Transfer>, ArchiveError> {
+        // A base has one cut, its end. The first flushes of a volume, its import, are no database.
+        let lowest = match after == Position::ZERO {
+            true => look.floor.max(source.log_needed_from(look.durable)),
+            false => look.floor,
+        };
+        let mut at = after.lsn.max(Lsn::from_raw(lowest.raw().saturating_sub(1)));
+        let mut floor = if after.lsn < at { lowest } else { Lsn::ZERO };
+        let (mut cuts, mut ends, mut open) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        while at < look.durable && (cuts.len() < CUTS_MAX || cuts.last().is_some_and(|(end, _)| *end <= beyond)) {
+            let part = source.flushes(at, look.path.position_of(look.durable))?;
+            if part.through <= at {
+                return Err(ArchiveError::Source(format!("group 0 tells nothing above {at}")));
+            }
+            (at, floor) = (part.through, floor.max(part.floor));
+            for flush in part.flushes {
+                let groups = flush.groups.iter().chain([&GroupId::LEAD]);
+                open.extend(groups.map(|group| (*group, flush.end)));
+                if flush.boundary == flush.end {
+                    ends.append(&mut open);
+                    cuts.push((flush.end, flush.written_at_us));
+                }
+            }
+        }
+        let Some(&(end, at_us)) = cuts.last().filter(|(end, _)| beyond < *end) else {
+            return Ok(None);
+        };
+        if after.lsn < floor || after == Position::ZERO {
+            // Headers are gone that named groups.
+            ends = source.ends(end)?;
+        }
+        let position = look.path.position_of(end);
+        let mut transfer = Transfer::of(look, seen_us, after, Cut { position, at_us }, ends);
+        transfer.cuts = cuts;
+        transfer.note_floor(source, floor)?;
+        Ok(Some(transfer))
+    }
+
+    /// For the versions between two cuts, of which these groups have some.
+    pub(crate) fn of(
+        look: Look,
+        seen_us: u64,
+        after: Position,
+        through: Cut,
+        mut ends: BTreeMap<GroupId, Lsn>,
+    ) -> Transfer {
+        ends.retain(|_, end| after.lsn < *end);
+        Transfer {
+            look,
+            seen_us,
+            after,
+            through,
+            cuts: Vec::new(),
+            floor: Lsn::ZERO,
+            ends,
+            from: VersionCursor::default(),
+            fetched: Parts::default(),
+            data: Vec::new(),
+        }
+    }
+
+    fn note_floor(&mut self, source: &dyn Source, floor: Lsn) -> Result<(), ArchiveError> {
+        let through = self.through.position.lsn;
+        if source.log_needed_from(through) < floor {
+            return Err(ArchiveError::Overtaken { through, floor });
+        }
+        self.floor = self.floor.max(floor);
+        Ok(())
+    }
+
+    /// Bytes that it has uploaded.
+    pub(crate) fn bytes(&self) -> u64 {
+        bytes_of(&self.data)
+    }
+
+    /// Whether it ends early, since it has no room for more cuts.
+    pub(crate) fn has_more(&self) -> bool {
+        CUTS_MAX <= self.cuts.len()
+    }
+
+    /// Whether all versions are in the store.
+    pub(crate) fn is_done(&self) -> bool {
+        self.ends.is_empty() && self.fetched.parts.is_empty()
+    }
+
+    /// Fetches and uploads one object, before the list of this number.
+    pub(crate) fn advance(
+        &mut self,
+        store: &dyn Store,
+        source: &mut dyn Source,
+        list: u64,
+    ) -> Result<(), ArchiveError> {
+        while let Some((&group, &end)) = self.ends.first_key_value()
+            && self.fetched.parts.iter().map(|part| part.content.len()).sum::<usize>() < OBJECT_BYTES
+        {
+            let versions = source.versions(group, (self.after, self.look.path.position_of(end)), &self.from)?;
+            if versions.through.lsn < end {
+                let through = versions.through;
+                return Err(ArchiveError::Source(format!(
+                    "group {group} is whole up to {through}, not {end}"
+                )));
+            }
+            self.note_floor(source, versions.floor.lsn)?;
+            if versions.next.is_none() {
+                self.ends.remove(&group);
+            }
+            self.fetched.parts.push(Part {
+                group,
+                from: std::mem::replace(&mut self.from, versions.next.clone().unwrap_or_default()),
+                next: versions.next,
+                runs: versions.runs,
+                content: versions.content,
+            });
+        }
+        if !self.fetched.parts.is_empty() {
+            let name = (list, source.random()?);
+            self.data.push(objects::write(store, name, &self.fetched.encode())?);
+            self.fetched.parts.clear();
+        }
+        Ok(())
+    }
+
+    /// The round, once all versions are in the store. `before` is the last one that went on with the history.
+    pub(crate) fn finish(
+        &self,
+        store: &dyn Store,
+        source: &mut dyn Source,
+        list: u64,
+        (before, settings): (Option<&Round>, ObjectName),
+    ) -> Result<Round, ArchiveError> {
+        assert!(self.is_done(), "a list names only what is there");
+        let (
+            Transfer {
+                look, after, through, ..
+            },
+            end,
+        ) = (self, self.through.position.lsn);
+        let is_exact = self.floor <= after.lsn && *after != Position::ZERO;
+        let is_kept = |(cut, _): &(Lsn, u64)| match *after == Position::ZERO {
+            true => *cut == end,
+            false => is_exact || self.floor <= source.log_needed_from(*cut),
+        };
+        let cuts: Vec<(Lsn, u64)> = self.cuts.iter().copied().filter(is_kept).collect();
+        let times = || cuts.iter().map(|(_, at_us)| *at_us).chain([through.at_us]);
+        // What the volume before this one wrote last may not have been fetched: times are missing up to this one's own log.
+        let is_same_volume = before.is_none_or(|before| before.volume == look.volume);
+        let is_own = |cut: &&(Lsn, u64)| is_same_volume || look.path.position_of(cut.0).epoch == through.position.epoch;
+        let follows = is_exact && is_same_volume && before.is_some_and(|before| before.through.position == *after);
+        let has_all = look.is_quiet && look.durable == end;
+        let mut round = Round {
+            number: list,
+            volume: look.volume,
+            shape: look.shape.clone(),
+            path: look.path.clone(),
+            after: *after,
+            through: *through,
+            lowest: match is_exact {
+                true => Lsn::ZERO,
+                false => cuts.first().map_or(end, |(cut, _)| *cut),
+            },
+            earliest_us: times().min().unwrap_or(through.at_us),
+            begins_us: cuts.iter().find(is_own).map(|(_, at_us)| *at_us).filter(|_| !follows),
+            until_us: times().chain(has_all.then_some(self.seen_us)).max().unwrap_or(0),
+            cuts: None,
+            settings,
+            data: self.data.clone(),
+        };
+        if 1 < cuts.len() {
+            let name = (list, source.random()?);
+            round.cuts = Some(objects::write(store, name, &Cuts(cuts).encode())?);
+        }
+        Ok(round)
+    }
+}

@@ -1,0 +1,84 @@
+//! Reads all of an archive again, and tries a store before one is begun there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use object_store::{Creation, Store, StoreError};
+
+use crate::catalog::{Catalog, Span};
+use crate::error::ArchiveError;
+use crate::format::{ObjectName, Plan, Round, bytes_of};
+use crate::objects::{self, read_each};
+
+/// What an archive is good for.
+#[derive(Clone, Debug)]
+pub struct Verdict {
+    /// Objects that were read.
+    pub objects_count: usize,
+    /// Their bytes.
+    pub bytes: u64,
+    /// Those that are missing or damaged.
+    pub faults: Vec<ArchiveError>,
+    /// The times that can be had without them.
+    pub spans: Vec<Span>,
+    /// The snapshots that cannot.
+    pub lost_snapshots: Vec<String>,
+}
+
+/// Compares every object with its digest, and tells how many bytes of how many are read.
+pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u64)) -> Result<Verdict, ArchiveError> {
+    let is_fault = |error: &ArchiveError| matches!(error, ArchiveError::Missing(_) | ArchiveError::Damaged { .. });
+    let mut of_snapshots = Vec::new();
+    for snapshot in &catalog.list.snapshots {
+        let mut names = vec![snapshot.plan.clone()];
+        match objects::read::<Plan>(store, &snapshot.plan) {
+            Ok(plan) => names.extend(plan.objects().cloned()),
+            // It is read again below, and found there.
+            Err(error) if is_fault(&error) => {}
+            Err(error) => return Err(error),
+        }
+        of_snapshots.push((snapshot.name.clone(), names));
+    }
+    let named = catalog.rounds().iter().flat_map(Round::objects);
+    let named = named.chain(of_snapshots.iter().flat_map(|(_, names)| names));
+    let named: BTreeMap<String, ObjectName> = named.map(|name| (name.text(), name.clone())).collect();
+    let names: Vec<ObjectName> = named.into_values().collect();
+    let (bytes, mut done) = (bytes_of(&names), 0u64);
+    let (mut faults, mut lost) = (catalog.unread.clone(), BTreeSet::new());
+    for (name, read) in read_each(&names, |name| objects::content(store, name).map(drop)) {
+        match read {
+            Ok(()) => {}
+            Err(error) if is_fault(&error) => {
+                faults.push(error);
+                lost.insert(name.text());
+            }
+            Err(error) => return Err(error),
+        }
+        done = done.saturating_add(name.bytes);
+        tell(done, bytes);
+    }
+    let is_lost = |name: &ObjectName| lost.contains(&name.text());
+    let left = catalog.without(|round| round.objects().any(is_lost));
+    of_snapshots.retain(|(_, names)| names.iter().any(is_lost));
+    Ok(Verdict {
+        objects_count: names.len(),
+        bytes,
+        faults,
+        spans: left.spans(),
+        lost_snapshots: of_snapshots.into_iter().map(|(name, _)| name).collect(),
+    })
+}
+
+/// Whether a directory that has these tokens may write its archive here. The answer says why objects cannot be removed, if so:
+/// an archive can do without, but grows.
+pub fn probe(store: &dyn Store, tokens: &[u64], random: u64) -> Result<Option<StoreError>, ArchiveError> {
+    Catalog::load(store)?.require_own(tokens)?;
+    let name = format!("{}/{:012}-{random:016x}", ObjectName::FOLDER, 0);
+    store.create(&name, &Bytes::from("first"))?;
+    let second = store.create(&name, &Bytes::from("second"))?;
+    let kept = store.remove(&name).err();
+    match second {
+        Creation::Exists => Ok(kept),
+        Creation::Made => Err(ArchiveError::Overwrites),
+    }
+}

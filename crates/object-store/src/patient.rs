@@ -1,0 +1,53 @@
+//! A store that is asked again when it asks for patience.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::store::{Creation, Store, StoreError, Trouble};
+
+/// Attempts for one request, and the pause after the first; each pause is twice the one before.
+const ATTEMPTS: u32 = 6;
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+
+/// Repeats what failed for the moment. Every request of a [`Store`] may be repeated.
+pub struct Patient<S>(S);
+
+impl<S: Store> Patient<S> {
+    /// In front of this store.
+    pub fn new(store: S) -> Patient<S> {
+        Patient(store)
+    }
+}
+
+fn repeated<T>(ask: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    for attempt in 0..ATTEMPTS - 1 {
+        match ask() {
+            Err(error) if error.trouble == Trouble::Away => std::thread::sleep(FIRST_PAUSE * (1 << attempt)),
+            answer => return answer,
+        }
+    }
+    ask()
+}
+
+impl<S: Store> Store for Patient<S> {
+    fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
+        repeated(|| self.0.get(name))
+    }
+
+    fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
+        repeated(|| self.0.create(name, content))
+    }
+
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
+        repeated(|| self.0.list(folder))
+    }
+
+    fn remove(&self, name: &str) -> Result<(), StoreError> {
+        repeated(|| self.0.remove(name))
+    }
+
+    fn link(&self, name: &str, seconds: u64) -> Option<String> {
+        self.0.link(name, seconds)
+    }
+}

@@ -1,0 +1,81 @@
+//! What is asked of a store, and what can go wrong.
+
+use bytes::Bytes;
+
+/// No object is longer: a reader takes no more into memory.
+pub const OBJECT_BYTES_MAX: u64 = 1 << 30;
+
+/// Immutable objects by their names. A name is a folder, a slash, and letters, digits, dots, dashes and underscores.
+pub trait Store: Send + Sync {
+    /// An object; `None`: there is none of that name.
+    fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError>;
+
+    /// Makes an object unless there is one. After an error it may be there, or come later.
+    fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError>;
+
+    /// The names in a folder, with the folder. Some stores name a new object only after a while.
+    fn list(&self, folder: &str) -> Result<Vec<String>, StoreError>;
+
+    /// Removes an object, if it is there.
+    fn remove(&self, name: &str) -> Result<(), StoreError>;
+
+    /// A URL that gives the object to anybody, for so many seconds; `None`: this store has none.
+    fn link(&self, _name: &str, _seconds: u64) -> Option<String> {
+        None
+    }
+}
+
+/// What became of an object that was to be made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Creation {
+    /// It is there now.
+    Made,
+    /// There was one already, perhaps of an earlier attempt whose answer was lost.
+    Exists,
+}
+
+/// Who has to act.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Trouble {
+    /// The store does not answer, or asks for patience.
+    Away,
+    /// It does not permit this.
+    Denied,
+    /// The bucket or the folder is not there.
+    NoPlace,
+    /// It has no room.
+    Full,
+    /// How to reach it is not said, or wrongly.
+    Access,
+}
+
+/// Why a store did not do what it was asked.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{what}")]
+pub struct StoreError {
+    /// Of which kind.
+    pub trouble: Trouble,
+    /// What was asked, and what came of it.
+    pub what: String,
+}
+
+impl StoreError {
+    /// One of this kind.
+    pub fn new(trouble: Trouble, what: impl Into<String>) -> StoreError {
+        let what = what.into();
+        StoreError { trouble, what }
+    }
+
+    /// What to do about it.
+    pub fn hint(&self) -> &'static str {
+        match self.trouble {
+            Trouble::Away => "see whether the store runs, and whether this host reaches it and trusts its certificate",
+            Trouble::Denied => {
+                "check the credentials or the link, this host's clock, and the rights to read, write, list and delete there"
+            }
+            Trouble::NoPlace => "make the bucket or mount the folder, or correct the URL",
+            Trouble::Full => "make room in the store",
+            Trouble::Access => "`borealis backup to --help` says how a store is reached",
+        }
+    }
+}

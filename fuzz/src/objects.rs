@@ -1,0 +1,138 @@
+//! The objects of an archive, and what a reader makes of a list.
+
+use std::fmt::Debug;
+
+use archive::{
+    Catalog, Cut, Cuts, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot,
+};
+use bytes::Bytes;
+use timeline::{Branch, Path};
+use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
+use wire_format::message::VersionCursor;
+use wire_format::versions::{BlockName, Run};
+
+/// Any bytes, sealed, as an object of every kind.
+pub(crate) fn object(data: &[u8]) {
+    let sealed: Bytes = [data, &crc32c::crc32c(data).to_le_bytes()].concat().into();
+    if let Some(list) = read::<List>(&sealed) {
+        let unread = Vec::new();
+        let catalog = Catalog { list, unread };
+        assert!(catalog.spans().len() <= catalog.rounds().len());
+        assert!(catalog.bytes() == 0 || !catalog.rounds().is_empty());
+    }
+    for part in read::<Parts>(&sealed).iter().flat_map(|parts| &parts.parts) {
+        assert_eq!(part.versions().content, part.content);
+    }
+    read::<Cuts>(&sealed);
+    read::<Settings>(&sealed);
+    read::<Plan>(&sealed);
+    read::<Share>(&sealed);
+}
+
+fn read<T: Object + PartialEq + Debug>(bytes: &Bytes) -> Option<T> {
+    let value = T::decode(bytes.clone()).ok()?;
+    assert_eq!(T::decode(value.encode()).as_ref(), Ok(&value));
+    Some(value)
+}
+
+fn position(epoch: u64, lsn: u64) -> Position {
+    Position::new(Epoch::from_raw(epoch), Lsn::from_raw(lsn))
+}
+
+fn name(random: u64) -> ObjectName {
+    ObjectName {
+        list: 1,
+        random,
+        bytes: 100,
+        digest: [7; 32],
+    }
+}
+
+fn round(number: u64, after: Position, through: Position) -> Round {
+    let branch = |(epoch, parent)| Branch {
+        epoch: Epoch::from_raw(epoch),
+        parent,
+    };
+    Round {
+        number,
+        volume: VolumeId::from_bytes([1; 16]),
+        shape: Shape {
+            engine: EngineId::POSTGRESQL_15,
+            group_blocks: 64,
+            stripe_blocks: 8,
+            has_tails: true,
+            groups_count: 2,
+        },
+        path: Path::new([(1, Position::ZERO), (2, position(1, 20))].map(branch).to_vec()).expect("a path"),
+        after,
+        through: Cut {
+            position: through,
+            at_us: number,
+        },
+        lowest: Lsn::ZERO,
+        earliest_us: number,
+        begins_us: (after == Position::ZERO).then_some(number),
+        until_us: number + 1,
+        cuts: Some(name(1)),
+        settings: name(2),
+        data: vec![name(3)],
+    }
+}
+
+/// A sound object of each kind, without its checksum.
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let (base, next) = (
+        round(3, Position::ZERO, position(1, 10)),
+        round(16, position(1, 10), position(2, 30)),
+    );
+    let plan = Plan {
+        shape: next.shape.clone(),
+        path: next.path.clone(),
+        cut: next.through,
+        epoch_max: next.path.epoch(),
+        settings: name(2),
+        data: vec![name(3)],
+    };
+    let snapshot = Snapshot {
+        name: "kept".to_owned(),
+        at_us: 5,
+        bytes: 100,
+        plan: name(4),
+    };
+    let list = List {
+        number: 16,
+        first: 2,
+        rounds: vec![base, next],
+        snapshots: vec![snapshot],
+        ..List::default()
+    };
+    let block = BlockName {
+        first_key: Bytes::from("k"),
+        bytes: 5,
+        checksum: 9,
+    };
+    let parts = vec![Part {
+        group: GroupId::LEAD,
+        from: VersionCursor::default(),
+        next: Some(VersionCursor::default()),
+        runs: vec![Run {
+            blocks: vec![block],
+            ..Run::default()
+        }],
+        content: Bytes::from("block"),
+    }];
+    let files = vec![("postgresql.conf".to_owned(), Bytes::from("work_mem = 8MB"))];
+    let sealed = [
+        list.encode(),
+        Parts { parts }.encode(),
+        Cuts(vec![(Lsn::from_raw(12), 50), (Lsn::from_raw(30), 40)]).encode(),
+        Settings { files }.encode(),
+        plan.encode(),
+        Share {
+            plan,
+            links: vec!["one".to_owned(), "two".to_owned()],
+        }
+        .encode(),
+    ];
+    sealed.iter().map(|bytes| bytes[..bytes.len() - 4].to_vec()).collect()
+}
