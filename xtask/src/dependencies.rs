@@ -135,7 +135,39 @@ pub fn install_for_program() -> Result<()> {
 
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
-    install_all(&[PROGRAM, TESTS])
+    install_all(&[PROGRAM, TESTS])?;
+    install_s3_server()
+}
+
+/// MinIO, in whose buckets tests make backups. Debian has no such server; conda-forge's build goes below `target`.
+fn install_s3_server() -> Result<()> {
+    const FOLDER: &str = "target/s3-server";
+    let is_there = |program: &str| Command::new(program).arg("--version").output().is_ok();
+    if is_there("minio") || is_there(&format!("{FOLDER}/bin/minio")) {
+        return Ok(());
+    }
+    if !is_there("micromamba") {
+        println!("missing: MinIO, for the tests of backups in a bucket: put `minio` or `micromamba` on PATH");
+        return Ok(());
+    }
+    println!("installing MinIO into {FOLDER}");
+    let status = Command::new("micromamba")
+        .args([
+            "create",
+            "--yes",
+            "--quiet",
+            "--channel",
+            "conda-forge",
+            "minio-server",
+            "--prefix",
+        ])
+        .arg(std::path::absolute(FOLDER)?)
+        .status()
+        .context("run micromamba")?;
+    if !status.success() {
+        bail!("micromamba could not install MinIO ({status})");
+    }
+    Ok(())
 }
 
 /// What the program and its package need.

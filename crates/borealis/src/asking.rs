@@ -73,6 +73,16 @@ pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -
 
 /// Asks a storage node several things at once; `None`: it does not answer all of them.
 pub async fn ask_node_all(credentials: &Credentials, port: u16, requests: &[Request]) -> Option<Vec<Response>> {
+    ask_node_within(ANSWER_LIMIT, credentials, port, requests).await
+}
+
+/// The same, for what may take longer.
+pub async fn ask_node_within(
+    limit: Duration,
+    credentials: &Credentials,
+    port: u16,
+    requests: &[Request],
+) -> Option<Vec<Response>> {
     let ask = async {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
         handshake::greet(&mut stream, credentials).await?;
@@ -90,7 +100,7 @@ pub async fn ask_node_all(credentials: &Credentials, port: u16, requests: &[Requ
         }
         Ok::<_, std::io::Error>(responses)
     };
-    tokio::time::timeout(ANSWER_LIMIT, ask).await.ok()?.ok()
+    tokio::time::timeout(limit, ask).await.ok()?.ok()
 }
 
 /// The volume's descriptor; `None` before there is a volume.

@@ -7,11 +7,13 @@
 //! | `place` | which directory this is |
 //! | `role` | the daemons |
 //! | `agent` | the daemon that keeps the others running |
+//! | `backup` | the daemon that keeps a cluster's archive, and the way back from one |
 //! | `command` | what a person asks for |
 //! | `help` | what `--help` teaches beside the names of things |
 
 mod agent;
 mod asking;
+mod backup;
 mod command;
 mod files;
 mod heartbeat;
@@ -124,6 +126,17 @@ enum Command {
         #[command(subcommand)]
         what: command::cluster::ClusterCommand,
     },
+    /// Show the cluster's continuous backup, begin or end it, or check it.
+    #[command(after_help = command::backup::HELP)]
+    Backup(command::backup::BackupArguments),
+    /// Make a further cluster from a backup or a snapshot.
+    Restore(command::restore::RestoreArguments),
+    /// Keep states of the cluster in its backup for good, and pass them on.
+    #[command(after_help = command::snapshot::HELP)]
+    Snapshot {
+        #[command(subcommand)]
+        what: command::snapshot::SnapshotCommand,
+    },
     /// Show what keeps PostgreSQL from starting, and what has changed since it started last; or put that back.
     #[command(after_help = command::settings::HELP)]
     Settings {
@@ -184,7 +197,7 @@ enum Command {
     /// One of the daemons. Started by the agent.
     #[command(hide = true)]
     Role {
-        /// storage, control, instance or proxy.
+        /// storage, control, instance, proxy or backup.
         kind: Kind,
         /// Its name.
         name: String,
@@ -264,6 +277,9 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Backtrack(arguments) => command::backtrack::run(&layout, arguments),
         Command::Clone(arguments) => command::clone::run(&layout, arguments),
         Command::Cluster { what } => command::cluster::run(&layout, what),
+        Command::Backup(arguments) => command::backup::run(&layout, arguments),
+        Command::Restore(arguments) => command::restore::run(&layout, arguments),
+        Command::Snapshot { what } => command::snapshot::run(&layout, what),
         Command::Settings { what } => command::settings::run(&layout, what),
         Command::Reader { what } => command::reader::run(&layout, what),
         Command::Clients { tied, json } => command::clients::run(&layout, tied, json),

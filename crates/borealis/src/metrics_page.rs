@@ -14,7 +14,7 @@ const BEGINNING: &str = "\
 *This page is made from the declarations in the code by `cargo xtask metrics`; a test holds it to them.*
 
 Every daemon tells its metrics in Prometheus' text format: `GET /metrics`, on a loopback address and port of its own.
-`borealis status --json` names them, in the field `metrics` of each storage node, each instance, `control`, `proxy` and
+`borealis status --json` names them, in the field `metrics` of each storage node, each instance, `control`, `proxy`, `backup` and
 `agent`; they stay the same for the life of the cluster. There is no password, and nothing of a client is told: no name, no
 address, no statement. Of what happened, counts begin anew with each process.
 
@@ -33,6 +33,9 @@ A first set of alerts:
 | `storage_journal_stopped == 1` | a node takes no more log |
 | `storage_disk_free_bytes / storage_disk_size_bytes < 0.1` | a disk fills up |
 | `agent_daemon_failing == 1` | a daemon dies again and again |
+| `backup_age_seconds > 120` | the last commits cannot be restored |
+| `backup_lag_bytes / backup_backlog_limit_bytes > 0.5` | the backup is on its way to a gap |
+| `backup_gaps > 0 or backup_failing == 1` | some seconds cannot be restored, or the store does not do its part |
 | `histogram_quantile(0.99, rate(volume_commit_seconds_bucket[5m])) > 0.1` | commits are slow |
 
 The write amplification of a node is the bytes of layers that it wrote for each byte of log, and one more for the journal:
@@ -42,12 +45,13 @@ A histogram `NAME` is told as `NAME_bucket`, by its label `le`, `NAME_sum` and `
 ";
 
 /// Every daemon, and its table.
-fn chapters() -> [(&'static str, &'static Table); 6] {
+fn chapters() -> [(&'static str, &'static Table); 7] {
     [
         ("Storage nodes", storage_node::metrics::STORAGE),
         ("Instances", compute::metrics::INSTANCE),
         ("The control process", control_plane::metrics::CONTROL),
         ("The proxy", proxy::metrics::PROXY),
+        ("The backup process", crate::backup::metrics::BACKUP),
         ("The agent", crate::agent::metrics::AGENT),
         ("Every daemon", PROCESS),
     ]

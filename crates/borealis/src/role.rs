@@ -140,6 +140,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told));
                 proxy::run(config, further, metrics, stop).await?;
             }
+            Kind::Backup => crate::backup::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
                 match apart(compute_postgresql::run(config, metrics, stop)).await {

@@ -19,7 +19,7 @@ use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
 use crate::files::{remove_file, remove_folder};
-use crate::layout::{Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
+use crate::layout::{Cluster, FORMAT_VERSION, Further, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
 
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
@@ -73,7 +73,7 @@ pub fn choose_metrics_address(cluster: &mut Cluster, name: &str) -> Result<bool>
 }
 
 /// Keeps a secret, in place of the one before it if there is one.
-fn write_secret(path: &Path, text: &str) -> Result<()> {
+pub fn write_secret(path: &Path, text: &str) -> Result<()> {
     use std::io::Write;
     let next = path.with_extension("next");
     remove_file(&next)?;
@@ -105,13 +105,14 @@ pub struct Division {
     pub segments: SegmentKinds,
 }
 
-/// Makes the cluster in an empty directory.
+/// Makes the cluster in an empty directory. One that is `restored` comes to life as a further cluster does.
 pub fn create(
     layout: &Layout,
     port: u16,
     ports: Option<Ports>,
     initdb_arguments: &[String],
     division: Division,
+    restored: Option<Further>,
 ) -> Result<Cluster> {
     let directory = layout.directory();
     make_folder(directory)?;
@@ -140,7 +141,7 @@ pub fn create(
         ports,
         place: Some(Place::of(directory)?),
         is_stopped: false,
-        further: None,
+        further: restored,
         layout: None,
     };
     for (zone, number) in ZONES.iter().zip(1..) {
@@ -160,6 +161,12 @@ pub fn create(
     cluster.store(layout)?;
     fs::remove_file(directory.join(UNFINISHED))?;
     Ok(cluster)
+}
+
+/// Takes the cluster out of a directory in which nothing runs, and whose volume nobody has used: the next making clears it.
+pub fn abandon(layout: &Layout) -> Result<()> {
+    fs::write(layout.directory().join(UNFINISHED), "")?;
+    remove_file(&layout.cluster_file())
 }
 
 /// Refuses a directory that holds anything of another program.
@@ -349,7 +356,8 @@ mod tests {
             first: 14_000,
             last: 14_099,
         };
-        let mut cluster = create(&layout, 5433, Some(ports), &[], Division::default()).expect("an empty directory");
+        let mut cluster =
+            create(&layout, 5433, Some(ports), &[], Division::default(), None).expect("an empty directory");
         let chosen = ports::of(&cluster);
         assert!(
             chosen
@@ -371,7 +379,7 @@ mod tests {
     #[test]
     fn a_new_cluster_has_ports_of_its_own_and_secrets_that_only_its_user_reads() {
         let layout = layout("new");
-        let cluster = create(&layout, 5433, None, &[], Division::default()).expect("an empty directory");
+        let cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
         let all = ports::of(&cluster);
         assert_eq!(all.len(), 8, "six nodes, the writer, the endpoint");
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
@@ -390,7 +398,7 @@ mod tests {
     #[test]
     fn a_storage_node_is_added_where_fewest_are_and_leaves_nothing_behind() {
         let layout = layout("added");
-        let mut cluster = create(&layout, 5433, None, &[], Division::default()).expect("an empty directory");
+        let mut cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
         let mut add = |zone: &str| add_storage(&layout, &mut cluster, zone).expect("a free port");
         assert_eq!((add("b").name.as_str(), add("b").zone.as_str()), ("storage-7", "b"));
         assert_eq!(add("").zone, "a");
@@ -405,7 +413,7 @@ mod tests {
     #[test]
     fn what_a_daemon_is_told_follows_from_the_directory_and_from_its_settings() {
         let layout = layout("told");
-        let mut cluster = create(&layout, 5433, None, &[], Division::default()).expect("an empty directory");
+        let mut cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
         let settings: ProxyConfig = configuration::read(&layout, "proxy").expect("settings");
         let changed = ProxyConfig {
             connections_max: 7,
@@ -436,13 +444,13 @@ mod tests {
     #[test]
     fn what_a_broken_off_up_left_is_made_anew_and_what_is_not_ours_is_refused() {
         let layout = layout("unfinished");
-        let first = create(&layout, 5433, None, &[], Division::default()).expect("an empty directory");
+        let first = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
         fs::remove_file(layout.cluster_file()).expect("as if it broke off before the last step");
-        let refused =
-            create(&layout, 5433, None, &[], Division::default()).expect_err("the mark is gone: it may be anything");
+        let refused = create(&layout, 5433, None, &[], Division::default(), None)
+            .expect_err("the mark is gone: it may be anything");
         assert!(refused.to_string().contains("is not empty"), "{refused}");
         fs::write(layout.directory().join(UNFINISHED), "").expect("the mark");
-        let second = create(&layout, 5433, None, &[], Division::default()).expect("it may begin again");
+        let second = create(&layout, 5433, None, &[], Division::default(), None).expect("it may begin again");
         assert_ne!(first.cluster, second.cluster);
         fs::remove_dir_all(layout.directory()).expect("it is ours");
     }

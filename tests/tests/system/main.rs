@@ -5,7 +5,9 @@
 mod acknowledgements;
 mod answers_of_stock;
 mod backtracks;
+mod backups;
 mod bounded;
+mod buckets;
 mod cache;
 mod clones;
 mod cluster_functions;

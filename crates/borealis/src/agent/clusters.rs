@@ -15,7 +15,7 @@ use crate::surface::daemon::Kind;
 use crate::surface::order::{Answer, Order, Verb};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
-const OWN_KINDS: [Kind; 2] = [Kind::Instance, Kind::Proxy];
+const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];
 
 /// Takes over the further clusters as an earlier agent left them.
 pub(super) fn adopt_all(first: &Shared) -> Result<()> {

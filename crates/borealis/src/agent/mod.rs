@@ -1,5 +1,6 @@
 //! The agent: keeps every daemon of a host running. Its children outlive it; the agent that follows adopts them.
 
+mod backup;
 mod birth;
 mod clusters;
 mod collection;
@@ -44,7 +45,7 @@ const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
 pub const ORDERS_MAX: usize = 16;
 /// The longest order that is read.
-pub const ORDER_BYTES_MAX: u64 = 64 << 10;
+pub const ORDER_BYTES_MAX: u64 = 4 << 20;
 /// How long a command may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
 
@@ -98,6 +99,9 @@ impl Agent {
             }
         }
         agent.add(Kind::Proxy, "proxy");
+        if crate::backup::config::exists(layout)? {
+            agent.add(Kind::Backup, crate::backup::NAME);
+        }
         Ok(agent)
     }
 
@@ -145,6 +149,7 @@ impl Agent {
             }
             let is_wanted = match component.kind {
                 Kind::Control | Kind::Storage => !self.going_down,
+                Kind::Backup => stage == Stage::Ready && !is_held,
                 // That of a stopped cluster keeps the volume.
                 _ if is_writer => matches!(stage, Stage::Newborn | Stage::Ready) && !is_held && !self.failing_over,
                 _ => serves,
@@ -219,6 +224,8 @@ async fn serve(layout: &Layout) -> Result<()> {
     let program = std::env::current_exe().context("the program's own path")?;
     let agent = Rc::new(RefCell::new(Agent::new(layout, program)?));
     clusters::adopt_all(&agent)?;
+    // It may be one that is restored.
+    tokio::task::spawn_local(birth::attend(Rc::downgrade(&agent)));
     // Without it a copy that is made from now on is not told from a good one. That is no reason to leave the cluster down.
     if let Err(error) = mark_running(layout) {
         tracing::error!("directory.mark: {error:#}");

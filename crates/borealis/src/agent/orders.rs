@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;
 
-use super::{Agent, failover, readers, storage};
+use super::{Agent, backup, failover, readers, storage};
 use crate::asking::instance_status;
 use crate::surface::daemon::{Kind, Listed};
 use crate::surface::order::{Answer, Order, Verb};
@@ -52,6 +52,8 @@ pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
         Verb::EndpointRemove => readers::remove_endpoint(&mut agent.borrow_mut(), name),
         Verb::StorageAdd => storage::add(agent, name),
         Verb::StorageRemove => storage::remove(agent, name).await,
+        Verb::BackupTo => backup::begin(agent, order.backup.clone().context("it names no store")?).await,
+        Verb::BackupOff => backup::end(agent).await,
         Verb::Down => down(agent).await,
         Verb::ClusterAdd | Verb::ClusterStart | Verb::ClusterStop | Verb::ClusterRemove => {
             bail!("that is an order for the whole directory")
@@ -138,7 +140,7 @@ async fn kill(agent: &Shared, name: &str) -> Result<Answer> {
 }
 
 /// Waits until a process is gone; kills it with everything below when the time is over.
-async fn end(process: Process, limit: Duration) -> Result<()> {
+pub(super) async fn end(process: Process, limit: Duration) -> Result<()> {
     let below = supervision::descendants(process.pid())?;
     process.signal(Signal::TERM)?;
     let deadline = Instant::now() + limit;

@@ -58,7 +58,7 @@ pub fn run(layout: &Layout, arguments: CloneArguments) -> Result<ExitCode> {
             let (source, placed) = (&history.descriptor, &places.present.descriptor);
             Ok(forking.share(source, placed, flush.end, None).await.map(drop)?)
         };
-        cluster::make(&original, &arguments.making, origin, share).await
+        cluster::make(&original, &arguments.making, origin, None, share).await
     })?;
     Ok(ExitCode::SUCCESS)
 }

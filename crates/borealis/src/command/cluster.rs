@@ -100,12 +100,14 @@ pub fn run(layout: &Layout, what: ClusterCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes a further cluster with the settings of `like`. `fork` gives it its volume; if that fails, nothing of the cluster is left.
+/// Makes a further cluster with the settings of `like`, or these `files`.
+/// `fork` gives it its volume; if that fails, nothing of the cluster is left.
 /// `origin` completes "a cluster of its own, as …".
 pub async fn make(
     like: &Layout,
     arguments: &MakingArguments,
     origin: String,
+    files: Option<Vec<(String, Vec<u8>)>>,
     fork: impl AsyncFnOnce(&mut Forking<'_>) -> Result<()>,
 ) -> Result<()> {
     let (home, name) = (like.home(), arguments.name.as_str());
@@ -114,6 +116,7 @@ pub async fn make(
         origin: origin.clone(),
         with_jobs: arguments.with_jobs,
         port: arguments.port,
+        files,
     });
     done(
         &home,

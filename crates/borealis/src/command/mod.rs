@@ -1,6 +1,7 @@
 //! What a person asks for.
 
 pub mod backtrack;
+pub mod backup;
 pub mod clients;
 pub mod clone;
 pub mod cluster;
@@ -12,11 +13,14 @@ pub mod moment;
 mod places;
 pub mod psql;
 pub mod reader;
+pub mod restore;
 pub mod retention;
 pub mod scrub;
 pub mod settings;
+pub mod snapshot;
 pub mod status;
 pub mod storage;
+mod stores;
 pub mod up;
 pub mod values;
 
@@ -94,6 +98,7 @@ pub fn version() -> Result<ExitCode> {
     println!("borealis {}", env!("CARGO_PKG_VERSION"));
     println!("directory format {FORMAT_VERSION}");
     println!("metadata store format {}", control_plane::FORMAT_VERSION);
+    println!("archive format {}", archive::FORMAT_VERSION);
     println!("storage protocol {}", wire_format::frame::PROTOCOL_VERSION);
     Ok(ExitCode::SUCCESS)
 }

@@ -121,6 +121,7 @@ impl Known<'_> {
                 metrics: self.metrics("agent"),
             },
             clusters: super::cluster::listed(self.layout).await?,
+            backup: super::backup::status(self.layout)?,
         })
     }
 

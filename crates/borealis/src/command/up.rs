@@ -1,8 +1,10 @@
 //! `borealis up`.
 
+mod foreground;
 mod installation;
 mod owner;
 mod postgresql;
+mod restoring;
 mod signals;
 mod systemd;
 
@@ -11,7 +13,6 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -88,6 +89,8 @@ pub struct UpArguments {
     /// Which segments have pages, for good: full-and-tail (half), full (all)
     #[arg(long, value_name = "KINDS", default_value = "full-and-tail")]
     segments: SegmentKinds,
+    #[command(flatten)]
+    restoring: restoring::RestoringArguments,
 }
 
 /// As much as the library takes (`owned_settings::library::CACHE_DISK_MIB`).
@@ -131,6 +134,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     {
         bail!(layout.of_somebody_else());
     }
+    arguments.restoring.make_way(layout)?;
     if let Some(agent) = Process::from_file(&layout.pid_file("agent"), layout.directory()) {
         if !arguments.foreground && is_starting(layout) {
             println!("an earlier `up` has begun to start the cluster: waiting for it");
@@ -150,6 +154,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     if rustix::process::geteuid().is_root() {
         return postgresql::as_postgres(layout);
     }
+    let restoring = arguments.restoring.find(layout)?;
     let is_new = !layout.cluster_file().exists();
     let mut cluster = if is_new {
         let port = arguments.port.unwrap_or(5433);
@@ -161,10 +166,14 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
             arguments.ports,
             &arguments.initdb_arg,
             arguments.division()?,
+            restoring.as_ref().map(restoring::Restoring::unfinished),
         )?
     } else {
         resume(layout, &arguments)?
     };
+    restoring
+        .iter()
+        .try_for_each(|restoring| restoring.bring_settings(layout))?;
     environment::check_file(&layout.directory().join("postgresql.conf"))?;
     if arguments.replace_after.is_some() || arguments.heat.is_some() {
         setup::configure_control(layout, |config| {
@@ -196,10 +205,16 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         cluster.store(layout)?;
     }
     installation::install(layout)?;
-    if arguments.foreground {
-        return in_foreground(layout, cluster.port, arguments.retention);
+    if let Some(restoring) = &restoring {
+        start_agent(layout)?;
+        restoring.bring_data(layout, arguments.foreground)?;
     }
-    start_agent(layout)?;
+    if arguments.foreground {
+        return foreground::run(layout, cluster.port, arguments.retention);
+    }
+    if restoring.is_none() {
+        start_agent(layout)?;
+    }
     wait_until_ready(layout, || false)?;
     if let Some(seconds) = arguments.retention {
         super::retention::set(layout, seconds)?;
@@ -351,6 +366,8 @@ pub fn start_agent(layout: &Layout) -> Result<std::process::Child> {
         .arg(layout.directory())
         .current_dir(layout.directory())
         .env_remove(systemd::SOCKET)
+        .env_remove(super::stores::SECRET)
+        .env_remove(super::stores::TOKEN)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(errors)
@@ -441,47 +458,4 @@ fn end_of_log(layout: &Layout, name: &str) -> String {
         "the end of its log, {name}:\n{}\nhint:  `borealis status` shows what is missing, `borealis logs {name}` why",
         tail.join("\n")
     )
-}
-
-/// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
-/// else's `down` did. An agent that dies is started again.
-fn in_foreground(layout: &Layout, port: u16, retention: Option<u64>) -> Result<ExitCode> {
-    let interrupted = signals::interrupted()?;
-    let interrupted = || interrupted.load(Ordering::Relaxed);
-    let mut agent = start_agent(layout)?;
-    match wait_until_ready(layout, interrupted) {
-        Ok(true) => {
-            if let Some(seconds) = retention {
-                super::retention::set(layout, seconds)?;
-            }
-            match systemd::keeps_output() {
-                // Others than the owner may read it.
-                true => println!(
-                    "cluster endpoint: postgres://postgres@127.0.0.1:{port}/postgres (`borealis psql` knows the password)"
-                ),
-                false => println!("cluster endpoint: {}", layout.url(port)?),
-            }
-            systemd::tell_ready();
-        }
-        Ok(false) => {}
-        Err(error) => {
-            // A user who started this in the foreground expects nothing behind it.
-            super::down::run(layout)?;
-            return Err(error);
-        }
-    }
-    while !interrupted() {
-        std::thread::sleep(POLL);
-        match agent.try_wait()? {
-            None => {}
-            Some(status) if status.success() => return Ok(ExitCode::SUCCESS),
-            Some(status) => {
-                eprintln!("the agent ended ({status}) and is started again");
-                agent = start_agent(layout)?;
-            }
-        }
-    }
-    let done = super::down::run(layout);
-    agent.wait()?;
-    done
 }

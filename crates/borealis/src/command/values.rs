@@ -71,7 +71,8 @@ pub fn retention(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "0, or a number with s, m or h behind it, such as 10m, up to 72h".to_owned())
 }
 
-fn seconds(text: &str) -> Option<u64> {
+/// A number with s, m or h behind it.
+pub fn seconds(text: &str) -> Option<u64> {
     let units = [("s", 1), ("m", 60), ("h", 3600)];
     let read = |(unit, seconds): (&str, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds);
     units.into_iter().find_map(read)

@@ -87,7 +87,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     };
     prepare(layout)?;
     write_secret(&layout.secret_file("password"), &random_hex(12)?)?;
-    inherit_settings(&like, layout, new.with_jobs)?;
+    inherit_settings(&like, layout, new.with_jobs, new.files.as_deref())?;
     let entry = next_instance(&cluster, "instance")?;
     let writer = model.writer().context("no instance is the original's writer")?;
     let mut settings: compute_postgresql::config::InstanceConfig = configuration::read(&like, &writer.name)?;
@@ -114,10 +114,20 @@ pub(super) fn prepare(layout: &Layout) -> Result<()> {
 }
 
 /// Copies PostgreSQL's settings files as far as they lie in the original's directory. Others are shared with it.
-fn inherit_settings(like: &Layout, layout: &Layout, with_jobs: bool) -> Result<()> {
-    let mut files = SettingsFiles::read(like.directory()).files;
+/// Files that were `archived` take the place of all of them.
+pub fn inherit_settings(
+    like: &Layout,
+    layout: &Layout,
+    with_jobs: bool,
+    archived: Option<&[(String, Vec<u8>)]>,
+) -> Result<()> {
+    let within = |(name, text): &(String, Vec<u8>)| (like.directory().join(name), text.clone());
+    let mut files = match archived {
+        Some(files) => files.iter().map(within).collect(),
+        None => SettingsFiles::read(like.directory()).files,
+    };
     let [hba, ident] = AUTHENTICATION.map(|name| like.directory().join(name));
-    for path in [&hba, &ident] {
+    for path in [&hba, &ident].into_iter().filter(|_| archived.is_none()) {
         let text = fs::read(path).with_context(|| format!("read {}", path.display()))?;
         files.insert(path.clone(), text);
     }

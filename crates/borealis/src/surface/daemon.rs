@@ -10,11 +10,13 @@ pub enum Kind {
     Control,
     Instance,
     Proxy,
+    Backup,
 }
 
 impl Kind {
     /// The writer first, so that it can ship what it has; what the others need last.
-    pub const IN_ORDER_OF_STOPPING: [Kind; 4] = [Kind::Instance, Kind::Proxy, Kind::Storage, Kind::Control];
+    pub const IN_ORDER_OF_STOPPING: [Kind; 5] =
+        [Kind::Instance, Kind::Proxy, Kind::Backup, Kind::Storage, Kind::Control];
 }
 
 /// A daemon, as the agent sees it.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup::BackupSettings;
 use super::daemon::Listed;
 use crate::layout::Selection;
 
@@ -27,6 +28,9 @@ pub struct Order {
     /// Of a cluster that is added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new: Option<NewCluster>,
+    /// Of a backup that begins, or is changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupSettings>,
 }
 
 /// How a further cluster is to be.
@@ -40,6 +44,9 @@ pub struct NewCluster {
     pub with_jobs: bool,
     /// Of its cluster endpoint, if a person named one.
     pub port: Option<u16>,
+    /// The settings files that a backup had, by their names: they take the place of those of `like`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Vec<(String, Vec<u8>)>>,
 }
 
 impl Order {
@@ -52,6 +59,7 @@ impl Order {
             members: None,
             cluster: None,
             new: None,
+            backup: None,
         }
     }
 }
@@ -80,6 +88,8 @@ pub enum Verb {
     ClusterStart,
     ClusterStop,
     ClusterRemove,
+    BackupTo,
+    BackupOff,
     Down,
 }
 

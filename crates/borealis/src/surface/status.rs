@@ -8,6 +8,7 @@ use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use serde::Serialize;
 use volume::SegmentKinds;
 
+use super::backup::Backup;
 use super::daemon::State;
 
 /// The whole cluster.
@@ -22,6 +23,8 @@ pub struct Status {
     pub agent: Agent,
     /// All clusters of the directory.
     pub clusters: Vec<ListedCluster>,
+    /// Null if the cluster has none.
+    pub backup: Option<Backup>,
 }
 
 /// One cluster of the directory; `cluster list --json` prints a list of them.

@@ -138,6 +138,7 @@ pub(super) fn of(status: &Status) -> String {
             .map(|one| format!("{} ({})", one.name, word(&one.state)));
         out += &format!("clusters: {}\n", clusters.collect::<Vec<_>>().join(", "));
     }
+    out += &format!("backup: {}", crate::command::backup::lines(status.backup.as_ref()));
     out.extend(volume.changes.iter().flatten().map(moving));
     out.push('\n');
     out += &format!(

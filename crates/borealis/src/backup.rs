@@ -1,0 +1,22 @@
+//! A cluster's continuous backup: the daemon that keeps its archive, and the way back from one (`docs/backup.md`).
+
+pub mod config;
+pub mod daemon;
+pub mod filling;
+pub mod metrics;
+mod nodes;
+pub mod questions;
+mod worker;
+
+/// What the daemon is called.
+pub const NAME: &str = "backup";
+
+/// The error, and what to do about it.
+pub fn explain(error: archive::ArchiveError) -> anyhow::Error {
+    anyhow::anyhow!("{error}\nhint:  {}", error.hint())
+}
+
+/// A number that nobody has drawn before.
+pub fn random() -> anyhow::Result<u64> {
+    getrandom::u64().map_err(|error| anyhow::anyhow!("random bytes: {error}"))
+}

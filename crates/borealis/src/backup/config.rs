@@ -1,0 +1,113 @@
+//! What a cluster's directory knows of its backup. Both files are among its secrets.
+//!
+//! Invariant: each says which directory it was written in, and counts for nothing in a copy.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow};
+use object_store::Location;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::files::remove_file;
+use crate::layout::Layout;
+use crate::place::Place;
+use crate::setup::write_secret;
+use crate::surface::backup::BackupSettings;
+
+/// A value, and the directory that it was written in.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Placed<T> {
+    place: Place,
+    value: T,
+}
+
+/// A cluster's backup.
+pub struct Config {
+    /// What a person wanted.
+    pub settings: BackupSettings,
+    /// That was in another directory, of which this one is a copy.
+    pub is_of_original: bool,
+}
+
+/// The tokens of the lists that this directory wrote last, by the URLs of their stores.
+type Tokens = BTreeMap<String, Vec<u64>>;
+
+fn settings_file(layout: &Layout) -> PathBuf {
+    layout.secret_file("backup.json")
+}
+
+fn tokens_file(layout: &Layout) -> PathBuf {
+    layout.secret_file("backup-tokens.json")
+}
+
+/// The value in a file, and whether it was written in another directory.
+fn read<T: DeserializeOwned>(layout: &Layout, path: &Path) -> Result<Option<(T, bool)>> {
+    let text = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text.with_context(|| format!("read {}", path.display()))?,
+    };
+    // The parser's own words may quote a secret.
+    let unfit = |error: serde_json::Error| anyhow!("{}, line {}, cannot be understood", path.display(), error.line());
+    let placed: Placed<T> = serde_json::from_slice(&text).map_err(unfit)?;
+    let is_copy = !placed.place.is_same_file(&Place::of(layout.directory())?);
+    Ok(Some((placed.value, is_copy)))
+}
+
+fn write<T: Serialize>(layout: &Layout, path: &Path, value: T) -> Result<()> {
+    let place = Place::of(layout.directory())?;
+    write_secret(path, &serde_json::to_string_pretty(&Placed { place, value })?)?;
+    let folder = path.parent().context("a file has a folder")?;
+    let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
+    synced.with_context(|| format!("sync {}", folder.display()))
+}
+
+/// Whether the cluster has a backup.
+pub fn exists(layout: &Layout) -> Result<bool> {
+    Ok(settings_file(layout).try_exists()?)
+}
+
+/// The cluster's backup, if it has one.
+pub fn load(layout: &Layout) -> Result<Option<Config>> {
+    let config = |(settings, is_of_original)| Config {
+        settings,
+        is_of_original,
+    };
+    Ok(read(layout, &settings_file(layout))?.map(config))
+}
+
+/// The same, where there has to be one.
+pub fn require(layout: &Layout) -> Result<Config> {
+    let name = layout.name();
+    load(layout)?.with_context(|| format!("{name} has no backup\nhint:  `borealis backup to URL` begins one"))
+}
+
+/// The cluster has this backup from now on.
+pub fn store(layout: &Layout, settings: &BackupSettings) -> Result<()> {
+    write(layout, &settings_file(layout), settings)
+}
+
+/// It has none. The tokens stay: it may go on with the same archive later.
+pub fn remove(layout: &Layout) -> Result<()> {
+    remove_file(&settings_file(layout))
+}
+
+fn all_tokens(layout: &Layout) -> Result<Tokens> {
+    let own = read(layout, &tokens_file(layout))?.filter(|(_, is_copy)| !is_copy);
+    Ok(own.map(|(tokens, _)| tokens).unwrap_or_default())
+}
+
+/// The tokens of the lists that this directory wrote there last.
+pub fn tokens(layout: &Layout, location: &Location) -> Result<Vec<u64>> {
+    Ok(all_tokens(layout)?.remove(&location.to_string()).unwrap_or_default())
+}
+
+/// Keeps them, durably.
+pub fn keep_tokens(layout: &Layout, location: &Location, tokens: &[u64]) -> Result<()> {
+    let mut all = all_tokens(layout)?;
+    all.insert(location.to_string(), tokens.to_vec());
+    write(layout, &tokens_file(layout), all)
+}

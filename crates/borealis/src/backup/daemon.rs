@@ -1,0 +1,137 @@
+//! The backup process. One thread answers people and collectors of metrics at once, whatever the other one waits for.
+
+use std::net::SocketAddr;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use jiff::Timestamp;
+use telemetry::metrics::Scrape;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+use units::Lsn;
+
+use super::worker::{Job, Told, Worker};
+use super::{NAME, config, metrics};
+use crate::asking::instance_status;
+use crate::files::remove_file;
+use crate::layout::{Cluster, Layout};
+use crate::surface::backup::{Question, Reply, Report};
+
+/// Between two looks at the writer.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// How long the last round may take when the process is asked to end.
+const LAST_ROUND_LIMIT: Duration = Duration::from_secs(3);
+/// Of a question.
+const QUESTION_BYTES_MAX: u64 = 4096;
+const QUESTION_LIMIT: Duration = Duration::from_secs(5);
+/// Questions that wait for the worker.
+const JOBS_MAX: usize = 16;
+
+/// The way to the worker, and what is known without it.
+#[derive(Clone)]
+struct Desk {
+    jobs: mpsc::SyncSender<Job>,
+    told: watch::Receiver<Told>,
+    /// Up to where the writer's log is durable.
+    durable: watch::Receiver<Option<Lsn>>,
+}
+
+/// Runs until `stop` says so.
+pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::Receiver<bool>) -> Result<()> {
+    let (config, began) = (config::require(layout)?, Timestamp::now());
+    let backlog_bytes = config.settings.backlog_bytes;
+    let ((jobs, queue), (tell, told)) = (mpsc::sync_channel(JOBS_MAX), watch::channel(Told::default()));
+    let ((note, durable), (end, ended)) = (watch::channel(None), oneshot::channel());
+    let (own, noted) = (layout.clone(), durable.clone());
+    std::thread::spawn(move || end.send(Worker::run(&own, config, queue, tell, noted)));
+    let desk = Desk { jobs, told, durable };
+    let socket = layout.status_socket(NAME);
+    remove_file(&socket)?;
+    let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
+    let measure = |scrape: &mut Scrape| look_up(&desk.report(), (began, backlog_bytes), scrape);
+    tokio::select! {
+        never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
+        () = watch_writer(layout, note) => {}
+        accepted = accept(&listener, &desk) => accepted?,
+        ended = ended => ended.context("the thread that writes the archive has ended")??,
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
+    let last = timeout(LAST_ROUND_LIMIT, desk.answer(Question::Round)).await;
+    let last = last.unwrap_or_else(|_| Err("it takes too long".to_owned()));
+    if let Err(why) = last {
+        tracing::warn!(why, "backup.end: the last commits wait for the next start");
+    }
+    Ok(())
+}
+
+async fn watch_writer(layout: &Layout, note: watch::Sender<Option<Lsn>>) {
+    let durable = async || {
+        let cluster = Cluster::load(layout).ok()?;
+        let status = instance_status(layout, &cluster.writer()?.name).await?;
+        status.durable_lsn?.parse().ok()
+    };
+    loop {
+        note.send_replace(durable().await);
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+}
+
+async fn accept(listener: &UnixListener, desk: &Desk) -> Result<()> {
+    loop {
+        let ((stream, _), desk) = (listener.accept().await?, desk.clone());
+        tokio::task::spawn_local(async move {
+            if let Err(error) = desk.converse(stream).await {
+                tracing::debug!("backup.disconnect: {error:#}");
+            }
+        });
+    }
+}
+
+impl Desk {
+    async fn converse(&self, stream: UnixStream) -> Result<()> {
+        let ((reader, mut writer), mut line) = (stream.into_split(), String::new());
+        let mut reader = BufReader::new(reader.take(QUESTION_BYTES_MAX));
+        timeout(QUESTION_LIMIT, reader.read_line(&mut line)).await??;
+        let reply = self.answer(serde_json::from_str(&line)?).await;
+        Ok(writer.write_all(&serde_json::to_vec(&reply)?).await?)
+    }
+
+    async fn answer(&self, question: Question) -> Reply {
+        let work = async {
+            let (job, done) = Job::new(question.clone());
+            let busy = |_| anyhow!("{JOBS_MAX} questions wait for the backup process\nhint:  try again later");
+            self.jobs.try_send(job).map_err(busy)?;
+            done.await?
+        };
+        if !matches!(question, Question::Report) {
+            work.await.map_err(|error| format!("{error:#}"))?;
+        }
+        Ok(self.report())
+    }
+
+    fn report(&self) -> Report {
+        let told = self.told.borrow();
+        Report {
+            lag_bytes: told.lag_bytes(*self.durable.borrow()),
+            ..told.report.clone()
+        }
+    }
+}
+
+fn look_up(report: &Report, (began, backlog_bytes): (Timestamp, u64), scrape: &mut Scrape) {
+    let newest = report.spans.last().map_or(began, |span| span.until.0);
+    let age = Timestamp::now().duration_since(newest).as_secs().max(0);
+    scrape.set(
+        &metrics::AGE_SECONDS,
+        &[],
+        age.unsigned_abs().saturating_mul(1_000_000_000),
+    );
+    scrape.set_known(&metrics::LAG_BYTES, &[], report.lag_bytes);
+    scrape.set(&metrics::BACKLOG_LIMIT_BYTES, &[], backlog_bytes);
+    scrape.set(&metrics::GAPS, &[], report.spans.len().saturating_sub(1) as u64);
+    scrape.set(&metrics::STORED_BYTES, &[], report.bytes);
+    scrape.set(&metrics::FAILING, &[], u64::from(!report.troubles.is_empty()));
+}

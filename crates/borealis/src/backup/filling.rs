@@ -1,0 +1,262 @@
+//! A new volume out of an archive: a fork whose full copies are filled with the objects of a plan.
+//!
+//! Invariant: a copy counts as filled only if it has taken every part of its group, in order. One that has missed a part is asked no
+//! more, and copies its peers once they have begun.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use archive::{ArchiveError, Gathering, Part, Parts, Plan, Settings, read, read_each};
+use compute::fork::Forking;
+use compute::state::said;
+use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS};
+use object_store::Store;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use units::{ByteCount, EngineId, GroupId, SegmentId, VolumeId};
+use volume::descriptor::{OpenedTimeline, Seal};
+use volume::fork::FILLED_COPIES_MIN;
+use volume::placement::{DISK_FREE_BYTES_MIN, StorageNode};
+use volume::retention::WINDOW_USUAL;
+use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
+use wire_format::{Member, Request, Response};
+
+use super::explain;
+use crate::layout::{Cluster, Layout};
+
+/// How long a node may take to write one part.
+const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+/// How long the storage nodes may take to be heard of: they may be starting.
+const NODES_LIMIT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(50);
+/// What the directory has for itself: no settings file of an archive goes there.
+const RESERVED: [&str; 12] = [
+    "bin",
+    "cluster.json",
+    "clusters",
+    "config",
+    "control",
+    "instances",
+    "lib",
+    "log",
+    "run",
+    "running",
+    "secrets",
+    "storage",
+];
+
+/// What a restore is made of.
+pub struct Filling {
+    /// Where the objects are.
+    pub store: Arc<dyn Store>,
+    /// Which they are.
+    pub plan: Plan,
+}
+
+impl Filling {
+    /// The settings files of that time, by their names.
+    pub fn settings(&self) -> Result<Vec<(String, Vec<u8>)>> {
+        let engine = &self.plan.shape.engine;
+        if *engine != EngineId::POSTGRESQL_15 {
+            let (name, version) = (engine.name(), engine.major_version());
+            bail!("the backup is one of {name} {version}\nhint:  use the build that wrote it");
+        }
+        let Settings { files } = read(&*self.store, &self.plan.settings).map_err(explain)?;
+        let mut kept: BTreeMap<String, Vec<u8>> = AUTHENTICATION.map(|name| (name.to_owned(), Vec::new())).into();
+        for (name, text) in files {
+            match is_free(&name) {
+                true => drop(kept.insert(name, text.into())),
+                false => {
+                    eprintln!("warning: the settings file {name:?} is left out: Borealis has that place for itself")
+                }
+            }
+        }
+        Ok(kept.into_iter().collect())
+    }
+
+    /// Makes the volume of the cluster that `forking` works for, and tells how many bytes are in.
+    pub async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>, tell: &mut dyn FnMut(u64)) -> Result<()> {
+        let cut = self.plan.cut.position;
+        let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
+        let mut copies: BTreeMap<GroupId, Vec<Member>> = BTreeMap::new();
+        for (group, copy) in fork.unborn() {
+            copies.entry(group).or_default().push(copy);
+        }
+        let (mut objects, mut bytes, mut gathering) = (self.download(), 0, Gathering::default());
+        for name in &self.plan.data {
+            let object = objects.recv().await.context("the download has ended")?;
+            for part in object
+                .map_err(explain)?
+                .parts
+                .into_iter()
+                .filter_map(|part| gathering.add(part))
+            {
+                require_room(layout, &copies).await?;
+                give(forking, &mut copies, &part).await?;
+            }
+            bytes += name.bytes;
+            tell(bytes);
+        }
+        for part in gathering
+            .finish()
+            .context("the backup ends amid the versions of a group")?
+        {
+            give(forking, &mut copies, &part).await?;
+        }
+        for copy in copies.values().flatten() {
+            fork.filled(copy.segment, compute_postgresql::log_needed_from(cut.lsn));
+        }
+        Ok(forking.adopt(fork, None).await.map(drop)?)
+    }
+
+    /// The objects in their order, read ahead by another thread until nobody takes them.
+    fn download(&self) -> mpsc::Receiver<Result<Parts, ArchiveError>> {
+        let (store, names, (arrived, objects)) = (self.store.clone(), self.plan.data.clone(), mpsc::channel(8));
+        std::thread::spawn(move || {
+            let mut objects = read_each(&names, |name| read::<Parts>(&*store, name));
+            objects.try_for_each(|(_, object)| arrived.blocking_send(object).ok())
+        });
+        objects
+    }
+
+    /// A volume like the archived one, on this directory's nodes. Its identities are those of nothing: the fork draws its own.
+    async fn place(&self, layout: &Layout) -> Result<VolumeDescriptor> {
+        let (shape, branches) = (&self.plan.shape, self.plan.path.branches());
+        let timeline = |at: usize| OpenedTimeline {
+            epoch: branches[at].epoch,
+            parent: branches[at].parent.epoch,
+            branch: branches[at].parent.lsn,
+            seal: branches.get(at + 1).map(|next| Seal(next.parent.lsn)),
+        };
+        let mut like = VolumeDescriptor {
+            timelines: (0..branches.len()).map(timeline).collect(),
+            retention_seconds: WINDOW_USUAL.as_secs(),
+            group_blocks: shape.group_blocks,
+            stripe_blocks: shape.stripe_blocks,
+            segments: if shape.has_tails {
+                SegmentKinds::FullAndTail
+            } else {
+                SegmentKinds::Full
+            },
+            ..creation::descriptor(VolumeId::from_bytes([0; 16]), shape.engine.clone(), Vec::new())
+        };
+        let living = nodes(layout).await?;
+        // Where a zone is away, its nodes get their copies later.
+        let all: Vec<StorageNode> = living
+            .iter()
+            .map(|node| StorageNode {
+                is_alive: true,
+                ..node.clone()
+            })
+            .collect();
+        for number in 0..shape.groups_count {
+            let on = |nodes| growth::next_group(&like, nodes, None, || [SegmentId::from_bytes([0; 16]); _]);
+            let mut group = on(&living).or_else(|| on(&all)).ok_or_else(|| {
+                anyhow!("a zone has fewer than two storage nodes with room\nhint:  `borealis storage list` shows them")
+            })?;
+            group.group = number;
+            like.groups.truncate(number as usize);
+            like.groups.push(group);
+        }
+        Ok(like)
+    }
+}
+
+/// Whether a settings file may have this name in a cluster's directory.
+fn is_free(name: &str) -> bool {
+    let mut parts = Path::new(name).components();
+    let is_plain = parts.clone().all(|part| matches!(part, Component::Normal(_)));
+    let is_own = parts
+        .next()
+        .is_some_and(|first| !RESERVED.iter().any(|name| first.as_os_str() == *name));
+    is_plain && (is_own || name == ENVIRONMENT_SETTINGS)
+}
+
+/// The storage nodes, once the control process has heard of all of them, or of those that it does in time.
+async fn nodes(layout: &Layout) -> Result<Vec<StorageNode>> {
+    let (count, began) = (Cluster::load(&layout.home())?.storage.len(), Instant::now());
+    loop {
+        let roster = layout.control().storage().await?;
+        if count <= roster.nodes.len() || NODES_LIMIT < began.elapsed() {
+            return Ok(roster.nodes.iter().filter_map(compute::fleet::storage_node).collect());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// A restore ends before it fills a disk: other clusters commit there.
+async fn require_room(layout: &Layout, copies: &BTreeMap<GroupId, Vec<Member>>) -> Result<()> {
+    for node in layout.control().storage().await?.nodes {
+        let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
+        let is_filled = copies.values().flatten().any(|copy| copy.node == node.name);
+        if is_filled && 0 < node.disk_total_bytes && free < DISK_FREE_BYTES_MIN {
+            let (name, free) = (node.name, ByteCount(free));
+            bail!(
+                "{name} has only {free} left\nhint:  make room, or restore on another host with `borealis up --restore`"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Gives a part to all copies at once. Those that do not take it leave `copies`.
+async fn give(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Member>>, part: &Part) -> Result<()> {
+    let copies = copies
+        .get_mut(&part.group)
+        .context("the backup names a group that it does not have")?;
+    let mut giving = JoinSet::new();
+    for copy in copies.drain(..) {
+        let request = Request::FillSegment {
+            segment: copy.segment,
+            from: part.from.clone(),
+            versions: part.versions(),
+        };
+        let link = forking.link(&copy);
+        giving.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
+    }
+    let mut refusals = Vec::new();
+    for (answer, copy) in giving.join_all().await {
+        match answer {
+            Ok(Ok(Response::SegmentFilled)) => copies.push(copy),
+            Ok(Ok(other)) => refusals.push(format!("{}: {}", copy.node, said(other))),
+            Ok(Err(_)) | Err(_) => refusals.push(format!("{} does not answer", copy.node)),
+        }
+    }
+    let (group, why) = (part.group, refusals.join("; "));
+    ensure!(
+        FILLED_COPIES_MIN <= copies.len(),
+        "too few copies of group {group} take the data ({why})"
+    );
+    if !refusals.is_empty() {
+        eprintln!("warning: {why}; it gets group {group} from the others later");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_files_stay_in_the_directory_and_out_of_what_it_has_for_itself() {
+        assert!(
+            ["postgresql.conf", "conf.d/memory.conf", ENVIRONMENT_SETTINGS]
+                .into_iter()
+                .all(is_free)
+        );
+        for name in [
+            "",
+            "/etc/x",
+            "../x",
+            "conf.d/../../x",
+            "./cluster.json",
+            "secrets/password",
+            "config/proxy.json",
+        ] {
+            assert!(!is_free(name), "{name}");
+        }
+    }
+}

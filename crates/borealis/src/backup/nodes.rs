@@ -1,0 +1,324 @@
+//! The cluster as an archiver's source: its storage nodes, its control process and its directory. Every question has a connection of
+//! its own, since they are rare or large.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use archive::{ArchiveError, Look, Settings, Shape, Source};
+use compute::config::feed_socket;
+use compute::pin::Pin;
+use compute::state::said;
+use compute_postgresql::settings_files::{AUTHENTICATION, SettingsFiles};
+use control_plane::message::BackupHold;
+use node_link::Credentials;
+use tokio::runtime::Runtime;
+use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
+use volume::{SegmentKinds, VolumeDescriptor};
+use wire_format::log::Flushes;
+use wire_format::message::{SegmentStatus, VersionCursor, Versions};
+use wire_format::{Request, Response};
+
+use super::{config, metrics};
+use crate::asking::{ask_node, ask_node_within, credentials, descriptor};
+use crate::layout::{Cluster, Layout};
+use crate::surface::backup::BackupSettings;
+
+/// Bytes of versions that are asked for at once.
+const PART_BYTES_MAX: u32 = 4 << 20;
+/// How long a node may take for them: it gives them when it has time.
+const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// The nodes hear a moment later than the writer what is durable.
+const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(25);
+const ANNOUNCEMENT_LOOKS: u32 = 8;
+/// The writer asks for the hold once a second. A first copy that began before it has heard would be overtaken, and begin anew.
+const FIRST_HOLD_PAUSE: Duration = Duration::from_millis(1200);
+
+pub(super) struct Nodes {
+    layout: Layout,
+    settings: BackupSettings,
+    credentials: Credentials,
+    runtime: Runtime,
+    /// As of the last look.
+    descriptor: Option<VolumeDescriptor>,
+    /// The nodes that have answered everything since, with their ports.
+    answering: BTreeMap<String, u16>,
+}
+
+fn of_source(error: anyhow::Error) -> ArchiveError {
+    ArchiveError::Source(format!("{error:#}"))
+}
+
+impl Nodes {
+    pub(super) fn new(layout: &Layout, settings: &BackupSettings) -> Result<Nodes> {
+        Ok(Nodes {
+            layout: layout.clone(),
+            settings: settings.clone(),
+            credentials: Credentials {
+                name: super::NAME.to_owned(),
+                ..credentials(layout, &Cluster::load(layout)?)?
+            },
+            runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
+            descriptor: None,
+            answering: BTreeMap::new(),
+        })
+    }
+
+    /// The writer keeps nothing for the backup any more.
+    pub(super) fn release(&self) -> Result<()> {
+        Ok(self.runtime.block_on(self.layout.control().set_backup_hold(None))?)
+    }
+
+    fn read_descriptor(&self) -> Result<VolumeDescriptor> {
+        let read = self.runtime.block_on(descriptor(&self.layout.control()))?;
+        read.context("there is no volume yet")
+    }
+
+    fn known(&self) -> Result<&VolumeDescriptor> {
+        self.descriptor.as_ref().context("the volume was not looked at")
+    }
+
+    /// Every commit that was acknowledged by now lies at or below this; `None`: no writer tells.
+    fn acknowledged(&self) -> Result<Option<Lsn>> {
+        let cluster = Cluster::load(&self.layout)?;
+        let socket = |name: &str| feed_socket(&self.layout.status_socket(name), name);
+        let pin = cluster
+            .writer()
+            .map(|writer| self.runtime.block_on(Pin::take(&socket(&writer.name))));
+        Ok(pin.and_then(Result::ok).map(|pin| pin.durable))
+    }
+
+    /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.
+    fn statuses(&mut self) -> Result<Vec<SegmentStatus>> {
+        let mut statuses = Vec::new();
+        let asked = self.answering.clone().into_iter().map(|(name, port)| {
+            let credentials = self.credentials.clone();
+            let ask = async move { ask_node(&credentials, port, &Request::Status).await };
+            (name, self.runtime.spawn(ask))
+        });
+        for (name, answer) in asked.collect::<Vec<_>>() {
+            match self.runtime.block_on(answer)? {
+                Some(status) => statuses.extend(status.segments),
+                None => drop(self.answering.remove(&name)),
+            }
+        }
+        statuses.retain(|status| status.group == GroupId::LEAD && status.vouches && !status.copying);
+        Ok(statuses)
+    }
+
+    fn look_once(&mut self, acknowledged: Option<Lsn>) -> Result<Look> {
+        let mut copies = self.statuses()?;
+        // After the nodes: it has every reign and every group that they have heard of.
+        let descriptor = self.read_descriptor()?;
+        let (path, lead) = (
+            descriptor.path()?,
+            descriptor.group(GroupId::LEAD).context("it has no group 0")?,
+        );
+        copies.retain(|copy| lead.all_members().iter().any(|member| member.segment == copy.segment));
+        let full = copies.iter().filter(|copy| copy.kind == SegmentKind::Full);
+        let floor = full.map(|copy| copy.floor.lsn).min();
+        let floor = floor.context("no full copy of group 0 answers")?;
+        let durable = copies.iter().map(|copy| path.reach(copy.durable).lsn);
+        let durable = durable.fold(path.start().lsn, Lsn::max);
+        let is_quorum = lead
+            .membership()
+            .fenced(&copies.iter().map(|copy| copy.segment).collect());
+        let has_no_more = is_quorum && copies.iter().all(|copy| path.reach(copy.complete).lsn <= durable);
+        let look = Look {
+            volume: descriptor.volume,
+            shape: Shape {
+                engine: descriptor.engine.clone(),
+                group_blocks: descriptor.group_blocks,
+                stripe_blocks: descriptor.stripe_blocks,
+                has_tails: descriptor.segments == SegmentKinds::FullAndTail,
+                groups_count: descriptor.groups.len() as u32,
+            },
+            path,
+            durable,
+            floor,
+            is_quiet: acknowledged.map_or(has_no_more, |acknowledged| acknowledged <= durable),
+        };
+        self.descriptor = Some(descriptor);
+        Ok(look)
+    }
+
+    fn look_well(&mut self) -> Result<Look> {
+        let nodes = Cluster::load(&self.layout.home())?.storage.into_iter();
+        self.answering = nodes.map(|node| (node.name, node.port)).collect();
+        let acknowledged = self.acknowledged()?;
+        for _ in 1..ANNOUNCEMENT_LOOKS {
+            let look = self.look_once(acknowledged)?;
+            if look.is_quiet {
+                return Ok(look);
+            }
+            std::thread::sleep(ANNOUNCEMENT_PAUSE);
+        }
+        self.look_once(acknowledged)
+    }
+
+    /// `None`: the node does not answer, and is not asked again before the next look.
+    fn call(&mut self, node: &str, request: Request) -> Option<Response> {
+        let (port, requests) = (*self.answering.get(node)?, [request]);
+        let asked = ask_node_within(ANSWER_LIMIT, &self.credentials, port, &requests);
+        let response = self.runtime.block_on(asked).and_then(|mut responses| responses.pop());
+        if response.is_none() {
+            self.answering.remove(node);
+        }
+        response
+    }
+
+    /// Asks one full copy after the other, until one gives what `useful` takes. Groups begin with different ones.
+    fn ask<T>(
+        &mut self,
+        group: GroupId,
+        request: impl Fn(SegmentId) -> Request,
+        useful: impl Fn(Response) -> Result<T, String>,
+    ) -> Result<T> {
+        let mut copies = self.known()?.group(group).context("a group is unknown")?.all_members();
+        copies.retain(|copy| copy.kind == SegmentKind::Full);
+        let (first, mut refusals) = (group.raw() as usize % copies.len().max(1), Vec::new());
+        copies.rotate_left(first);
+        for copy in copies {
+            match self.call(&copy.node, request(copy.segment)).map(&useful) {
+                Some(Ok(answer)) => return Ok(answer),
+                Some(Err(why)) => refusals.push(format!("{}: {why}", copy.node)),
+                None => refusals.push(format!("{} does not answer", copy.node)),
+            }
+        }
+        bail!("no copy of group {group} gives its part ({})", refusals.join("; "))
+    }
+
+    fn last_batches(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>> {
+        let (descriptor, mut ends) = (self.known()?.clone(), BTreeMap::new());
+        let path = descriptor.path()?;
+        for group in &descriptor.groups {
+            let (id, mut told, mut end) = (GroupId::from_raw(group.group), BTreeSet::new(), Lsn::ZERO);
+            for copy in group.all_members() {
+                let (segment, path) = (copy.segment, path.clone());
+                if let Some(Response::Reach { last, .. }) =
+                    self.call(&copy.node, Request::TellReach { segment, path, cut })
+                {
+                    told.insert(segment);
+                    end = end.max(last);
+                }
+            }
+            ensure!(
+                group.membership().fenced(&told),
+                "too few copies of group {id} tell where it ends"
+            );
+            ends.insert(id, end);
+        }
+        // A copy that has gone on in a later reign may tell too little of this one.
+        ensure!(
+            self.read_descriptor()?.path()? == path,
+            "another writer has begun meanwhile"
+        );
+        Ok(ends)
+    }
+
+    fn settings_files(&self) -> Result<Settings> {
+        let directory = self.layout.directory();
+        let within = |(path, text): (std::path::PathBuf, Vec<u8>)| {
+            Some((path.strip_prefix(directory).ok()?.to_str()?.to_owned(), text.into()))
+        };
+        let files: Vec<_> = SettingsFiles::read(directory)
+            .files
+            .into_iter()
+            .filter_map(within)
+            .collect();
+        if let Some(name) = AUTHENTICATION
+            .iter()
+            .find(|name| !files.iter().any(|(file, _)| file == *name))
+        {
+            tracing::warn!(name, "backup.settings: the file cannot be read, and is left out");
+        }
+        Ok(Settings { files })
+    }
+}
+
+impl Source for Nodes {
+    fn now_us(&self) -> u64 {
+        compute::system::now_us().unsigned_abs()
+    }
+
+    fn random(&mut self) -> Result<u64, ArchiveError> {
+        super::random().map_err(of_source)
+    }
+
+    fn look(&mut self) -> Result<Look, ArchiveError> {
+        self.look_well().map_err(of_source)
+    }
+
+    fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError> {
+        let request = |segment| Request::ReadFlushes {
+            segment,
+            after,
+            through,
+        };
+        let flushes = self.ask(GroupId::LEAD, request, |response| match response {
+            Response::Flushes(flushes) => Ok(flushes),
+            other => Err(said(other)),
+        });
+        flushes.map_err(of_source)
+    }
+
+    fn ends(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>, ArchiveError> {
+        self.last_batches(cut).map_err(of_source)
+    }
+
+    fn versions(
+        &mut self,
+        group: GroupId,
+        (after, through): (Position, Position),
+        from: &VersionCursor,
+    ) -> Result<Versions, ArchiveError> {
+        let request = |segment| Request::FetchHistory {
+            segment,
+            after,
+            through,
+            from: from.clone(),
+            bytes_max: PART_BYTES_MAX,
+        };
+        let versions = self.ask(group, request, |response| match response {
+            Response::Versions(versions) => Ok(versions),
+            other => Err(said(other)),
+        });
+        let versions = versions.map_err(of_source)?;
+        metrics::FETCHED_BYTES.add(versions.content.len() as u64);
+        Ok(versions)
+    }
+
+    fn log_needed_from(&self, cut: Lsn) -> Lsn {
+        compute_postgresql::log_needed_from(cut)
+    }
+
+    fn hold(&mut self, position: Position) -> Result<(), ArchiveError> {
+        let hold = BackupHold {
+            epoch: position.epoch.raw(),
+            lsn: position.lsn.raw(),
+            backlog_bytes: self.settings.backlog_bytes,
+        };
+        let (control, runtime) = (self.layout.control(), &self.runtime);
+        let told = || {
+            let is_first = runtime.block_on(control.storage())?.backup_hold.is_none();
+            runtime.block_on(control.set_backup_hold(Some(hold)))?;
+            if is_first {
+                std::thread::sleep(FIRST_HOLD_PAUSE);
+            }
+            Ok(())
+        };
+        told().map_err(of_source)
+    }
+
+    fn settings(&mut self) -> Result<Settings, ArchiveError> {
+        self.settings_files().map_err(of_source)
+    }
+
+    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError> {
+        config::tokens(&self.layout, &self.settings.location).map_err(of_source)
+    }
+
+    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError> {
+        config::keep_tokens(&self.layout, &self.settings.location, tokens).map_err(of_source)
+    }
+}

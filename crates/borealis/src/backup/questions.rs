@@ -1,0 +1,33 @@
+//! Asking the backup process.
+
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+
+use crate::layout::Layout;
+use crate::surface::backup::{Question, Reply, Report};
+
+/// How long it may take to tell what it knows, and to do something: a round may have a backlog to upload.
+const REPORT_LIMIT: Duration = Duration::from_secs(2);
+const WORK_LIMIT: Duration = Duration::from_secs(600);
+
+/// How things are once it has done that.
+pub fn ask(layout: &Layout, question: &Question) -> Result<Report> {
+    let limit = match question {
+        Question::Report => REPORT_LIMIT,
+        _ => WORK_LIMIT,
+    };
+    let converse = || -> Result<Reply> {
+        let mut stream = UnixStream::connect(layout.status_socket(super::NAME))?;
+        stream.set_read_timeout(Some(limit))?;
+        stream.write_all(format!("{}\n", serde_json::to_string(question)?).as_bytes())?;
+        let mut text = String::new();
+        stream.read_to_string(&mut text)?;
+        serde_json::from_str(&text).context("it has ended")
+    };
+    let hint = "`borealis up` or `borealis start backup` starts it, `borealis logs backup` shows what it does";
+    let reply = converse().map_err(|error| anyhow!("the backup process does not answer: {error}\nhint:  {hint}"))?;
+    reply.map_err(anyhow::Error::msg)
+}

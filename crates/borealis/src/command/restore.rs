@@ -1,0 +1,235 @@
+//! `borealis restore`: a further cluster out of an archive, and what `up --restore` has in common with it.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use archive::{ArchiveError, Catalog, Wanted};
+use clap::Args;
+use compute::fork::Forking;
+use object_store::Location;
+
+use super::backup::shown_from;
+use super::cluster::{self, MakingArguments};
+use super::moment::{self, Moment, of_micros, shown};
+use super::stores::{AccessArguments, progress};
+use crate::backup::filling::Filling;
+use crate::backup::questions::ask;
+use crate::backup::{config, explain};
+use crate::layout::{Cluster, Layout};
+use crate::setup::further::check_name;
+use crate::surface::backup::Question;
+
+const HELP: &str = "\
+The new cluster has everything that was committed by then, and the settings of that time; unlogged tables are empty. It answers
+once all its data is here. It has an endpoint and a superuser's password of its own, and no backup; the archive is only read.
+
+Examples:
+  borealis restore before --at '2026-12-16 09:00'
+  borealis restore release --snapshot before-2.0
+  borealis restore other --from s3://backups/shop
+  borealis restore gift --from - < link     what `borealis snapshot share` has printed
+  borealis up --restore s3://backups/shop   in a new directory, when nothing else is left";
+
+/// Arguments of `borealis restore`.
+#[derive(Args)]
+#[command(after_help = HELP)]
+pub struct RestoreArguments {
+    #[command(flatten)]
+    making: MakingArguments,
+    /// Any archive, or - for a link on standard input [default: the cluster's backup]
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    #[command(flatten)]
+    state: StateArguments,
+}
+
+/// Which state of an archive, and how that is reached.
+#[derive(Args)]
+pub struct StateArguments {
+    /// A time, an age or an LSN [default: the newest that the archive has]
+    #[arg(long, value_name = "TIME|LSN", value_parser = moment::parse, allow_hyphen_values = true)]
+    at: Option<Moment>,
+    /// A snapshot in the archive.
+    #[arg(long, value_name = "NAME", conflicts_with = "at")]
+    snapshot: Option<String>,
+    #[command(flatten)]
+    access: AccessArguments,
+}
+
+/// A state that an archive has.
+pub(super) struct Found {
+    filling: Filling,
+    /// Completes "a cluster of its own, as …".
+    pub(super) origin: String,
+    /// Its settings files.
+    pub(super) files: Vec<(String, Vec<u8>)>,
+}
+
+impl StateArguments {
+    /// Whether they name a state.
+    pub(super) fn are_given(&self) -> bool {
+        self.at.is_some() || self.snapshot.is_some()
+    }
+
+    /// Looks for it in the archive at `from`, or in the cluster's own. Nothing changes here.
+    pub(super) fn find(&self, layout: &Layout, from: Option<&str>) -> Result<Found> {
+        let (filling, origin) = match from {
+            Some("-") => self.find_behind_link(layout)?,
+            Some(url) if url.starts_with("http") => {
+                let hint = "others can read a command line: name - in its place, and give the link on standard input";
+                return Err(anyhow!("a link is as good as a password\nhint:  {hint}"));
+            }
+            _ => self.find_in_store(layout, from.map(str::parse).transpose().map_err(anyhow::Error::msg)?)?,
+        };
+        let files = filling.settings()?;
+        Ok(Found { filling, origin, files })
+    }
+
+    fn find_behind_link(&self, layout: &Layout) -> Result<(Filling, String)> {
+        ensure!(
+            !self.are_given(),
+            "a link gives one state\nhint:  leave --at and --snapshot away"
+        );
+        let link = std::io::stdin().lines().next().transpose()?.unwrap_or_default();
+        let hint = "hint:  give it what `borealis snapshot share` has printed";
+        ensure!(link.trim().starts_with("http"), "standard input has no link\n{hint}");
+        let authorities = self.access.access(layout, None)?.authorities;
+        let (plan, store) = archive::open_share(link.trim(), authorities.as_deref()).map_err(explain)?;
+        let origin = format!("a shared snapshot was at {}", shown(of_micros(plan.cut.at_us)));
+        Ok((
+            Filling {
+                store: store.into(),
+                plan,
+            },
+            origin,
+        ))
+    }
+
+    fn find_in_store(&self, layout: &Layout, from: Option<Location>) -> Result<(Filling, String)> {
+        let (location, store) = self.access.open(layout, from.as_ref())?;
+        let wanted = match (&self.snapshot, &self.at) {
+            (Some(name), _) => Wanted::Snapshot(name.clone()),
+            (None, Some(Moment::Time { at, is_twice })) => {
+                if *is_twice {
+                    println!(
+                        "the clocks here showed that time twice: the later one counts, {}",
+                        shown(*at)
+                    );
+                }
+                Wanted::Time(at.as_microsecond().unsigned_abs())
+            }
+            (None, Some(Moment::Lsn(lsn))) => Wanted::Lsn(*lsn),
+            (None, None) => Wanted::Newest,
+        };
+        if self.snapshot.is_none() && config::load(layout)?.is_some_and(|own| own.settings.location == location) {
+            catch_up(layout, &wanted);
+        }
+        let catalog = Catalog::load(&*store).map_err(explain)?;
+        catalog.unread.iter().for_each(|lost| eprintln!("warning: {lost}"));
+        let plan = catalog
+            .plan(&*store, &wanted)
+            .map_err(|error| refusal(error, &catalog))?;
+        let origin = match wanted {
+            Wanted::Snapshot(name) => format!("the snapshot {name} in {location} is"),
+            Wanted::Time(at_us) => format!("{location} was at {}", shown(of_micros(at_us))),
+            Wanted::Lsn(_) | Wanted::Newest => format!("{location} was at {}", shown(of_micros(plan.cut.at_us))),
+        };
+        Ok((
+            Filling {
+                store: store.into(),
+                plan,
+            },
+            origin,
+        ))
+    }
+}
+
+/// Has the cluster's backup process upload what is new, unless the store has what is wanted. A restore does without that process.
+fn catch_up(layout: &Layout, wanted: &Wanted) {
+    let asked = ask(layout, &Question::Report).and_then(|report| {
+        // While nothing is written, the process knows of later times than the store does.
+        let known = report
+            .spans
+            .last()
+            .map(|span| span.until.0 - jiff::SignedDuration::from_hours(1));
+        match (wanted, known) {
+            (_, None) => Ok(report),
+            (Wanted::Time(at_us), Some(known)) if of_micros(*at_us) < known => Ok(report),
+            _ => ask(layout, &Question::Round),
+        }
+    });
+    if let Err(error) = asked {
+        let error = error.to_string();
+        eprintln!(
+            "warning: the last commits may not be in the store: {}",
+            error.lines().next().unwrap_or_default()
+        );
+    }
+}
+
+/// Why there is no plan, with what the archive has instead.
+fn refusal(error: ArchiveError, catalog: &Catalog) -> anyhow::Error {
+    let has = match error {
+        ArchiveError::NotThen { before_us, after_us } => {
+            match (
+                before_us.map(of_micros).map(shown),
+                after_us.map(of_micros).map(shown_from),
+            ) {
+                (Some(before), Some(after)) => {
+                    format!("it lies in a gap; the nearest seconds are {before} and {after}")
+                }
+                (Some(before), None) => format!("its newest second is {before}"),
+                (None, Some(after)) => format!("its oldest second is {after}"),
+                (None, None) => return explain(ArchiveError::Empty),
+            }
+        }
+        ArchiveError::Empty if !catalog.list.snapshots.is_empty() => {
+            return anyhow!(
+                "the store has only snapshots\nhint:  `borealis snapshot list --from URL` shows them, --snapshot names one"
+            );
+        }
+        error => return explain(error),
+    };
+    anyhow!("{error}: {has}\nhint:  {}", error.hint())
+}
+
+impl Found {
+    /// From now on the directory gives no epoch that the archive's versions have. It comes before the new volume takes its first.
+    pub(super) async fn skip_epochs(&self, layout: &Layout) -> Result<()> {
+        let skipped = layout
+            .home()
+            .control()
+            .skip_epochs(self.filling.plan.epoch_max.raw())
+            .await;
+        skipped.map_err(|error| {
+            anyhow!("{error}\nhint:  `borealis up` starts the cluster; `borealis up --restore` needs none")
+        })
+    }
+
+    /// Makes the volume, and says how far that is.
+    pub(super) async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>) -> Result<()> {
+        let (all, mut tell) = (self.filling.plan.bytes(), progress("fetched"));
+        self.filling.fill(layout, forking, &mut |done| tell(done, all)).await
+    }
+}
+
+/// Does it.
+pub fn run(layout: &Layout, arguments: RestoreArguments) -> Result<ExitCode> {
+    let hint = "hint:  `borealis up --restore URL` makes a directory from a backup; --dir names another one";
+    let has_cluster = layout.cluster_file().try_exists().context(layout.of_somebody_else())?;
+    ensure!(
+        has_cluster,
+        "there is no cluster in {}\n{hint}",
+        layout.directory().display()
+    );
+    Cluster::load(layout)?;
+    check_name(layout, &arguments.making.name)?;
+    let found = arguments.state.find(layout, arguments.from.as_deref())?;
+    super::block_on(async {
+        found.skip_epochs(layout).await?;
+        let fill = async |forking: &mut Forking<'_>| found.fill(layout, forking).await;
+        let (origin, files) = (found.origin.clone(), Some(found.files.clone()));
+        cluster::make(layout, &arguments.making, origin, files, fill).await
+    })?;
+    Ok(ExitCode::SUCCESS)
+}

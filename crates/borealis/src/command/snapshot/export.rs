@@ -1,0 +1,257 @@
+//! `borealis snapshot export`: a snapshot's tables as CSV files in a store. They are read from a cluster that is restored for it, and
+//! removed afterwards: the writer does nothing for them.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use object_store::{Creation, Location, Store};
+use units::ByteCount;
+
+use crate::backup::{explain, random};
+use crate::command::done;
+use crate::command::stores::AccessArguments;
+use crate::layout::Layout;
+use crate::surface::order::{Order, Verb};
+
+/// A file takes no further row once it has so many bytes.
+const FILE_BYTES: usize = 64 << 20;
+/// The same rows in the same order each time, whatever the snapshot's settings say: an export that broke off can be said again.
+const SESSION: &str = "SET statement_timeout = 0; SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0; \
+    SET client_encoding = 'UTF8'; SET DateStyle = 'ISO'; SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET row_security = off";
+const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY 1";
+/// Of each table its schema, its name, and what it is selected from. A partition is a table of its own.
+const TABLES: &str = "SELECT nspname, relname, format('ONLY %I.%I', nspname, relname) \
+    FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
+    WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2";
+
+/// Arguments of `borealis snapshot export`.
+#[derive(Args)]
+pub struct ExportArguments {
+    /// Which snapshot.
+    name: String,
+    /// Where the files go, as DATABASE/SCHEMA-TABLE-NUMBER.csv.
+    #[arg(long, value_name = "URL")]
+    to: Location,
+    /// What they are.
+    #[arg(long, value_parser = ["csv"], default_value = "csv")]
+    format: String,
+    /// Only this database; may be repeated [default: all]
+    #[arg(long, value_name = "NAME")]
+    database: Vec<String>,
+    /// Only this table, as NAME or SCHEMA.NAME; may be repeated [default: all]
+    #[arg(long, value_name = "NAME")]
+    table: Vec<String>,
+    #[command(flatten)]
+    access: AccessArguments,
+}
+
+struct Table {
+    database: String,
+    schema: String,
+    name: String,
+    /// As SQL names it behind FROM.
+    source: String,
+}
+
+impl Table {
+    fn is_called(&self, name: &str) -> bool {
+        self.name == name || format!("{}.{}", self.schema, self.name) == name
+    }
+}
+
+/// Does it.
+pub fn run(layout: &Layout, arguments: &ExportArguments) -> Result<()> {
+    super::find(layout, &arguments.name)?;
+    let (_, store) = arguments.access.open(layout, Some(&arguments.to))?;
+    store.list("postgres").map_err(|error| explain(error.into()))?;
+    let name = format!("export-{:08x}", random()? as u32);
+    eprintln!("restoring the snapshot as the cluster {name}, which is removed afterwards");
+    let mut restore = program(layout)?;
+    restore.args(["restore", &name, "--snapshot", &arguments.name]);
+    let status = restore.stdout(Stdio::null()).status().context("start the restore")?;
+    let hint = "hint:  `borealis cluster list` shows what is left of it";
+    ensure!(status.success(), "nothing is exported\n{hint}");
+    let exported = export(&layout.named(&name)?, arguments, &*store);
+    let give = |verb| done(&layout.home(), &Order::new(verb, &name));
+    if let Err(error) = give(Verb::ClusterStop).and_then(|_| give(Verb::ClusterRemove)) {
+        eprintln!("warning: the cluster {name} is left: {error:#}");
+    }
+    exported
+}
+
+/// This program, for that cluster.
+fn program(layout: &Layout) -> Result<Command> {
+    let mut command = Command::new(std::env::current_exe().context("the program's own path")?);
+    command.args(layout.arguments()).stdin(Stdio::null());
+    Ok(command)
+}
+
+fn psql(layout: &Layout, database: &str, statement: &str) -> Result<Command> {
+    let mut command = program(layout)?;
+    command.args([
+        "psql",
+        "--",
+        "-XqAtwz0",
+        "-v",
+        "ON_ERROR_STOP=1",
+        "-c",
+        SESSION,
+        "-c",
+        statement,
+    ]);
+    command.envs([("PGUSER", "postgres"), ("PGDATABASE", database)]);
+    command.stdout(Stdio::piped()).stderr(Stdio::inherit());
+    Ok(command)
+}
+
+/// All fields of all rows.
+fn fields(layout: &Layout, database: &str, query: &str) -> Result<Vec<String>> {
+    let output = psql(layout, database, query)?.output().context("start psql")?;
+    let hint = "hint:  the snapshot's pg_hba.conf has to let the role postgres in from 127.0.0.1";
+    ensure!(
+        output.status.success(),
+        "the database {database} cannot be read\n{hint}"
+    );
+    Ok(String::from_utf8(output.stdout)?
+        .split_terminator('\0')
+        .map(str::to_owned)
+        .collect())
+}
+
+fn export(layout: &Layout, arguments: &ExportArguments, store: &dyn Store) -> Result<()> {
+    let (all, hint) = (
+        fields(layout, "template1", DATABASES)?,
+        "hint:  names are as the catalog has them, without quotes",
+    );
+    for wanted in &arguments.database {
+        ensure!(all.contains(wanted), "the snapshot has no database {wanted}\n{hint}");
+    }
+    let mut tables = Vec::new();
+    for database in all
+        .iter()
+        .filter(|one| arguments.database.is_empty() || arguments.database.contains(one))
+    {
+        for [schema, name, source] in fields(layout, database, TABLES)?.as_chunks().0.iter().cloned() {
+            let database = database.clone();
+            tables.push(Table {
+                database,
+                schema,
+                name,
+                source,
+            });
+        }
+    }
+    for wanted in &arguments.table {
+        ensure!(
+            tables.iter().any(|table| table.is_called(wanted)),
+            "the snapshot has no table {wanted}\n{hint}"
+        );
+    }
+    tables.retain(|table| arguments.table.is_empty() || arguments.table.iter().any(|wanted| table.is_called(wanted)));
+    for table in &tables {
+        let bytes = export_table(layout, table, store)?;
+        eprintln!(
+            "{}: {}.{}, {}",
+            table.database,
+            table.schema,
+            table.name,
+            ByteCount(bytes)
+        );
+    }
+    println!(
+        "{} is in {} as {}; tables: {}",
+        arguments.name,
+        arguments.to,
+        arguments.format,
+        tables.len()
+    );
+    Ok(())
+}
+
+/// The answer is the bytes of its files.
+fn export_table(layout: &Layout, table: &Table, store: &dyn Store) -> Result<u64> {
+    let statement = format!("COPY (SELECT * FROM {}) TO STDOUT (FORMAT csv, HEADER)", table.source);
+    let mut psql = psql(layout, &table.database, &statement)?
+        .spawn()
+        .context("start psql")?;
+    let (mut number, mut bytes) = (0, 0);
+    let mut put = |file: Vec<u8>| {
+        (number, bytes) = (number + 1, bytes + file.len() as u64);
+        let name = format!(
+            "{}/{}-{}-{number:05}.csv",
+            plain(&table.database),
+            plain(&table.schema),
+            plain(&table.name)
+        );
+        put(store, &name, file)
+    };
+    let rows = BufReader::new(psql.stdout.take().context("psql's output")?);
+    let last = split(rows, FILE_BYTES, &mut put);
+    // Before the last file: it may end where psql broke off.
+    let (status, last) = (psql.wait()?, last?);
+    ensure!(
+        status.success(),
+        "{} cannot be read ({status})\nhint:  say it again",
+        table.name
+    );
+    put(last).map(|()| bytes)
+}
+
+fn put(store: &dyn Store, name: &str, file: Vec<u8>) -> Result<()> {
+    let file = file.into();
+    let is_there = store.create(name, &file).and_then(|creation| match creation {
+        Creation::Made => Ok(true),
+        Creation::Exists => Ok(store.get(name)? == Some(file)),
+    });
+    let is_there = is_there.map_err(|error| explain(error.into()))?;
+    ensure!(
+        is_there,
+        "the store has another {name} already\nhint:  name a prefix or a folder that is empty"
+    );
+    Ok(())
+}
+
+/// Cuts CSV into files of whole rows, each with the first row as its header. All but the last go to `put`.
+fn split(mut rows: impl BufRead, file_bytes: usize, put: &mut dyn FnMut(Vec<u8>) -> Result<()>) -> Result<Vec<u8>> {
+    let (mut file, mut header_bytes, mut is_quoted) = (Vec::new(), None, false);
+    while !rows.fill_buf()?.is_empty() {
+        if let Some(header_bytes) = header_bytes.filter(|bytes| !is_quoted && file_bytes.max(bytes + 1) <= file.len()) {
+            let next = file[..header_bytes].to_vec();
+            put(std::mem::replace(&mut file, next))?;
+        }
+        let start = file.len();
+        rows.read_until(b'\n', &mut file)?;
+        is_quoted ^= file[start..].iter().filter(|byte| **byte == b'"').count() % 2 == 1;
+        header_bytes = header_bytes.or((!is_quoted).then_some(file.len()));
+    }
+    Ok(file)
+}
+
+/// A name as a part of a file's: other bytes than letters, digits and `_` are a dot and two digits of base 16 each.
+fn plain(name: &str) -> String {
+    let plain = |byte: u8| match byte.is_ascii_alphanumeric() || byte == b'_' {
+        true => char::from(byte).to_string(),
+        false => format!(".{byte:02x}"),
+    };
+    name.bytes().map(plain).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_have_the_header_and_whole_rows() {
+        let (rows, mut files) = ("a,\"b\nc\"\n1,\"x\n\"\"\ny\"\n2,z\n", Vec::new());
+        let mut put = |file| {
+            files.push(String::from_utf8(file)?);
+            Ok(())
+        };
+        let last = split(rows.as_bytes(), 1, &mut put).expect("it is read");
+        assert_eq!(files, ["a,\"b\nc\"\n1,\"x\n\"\"\ny\"\n"]);
+        assert_eq!(last, b"a,\"b\nc\"\n2,z\n");
+        assert_eq!(plain("../a-b_1"), ".2e.2e.2fa.2db_1");
+    }
+}

@@ -1,0 +1,121 @@
+//! `borealis up --restore`: the directory's first cluster comes out of an archive.
+//!
+//! Invariant: it is unfinished until its volume is whole. No PostgreSQL of it has run until then, and another attempt begins anew.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, bail, ensure};
+use clap::Args;
+use compute::fork::Forking;
+use units::Epoch;
+
+use crate::asking::caller;
+use crate::command::restore::{Found, StateArguments};
+use crate::command::{block_on, done, down};
+use crate::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};
+use crate::setup;
+use crate::surface::order::{Order, Verb};
+
+/// How long the control process may take to start.
+const CONTROL_LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+
+/// What `up` takes for a restore.
+#[derive(Args)]
+#[command(next_help_heading = "From a backup")]
+pub(super) struct RestoringArguments {
+    /// Make the cluster from this archive, or from a link on standard input (-).
+    #[arg(long, value_name = "URL")]
+    restore: Option<String>,
+    /// Let its subscriptions and pg_cron's jobs run: the original is no more.
+    #[arg(long, requires = "restore")]
+    with_jobs: bool,
+    #[command(flatten)]
+    state: StateArguments,
+}
+
+/// A restore that can begin.
+pub(super) struct Restoring {
+    found: Found,
+    with_jobs: bool,
+}
+
+/// `None`: the directory has no cluster.
+fn stage(layout: &Layout) -> Result<Option<Stage>> {
+    let cluster = layout.cluster_file().exists().then(|| Cluster::load(layout));
+    Ok(cluster.transpose()?.map(|cluster| cluster.stage()))
+}
+
+impl RestoringArguments {
+    /// Refuses a restore over a cluster, and a start of one that is not restored yet. Stops what an earlier attempt has left running.
+    pub(super) fn make_way(&self, layout: &Layout) -> Result<()> {
+        let (directory, is_wanted) = (layout.directory().display(), self.restore.is_some());
+        ensure!(
+            is_wanted || !self.state.are_given(),
+            "--at and --snapshot are for a restore\nhint:  name the archive with --restore URL"
+        );
+        match (stage(layout)?, is_wanted) {
+            (Some(Stage::Unfinished), true) => down::run(layout).map(drop),
+            (Some(Stage::Unfinished), false) => {
+                bail!("the restore into {directory} is not finished\nhint:  `borealis up --restore URL` begins it anew")
+            }
+            (Some(_), true) => bail!(
+                "there is a cluster in {directory} already\nhint:  `borealis restore NAME --from URL` restores beside it; --dir names another directory"
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    /// The state that is wanted, if any is. Once that is found, what an earlier attempt has left counts no more.
+    pub(super) fn find(&self, layout: &Layout) -> Result<Option<Restoring>> {
+        let Some(url) = &self.restore else { return Ok(None) };
+        let found = self.state.find(layout, Some(url))?;
+        if stage(layout)? == Some(Stage::Unfinished) {
+            setup::abandon(layout)?;
+        }
+        let with_jobs = self.with_jobs;
+        Ok(Some(Restoring { found, with_jobs }))
+    }
+}
+
+impl Restoring {
+    /// What the new cluster's file says of it.
+    pub(super) fn unfinished(&self) -> Further {
+        Further {
+            name: FIRST_NAME.to_owned(),
+            key: String::new(),
+            stage: Stage::Unfinished,
+            origin: self.found.origin.clone(),
+            born_lsn: 0,
+            has_old_password: false,
+        }
+    }
+
+    /// Writes the settings files of that time.
+    pub(super) fn bring_settings(&self, layout: &Layout) -> Result<()> {
+        setup::further::inherit_settings(layout, layout, self.with_jobs, Some(&self.found.files))
+    }
+
+    /// Makes the volume, while the agent runs. That goes on running only after a success, and if it is to stay in the background.
+    pub(super) fn bring_data(&self, layout: &Layout, is_foreground: bool) -> Result<()> {
+        let filled = block_on(async {
+            let (control, caller, began) = (layout.control(), caller(layout)?, Instant::now());
+            while control.read().await.is_err() && began.elapsed() < CONTROL_LIMIT {
+                tokio::time::sleep(POLL).await;
+            }
+            self.found.skip_epochs(layout).await?;
+            let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
+            self.found
+                .fill(layout, &mut Forking::new(&control, &caller, epoch))
+                .await?;
+            done(layout, &Order::new(Verb::ClusterStart, FIRST_NAME))
+        });
+        if filled.is_err() || is_foreground {
+            down::run(layout)?;
+        }
+        filled?;
+        let (origin, jobs) = (&self.found.origin, if self.with_jobs { "on" } else { "off" });
+        println!("{FIRST_NAME} is restored as {origin}, with subscriptions and pg_cron {jobs}, and has no backup yet");
+        Ok(())
+    }
+}

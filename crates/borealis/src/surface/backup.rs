@@ -1,0 +1,120 @@
+//! What a person wants of a backup, what its process is asked, and what `borealis backup --json` prints: fields are added, never
+//! renamed.
+
+use jiff::Timestamp;
+use object_store::{Access, Location};
+use serde::{Deserialize, Serialize};
+
+/// What `backup to` says.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupSettings {
+    pub location: Location,
+    pub access: Access,
+    /// Every second of so many can be restored.
+    pub keep_seconds: u64,
+    /// From the beginning of one round to that of the next.
+    pub every_seconds: u64,
+    /// Log that storage nodes keep at most while the store lacks it.
+    pub backlog_bytes: u64,
+}
+
+/// A cluster's backup. What its process would have to tell is null while that does not answer.
+#[derive(Debug, Serialize)]
+pub struct Backup {
+    pub url: Location,
+    pub keep_seconds: u64,
+    pub every_seconds: u64,
+    pub backlog_bytes: u64,
+    pub pid: Option<u32>,
+    pub metrics: Option<String>,
+    pub archive: Option<Report>,
+}
+
+/// What the backup process knows.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct Report {
+    /// It has read the archive.
+    pub is_read: bool,
+    /// The times that can be restored, oldest first. What lies between two is a gap.
+    pub spans: Vec<Span>,
+    /// Of the objects that those need.
+    pub bytes: u64,
+    /// What is uploaded of a whole copy that is under way.
+    pub base_bytes: Option<u64>,
+    /// Durable log that the store lacks.
+    pub lag_bytes: Option<u64>,
+    pub snapshots: usize,
+    /// What fails just now.
+    pub troubles: Vec<Trouble>,
+}
+
+/// Times of which each can be restored.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Span {
+    pub from: Time,
+    pub until: Time,
+}
+
+/// Something that fails.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Trouble {
+    /// What the process tries to do.
+    pub task: String,
+    /// The first failure in a row.
+    pub since: Time,
+    /// The last one.
+    pub error: String,
+    pub hint: String,
+}
+
+/// As RFC 3339 writes it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Time(pub Timestamp);
+
+/// What the backup process is asked, in one line of JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Question {
+    Report,
+    /// Put everything into the store that was committed by now.
+    Round,
+    /// The same, and keep it under this name.
+    CreateSnapshot(String),
+    RemoveSnapshot(String),
+}
+
+/// Its answer: how things are afterwards, or an error with its hint.
+pub type Reply = Result<Report, String>;
+
+impl Time {
+    /// So many microseconds after 1970 began.
+    pub fn of_micros(at_us: u64) -> Time {
+        let at = Timestamp::from_microsecond(i64::try_from(at_us).unwrap_or(i64::MAX));
+        Time(at.unwrap_or(Timestamp::MAX))
+    }
+}
+
+impl From<archive::Span> for Span {
+    fn from(span: archive::Span) -> Span {
+        Span {
+            from: Time::of_micros(span.from_us),
+            until: Time::of_micros(span.until_us),
+        }
+    }
+}
+
+impl TryFrom<String> for Time {
+    type Error = jiff::Error;
+
+    fn try_from(text: String) -> Result<Time, jiff::Error> {
+        text.parse().map(Time)
+    }
+}
+
+impl From<Time> for String {
+    fn from(time: Time) -> String {
+        time.0.to_string()
+    }
+}

@@ -1,0 +1,381 @@
+//! Continuous backup into a folder, and restores from it: beside the cluster, and from nothing else.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use system_tests::exposition::scrape;
+use system_tests::{Cluster, SOON, Session, new_directory};
+use units::Lsn;
+
+const GROUPS: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
+const CHECKSUM: &str = "SELECT count(*), sum(hashtextextended(t::text, 0)::numeric) FROM t";
+
+/// A folder that every user may write to, as long as this is there.
+pub struct Shelf(PathBuf);
+
+impl Shelf {
+    pub fn new(name: &str) -> Result<Shelf> {
+        let folder = new_directory(name);
+        std::fs::set_permissions(&folder, std::os::unix::fs::PermissionsExt::from_mode(0o777))?;
+        Ok(Shelf(folder))
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    pub fn url(&self, name: &str) -> String {
+        format!("file://{}", self.path(name).display())
+    }
+}
+
+impl Drop for Shelf {
+    fn drop(&mut self) {
+        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+            eprintln!("remove {}: {error}", self.0.display());
+        }
+    }
+}
+
+/// What the table was at a time at which nobody changed it.
+pub struct Noted {
+    pub at: String,
+    pub checksum: String,
+}
+
+/// A cluster of several groups with the table `t`.
+pub fn with_table(name: &str, retention: &str) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(name, &[])?;
+    cluster.start_with(&[&GROUPS[..], &["--retention", retention]].concat())?;
+    cluster.sql("CREATE TABLE t (id serial PRIMARY KEY, filler text)")?;
+    cluster.sql("CREATE EXTENSION amcheck")?;
+    change(&cluster, 60_000)?;
+    Ok(cluster)
+}
+
+/// Adds, changes and deletes rows.
+pub fn change(cluster: &Cluster, rows: u32) -> Result<Noted> {
+    cluster.sql(&format!(
+        "INSERT INTO t (filler) SELECT repeat(md5(random()::text), 4) FROM generate_series(1, {rows});
+         UPDATE t SET filler = md5(filler) WHERE random() < 0.01; DELETE FROM t WHERE random() < 0.001"
+    ))?;
+    note(cluster)
+}
+
+fn note(cluster: &Cluster) -> Result<Noted> {
+    Ok(Noted {
+        at: cluster.sql("SELECT clock_timestamp()")?,
+        checksum: cluster.sql(CHECKSUM)?,
+    })
+}
+
+/// The cluster behind `url` has the table as it was noted, with a sound index, and takes writes.
+pub fn check(url: &str, noted: &Noted) -> Result<()> {
+    let session = Session::open(url)?;
+    assert_eq!(session.sql(CHECKSUM)?, noted.checksum, "as of {}", noted.at);
+    session.sql("SELECT bt_index_parent_check('t_pkey', true, true); INSERT INTO t (filler) VALUES ('new')")?;
+    Ok(())
+}
+
+/// The endpoint that a command has printed.
+pub fn endpoint(said: &str) -> Result<&str> {
+    let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
+    url.with_context(|| format!("no endpoint in: {said}"))
+}
+
+/// Restores beside the cluster, compares, and removes what was restored.
+pub fn check_restore(cluster: &Cluster, arguments: &[&str], noted: &Noted) -> Result<()> {
+    let said = cluster.borealis(&[&["restore", "trial"], arguments].concat())?;
+    check(endpoint(&said)?, noted)?;
+    cluster.borealis(&["cluster", "stop", "trial"])?;
+    cluster.borealis(&["cluster", "remove", "trial"]).map(drop)
+}
+
+/// What a command says that has to fail with these words and a hint.
+pub fn refused(command: &mut Command, words: &str) -> Result<String> {
+    let output = command.output()?;
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let is_told = said.contains(words) && said.contains("hint:");
+    ensure!(!output.status.success() && is_told, "{words:?} is missing in: {said}");
+    Ok(said)
+}
+
+fn report(cluster: &Cluster) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?)
+}
+
+fn lsn(cluster: &Cluster, name: &str) -> Result<Lsn> {
+    cluster.status_with(name, |status| status["volume"][name].as_str()?.parse().ok())
+}
+
+fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+    let files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
+    let mut files = files.collect::<Result<Vec<_>>>()?;
+    files.sort();
+    Ok(files)
+}
+
+#[test]
+fn any_second_is_restored_over_the_deaths_of_everybody_and_from_nothing_but_the_store() -> Result<()> {
+    let (shelf, cluster) = (Shelf::new("shelf")?, with_table("backups", "0")?);
+    let url = shelf.url("shop");
+    ensure!(cluster.borealis(&["status"])?.contains("backup: none"));
+    let too_early = note(&cluster)?;
+    cluster.borealis(&["backup", "to", &url, "--every", "1s"])?;
+    change(&cluster, 10)?;
+    cluster.borealis(&["backup", "now"])?;
+    let mut noted = vec![change(&cluster, 20_000)?];
+    for name in ["backup", "storage-1", "control"] {
+        cluster.borealis(&["kill", name])?;
+        change(&cluster, 5_000)?;
+    }
+    cluster.sql("ALTER SYSTEM SET work_mem = '7MB'")?;
+    cluster.kill_writer()?;
+    noted.push(change(&cluster, 10)?);
+    // A truncation, and a record that no flush can hold.
+    cluster.script(
+        "DELETE FROM t WHERE 30000 < id; VACUUM t; SELECT pg_logical_emit_message(true, 'x', repeat('x', 9000000))",
+    )?;
+    cluster.borealis(&["az", "fail", "a"])?;
+    noted.push(change(&cluster, 1_000)?);
+    cluster.borealis(&["backup", "now"])?;
+    check_restore(&cluster, &["--at", &noted[2].at], &noted[2])?;
+    cluster.borealis(&["az", "restore", "a"])?;
+    for noted in &noted[..2] {
+        check_restore(&cluster, &["--at", &noted.at], noted)?;
+    }
+    assert_eq!(report(&cluster)?["archive"]["spans"].as_array().map(Vec::len), Some(1));
+    refused(
+        &mut cluster.borealis_command(&["restore", "early", "--at", "1h"]),
+        "its oldest second is",
+    )?;
+    refused(
+        &mut cluster.borealis_command(&["restore", "main", "--at", &too_early.at]),
+        "already",
+    )?;
+    refused(&mut cluster.borealis_command(&["up", "--restore", &url]), "already")?;
+
+    // Nobody asks for this round.
+    let last = change(&cluster, 10)?;
+    cluster.wait_for("the last commit in the store", SOON, |cluster| {
+        let until = report(cluster)?["archive"]["spans"][0]["until"]
+            .as_str()
+            .unwrap_or("epoch")
+            .to_owned();
+        Ok(cluster.sql(&format!("SELECT '{}'::timestamptz < '{until}'", last.at))? == "t")
+    })?;
+    let password = cluster.password().to_owned();
+    cluster.kill_everything()?;
+    drop(cluster);
+    let lists = files(&shelf.path("shop/lists"))?;
+    restore_from_nothing(&url, &last, &password)?;
+    assert_eq!(files(&shelf.path("shop/lists"))?, lists);
+    Ok(())
+}
+
+/// The first attempt is killed with everything that it has started.
+fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<()> {
+    let mut cluster = Cluster::prepare("restored", &[])?;
+    let port = cluster.port().to_string();
+    let mut command = cluster.borealis_command(&["up", "--port", &port, "--restore", url]);
+    let mut first = command.stdout(Stdio::null()).spawn()?;
+    cluster.wait_for("the agent", SOON, |cluster| {
+        Ok(cluster.directory().join("run/control.pid").exists())
+    })?;
+    first.kill()?;
+    first.wait()?;
+    cluster.kill_everything()?;
+    // Unless it was fast enough.
+    if std::fs::read_to_string(cluster.directory().join("cluster.json"))?.contains("unfinished") {
+        refused(&mut cluster.borealis_command(&["up"]), "is not finished")?;
+        cluster.start_with(&["--restore", url])?;
+    } else {
+        cluster.start()?;
+    }
+    cluster.kill_writer()?;
+    check(cluster.url(), last)?;
+    assert_eq!(cluster.sql("SHOW work_mem")?, "7MB");
+    assert_eq!(cluster.sql("SHOW max_logical_replication_workers")?, "0");
+    assert!(Session::open(&cluster.url().replace(cluster.password(), old_password)).is_err());
+    refused(
+        &mut cluster.borealis_command(&["backup", "to", url]),
+        "another cluster's archive",
+    )
+    .map(drop)
+}
+
+#[test]
+fn the_floor_waits_for_a_store_that_is_away_and_beyond_the_backlog_a_gap_is_told() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("backlog", "0")?);
+    cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1s", "--backlog", "8MiB"])?;
+    cluster.borealis(&["backup", "now"])?;
+    let away = |from: &str, to: &str| std::fs::rename(shelf.path(from), shelf.path(to));
+    away("shop", "unmounted")?;
+    let within = change(&cluster, 2_000)?;
+    change(&cluster, 2_000)?;
+    cluster.wait_for("the trouble", SOON, |cluster| {
+        Ok(cluster.borealis(&["status"])?.contains("upload fails since"))
+    })?;
+    // Storage nodes that end write their tables out, and fold what they may. Afterwards most groups sleep.
+    cluster.borealis(&["down"])?;
+    cluster.start()?;
+    away("unmounted", "shop")?;
+    cluster.borealis(&["backup", "now"])?;
+    check_restore(&cluster, &["--at", &within.at], &within)?;
+
+    away("shop", "unmounted")?;
+    let lost = change(&cluster, 10)?;
+    let end = lsn(&cluster, "durable_lsn")?.advanced_by(1 << 20);
+    cluster.sql("UPDATE t SET filler = md5(filler); UPDATE t SET filler = repeat(filler, 3)")?;
+    cluster.wait_for(
+        "the floor to pass",
+        SOON,
+        |cluster| Ok(end < lsn(cluster, "floor_lsn")?),
+    )?;
+    cluster.borealis(&["down"])?;
+    cluster.start()?;
+    let after = change(&cluster, 10)?;
+    change(&cluster, 10)?;
+    away("unmounted", "shop")?;
+    ensure!(cluster.borealis(&["backup", "now"])?.contains("gap: nothing between"));
+    let address = report(&cluster)?["metrics"].as_str().context("an address")?.to_owned();
+    assert_eq!(scrape(&address)?.value("backup_gaps")?, 1.0);
+    refused(
+        &mut cluster.borealis_command(&["restore", "lost", "--at", &lost.at]),
+        "the nearest seconds are",
+    )?;
+    check_restore(&cluster, &["--at", &after.at], &after)?;
+
+    cluster.borealis(&["backup", "off"])?;
+    let end = lsn(&cluster, "durable_lsn")?;
+    change(&cluster, 2_000)?;
+    cluster.wait_for("the floor to follow", SOON, |cluster| {
+        Ok(end < lsn(cluster, "floor_lsn")?)
+    })?;
+    assert_eq!(report(&cluster)?, Value::Null);
+    Ok(())
+}
+
+#[test]
+fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -> Result<()> {
+    let (shelf, cluster) = (Shelf::new("shelf")?, with_table("undone", "1h")?);
+    let url = shelf.url("shop");
+    cluster.borealis(&["backup", "to", &url])?;
+    cluster.borealis(&["backup", "now"])?;
+    let (before, undone) = (change(&cluster, 100)?, change(&cluster, 10_000)?);
+    cluster.borealis(&["snapshot", "create", "undone"])?;
+    cluster.borealis(&["backtrack", "--to", &before.at])?;
+    let after = change(&cluster, 100)?;
+    check_restore(&cluster, &["--at", &undone.at], &undone)?;
+    check_restore(&cluster, &[], &after)?;
+    refused(
+        &mut cluster.borealis_command(&["snapshot", "share", "undone"]),
+        "snapshot copy",
+    )?;
+
+    cluster.borealis(&["backup", "to", &url, "--keep", "1s", "--every", "1s"])?;
+    let first = shelf.path("shop/lists/000000000002");
+    cluster.wait_for("the first generation to go", SOON, |cluster| {
+        change(cluster, 10).map(|_| !first.exists())
+    })?;
+    cluster.borealis(&["backup", "to", &url, "--keep", "1d", "--every", "1h"])?;
+    check_restore(&cluster, &[], &change(&cluster, 10)?)?;
+    check_restore(&cluster, &["--snapshot", "undone"], &undone)?;
+    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are whole"));
+
+    let lake = shelf.path("lake");
+    std::fs::create_dir(&lake)?;
+    cluster.borealis(&[
+        "snapshot",
+        "export",
+        "undone",
+        "--to",
+        &shelf.url("lake"),
+        "--table",
+        "t",
+    ])?;
+    cluster.sql("CREATE SCHEMA again; CREATE TABLE again.t (LIKE t)")?;
+    cluster.sql(&format!(
+        "\\copy again.t FROM '{}/postgres/public-t-00001.csv' CSV HEADER",
+        lake.display()
+    ))?;
+    assert_eq!(
+        cluster.sql(&CHECKSUM.replace("FROM t", "FROM again.t"))?,
+        undone.checksum
+    );
+    ensure!(!cluster.borealis(&["cluster", "list"])?.contains("export"));
+
+    // The largest of the oldest objects is the snapshot's alone.
+    let is_large = |path: &&PathBuf| path.metadata().is_ok_and(|file| 1 << 20 < file.len());
+    let objects = files(&shelf.path("shop/data"))?;
+    let object = objects.iter().find(is_large).context("a large object")?;
+    let mut bytes = std::fs::read(object)?;
+    bytes[500_000] ^= 1;
+    std::fs::write(object, bytes)?;
+    let name = format!("{} is damaged", object.file_name().context("a name")?.display());
+    ensure!(refused(&mut cluster.borealis_command(&["backup", "verify"]), &name)?.contains("undone is not"));
+    refused(
+        &mut cluster.borealis_command(&["restore", "broken", "--snapshot", "undone"]),
+        &name,
+    )?;
+    ensure!(!cluster.borealis(&["cluster", "list"])?.contains("broken"));
+    cluster.borealis(&["snapshot", "remove", "undone"])?;
+    cluster.wait_for("its objects to go", SOON, |_| Ok(!object.exists()))?;
+    cluster.borealis(&["backup", "verify"]).map(drop)
+}
+
+#[test]
+fn neither_a_clone_nor_a_copy_of_the_directory_writes_to_the_archive() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("copies", "0")?);
+    let (url, own) = (shelf.url("shop"), shelf.url("own"));
+    cluster.borealis(&["backup", "to", &url, "--every", "1h"])?;
+    cluster.borealis(&["backup", "now"])?;
+    cluster.borealis(&["clone", "staging"])?;
+    ensure!(
+        cluster
+            .borealis(&["backup", "--cluster", "staging"])?
+            .starts_with("none")
+    );
+    refused(
+        &mut cluster.borealis_command(&["backup", "to", &url, "--cluster", "staging"]),
+        "another cluster's",
+    )?;
+    let cloned = note(&cluster)?;
+    cluster.borealis(&["backup", "to", &own, "--cluster", "staging"])?;
+    cluster.borealis(&["cluster", "stop", "staging"])?;
+    cluster.borealis(&["backup", "now", "--cluster", "staging"])?;
+    cluster.borealis(&["cluster", "remove", "staging"])?;
+    check_restore(&cluster, &["--from", &own], &cloned)?;
+
+    let last = change(&cluster, 10)?;
+    cluster.borealis(&["backup", "now"])?;
+    cluster.borealis(&["down"])?;
+    let (directory, original) = (
+        cluster.directory().to_owned(),
+        cluster.directory().with_extension("original"),
+    );
+    std::fs::rename(&directory, &original)?;
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&original, &directory])
+            .status()?
+            .success()
+    );
+    let lists = files(&shelf.path("shop/lists"))?;
+    cluster.start()?;
+    change(&cluster, 10)?;
+    cluster.wait_for("the word", SOON, |cluster| {
+        Ok(cluster.borealis(&["status"])?.contains("is a copy"))
+    })?;
+    refused(&mut cluster.borealis_command(&["backup", "now"]), "is a copy")?;
+    refused(
+        &mut cluster.borealis_command(&["backup", "to", &url]),
+        "another cluster's",
+    )?;
+    check_restore(&cluster, &[], &last)?;
+    assert_eq!(files(&shelf.path("shop/lists"))?, lists);
+    Ok(())
+}
