@@ -1,5 +1,6 @@
 //! A store that is asked again when it asks for patience.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,7 +37,12 @@ impl<S: Store> Store for Patient<S> {
     }
 
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
-        repeated(|| self.0.create(name, content))
+        let is_first = Cell::new(true);
+        // A server that has the object may refuse it and hang up before it has read it: sent again, it would fail for ever.
+        repeated(|| match is_first.replace(false) || self.0.get(name)?.is_none() {
+            true => self.0.create(name, content),
+            false => Ok(Creation::Exists),
+        })
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
