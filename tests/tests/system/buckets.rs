@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use system_tests::exposition::get;
@@ -68,7 +68,8 @@ impl Drop for Server {
 #[derive(Clone, Default)]
 struct Relay {
     is_rough: Arc<AtomicBool>,
-    faults: Arc<AtomicUsize>,
+    /// The first lines of the requests that it has failed.
+    faults: Arc<Mutex<Vec<String>>>,
 }
 
 impl Relay {
@@ -77,7 +78,6 @@ impl Relay {
         let (listener, relay, server) = (TcpListener::bind("127.0.0.1:0")?, self.clone(), server.address.clone());
         let url = format!("http://{}", listener.local_addr()?);
         std::thread::spawn(move || {
-            // One after the other: so no request meets a fault every time.
             for (number, client) in listener.incoming().enumerate() {
                 if let Err(error) = client
                     .map_err(Into::into)
@@ -98,8 +98,13 @@ impl Relay {
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.unwrap_or("0").parse()?];
         reader.read_exact(&mut body)?;
-        let fault = (self.is_rough.load(Ordering::Relaxed) && number.is_multiple_of(3)).then_some(number / 3 % 3);
-        self.faults.fetch_add(usize::from(fault.is_some()), Ordering::Relaxed);
+        let line = head.lines().next().unwrap_or_default().to_owned();
+        let mut faults = self.faults.lock().expect("nobody panics with it");
+        // Twice at most for one request: by chance it could meet more faults than a client makes attempts.
+        let is_due = number.is_multiple_of(3) && faults.iter().filter(|one| **one == line).count() < 2;
+        let fault = (is_due && self.is_rough.load(Ordering::Relaxed)).then_some(number / 3 % 3);
+        faults.extend(fault.map(|_| line));
+        drop(faults);
         if fault == Some(0) {
             return Ok(client.write_all(b"HTTP/1.1 503 Slow Down\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")?);
         }
@@ -168,7 +173,7 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
         &["snapshot", "copy", "kept", "--to", "s3://backups/vault"],
         (&url, SECRET),
     ))?;
-    ensure!(9 < relay.faults.load(Ordering::Relaxed));
+    ensure!(9 < relay.faults.lock().expect("nobody panics with it").len());
     relay.is_rough.store(false, Ordering::Relaxed);
 
     let from_vault = ["restore", "copy", "--from", "s3://backups/vault", "--snapshot", "kept"];
