@@ -143,9 +143,9 @@ Refused while it holds a copy, even one that is lost: `borealis storage drain NA
 
 /// Of `retention`.
 pub const RETENTION: &str = "\
-Everything that was durable within this time can still be read as it was then: every version of every page, and the log itself. It
-costs disk: on each copy about what is written within the time. Longer windows begin to fill from now on; with a shorter one, what
-is older goes with the next compactions. The window belongs to the volume and survives restarts. At most 72h.
+`backtrack`, `clone --at` and `log export` reach as far back as this window. It costs disk: on each copy about what is written
+within the time, and it gives way before a disk is full. Longer windows begin to fill from now on; with a shorter one, what is
+older goes with the next merges. The window belongs to the volume and survives restarts. 1h for a new cluster, at most 72h.
 
 Examples:
   borealis retention        shows it
