@@ -26,6 +26,7 @@ mod soak;
 mod spread;
 mod stock;
 mod system;
+mod time;
 mod turn;
 
 use std::path::{Path, PathBuf};
@@ -84,6 +85,8 @@ enum Command {
     Failovers(failovers::Sizes),
     /// More clients than backends, beside PgBouncer.
     Clients(clients::Sizes),
+    /// What a retention window costs, and how long clones and backtracks take.
+    Time(time::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -99,6 +102,7 @@ fn main() -> Result<()> {
         Some(Command::Readers(sizes)) => return readers::run(sizes),
         Some(Command::Failovers(sizes)) => return failovers::run(sizes),
         Some(Command::Clients(sizes)) => return clients::run(sizes),
+        Some(Command::Time(sizes)) => return time::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

@@ -156,6 +156,7 @@ fn install_s3_server() -> Result<()> {
             "create",
             "--yes",
             "--quiet",
+            "--override-channels",
             "--channel",
             "conda-forge",
             "minio-server",

@@ -103,3 +103,32 @@ fn a_copy_leaves_a_full_disk_by_itself_if_it_may() -> Result<()> {
     drop(disk);
     Ok(())
 }
+
+#[test]
+fn a_window_gives_way_to_a_disk_that_is_nearly_full_and_says_so() -> Result<()> {
+    let mut cluster = Cluster::prepare("gives-way", &[])?;
+    cluster.start_with(&["--heat", "off"])?;
+    cluster.sql("CREATE TABLE t AS SELECT 1 AS n")?;
+    let (before, lsn) = ("SELECT clock_timestamp()", "SELECT pg_current_wal_lsn()");
+    let (before, lsn) = (cluster.sql(before)?, cluster.sql(lsn)?);
+    cluster.sql("CREATE TABLE later AS SELECT generate_series(1, 10000)")?;
+    ensure!(cluster.status()?["volume"]["retention_gives_way"] == false);
+    cluster.borealis(&["down"])?;
+    let Some(disk) = SmallDisk::mount(&cluster.directory().join("storage/storage-1"))? else {
+        return Ok(());
+    };
+    cluster.start()?;
+    cluster.wait_for("the floor to pass what the window would keep", SOON, |cluster| {
+        cluster.sql("UPDATE t SET n = n + 1")?;
+        let volume = cluster.status()?["volume"].take();
+        let Some(floor) = volume["floor_lsn"].as_str() else {
+            return Ok(false);
+        };
+        Ok(volume["retention_gives_way"] == true && cluster.sql(&format!("SELECT '{lsn}' < pg_lsn '{floor}'"))? == "t")
+    })?;
+    cluster.refusal(&["backtrack", "--to", &before])?;
+    ensure!(cluster.sql("SELECT count(*) FROM later")? == "10000");
+    cluster.borealis(&["down"])?;
+    drop(disk);
+    Ok(())
+}

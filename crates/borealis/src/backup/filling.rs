@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use archive::{ArchiveError, Gathering, Part, Parts, Plan, Settings, read, read_each};
 use compute::fork::Forking;
 use compute::state::said;
+use compute_postgresql::config::CERTIFICATES_FOLDER;
 use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS};
 use object_store::Store;
 use tokio::sync::mpsc;
@@ -33,7 +34,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 const NODES_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 /// What the directory has for itself: no settings file of an archive goes there.
-const RESERVED: [&str; 12] = [
+const RESERVED: [&str; 13] = [
     "bin",
     "cluster.json",
     "clusters",
@@ -46,6 +47,7 @@ const RESERVED: [&str; 12] = [
     "running",
     "secrets",
     "storage",
+    CERTIFICATES_FOLDER,
 ];
 
 /// What a restore is made of.
@@ -254,6 +256,7 @@ mod tests {
             "conf.d/../../x",
             "./cluster.json",
             "secrets/password",
+            "tls/ca.key",
             "config/proxy.json",
         ] {
             assert!(!is_free(name), "{name}");
