@@ -67,3 +67,26 @@ impl Heads {
         [words[0], words[1]].map(|word| Number(u64::from_le_bytes(word)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outlook::Tie;
+
+    #[test]
+    fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
+        let mut heads = [0; HEADS_BYTES];
+        assert_eq!(Heads(heads).outlook(), Outlook::Over);
+        heads[0] = 1;
+        for outlook in Tie::ALL
+            .map(|tie| Outlook::Tied { tie, has_all: true })
+            .into_iter()
+            .chain([Outlook::Idle])
+        {
+            heads[head_at(1)..][..2].copy_from_slice(&outlook.encode());
+            assert_eq!(Heads(heads).outlook(), outlook);
+        }
+        heads[head_at(1) + RECEIVED_AT] = 9;
+        assert_eq!(Heads(heads).outlook(), Outlook::Waiting { has_all: true });
+    }
+}

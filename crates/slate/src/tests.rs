@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use proptest::prelude::*;
 
-use crate::layout::{self, Area, BOX_BYTES, FILE_BYTES, HEADS_BYTES, RECEIVED_AT, SESSION_BYTES_MAX};
+use crate::layout::{self, Area, BOX_BYTES, FILE_BYTES, HEADS_BYTES, SESSION_BYTES_MAX};
 use crate::*;
 
 /// What outlives a backend.
@@ -489,21 +489,4 @@ fn a_request_that_ends_each_backend_is_given_up() {
         attempts += 1;
     }
     assert_eq!(attempts, 5);
-}
-
-#[test]
-fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
-    let mut heads = [0; HEADS_BYTES];
-    assert_eq!(Heads(heads).outlook(), Outlook::Over);
-    heads[0] = 1;
-    for outlook in Tie::ALL
-        .map(|tie| Outlook::Tied { tie, has_all: true })
-        .into_iter()
-        .chain([Outlook::Idle])
-    {
-        heads[layout::head_at(1)..][..2].copy_from_slice(&outlook.encode());
-        assert_eq!(Heads(heads).outlook(), outlook);
-    }
-    heads[layout::head_at(1) + RECEIVED_AT] = 9;
-    assert_eq!(Heads(heads).outlook(), Outlook::Waiting { has_all: true });
 }
