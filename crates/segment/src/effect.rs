@@ -85,7 +85,7 @@ pub enum Read {
     /// Flush headers, whatever keys and bytes are named.
     Flushes(VersionsAsked),
     /// No read, but as long a piece of work: an unborn segment keeps versions of an archive, from this cursor on.
-    Fill(VersionCursor, Versions),
+    Fill(VersionCursor, Box<Versions>),
     /// These batches, oldest first, up to about so many bytes, at least one.
     Batches {
         /// Their names.

@@ -139,6 +139,16 @@ impl<A: Element, B: Element> Element for (A, B) {
     }
 }
 
+impl<T: Element> Element for Box<T> {
+    fn write(&self, out: &mut Writer) {
+        T::write(self, out);
+    }
+
+    fn read(input: &mut Reader, of: &'static str) -> Result<Self, CodecError> {
+        T::read(input, of).map(Box::new)
+    }
+}
+
 impl<T: Element> Element for Option<T> {
     fn write(&self, out: &mut Writer) {
         out.bool(self.is_some());

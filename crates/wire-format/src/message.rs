@@ -232,7 +232,7 @@ pub enum Request {
     FillSegment {
         segment: SegmentId,
         from: VersionCursor,
-        versions: Versions,
+        versions: Box<Versions>,
     },
 }
 

@@ -214,7 +214,7 @@ async fn give(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Memb
         let request = Request::FillSegment {
             segment: copy.segment,
             from: part.from.clone(),
-            versions: part.versions(),
+            versions: part.versions().into(),
         };
         let link = forking.link(&copy);
         giving.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
