@@ -93,7 +93,9 @@ struct Soak {
 /// Runs both loads, writes curve and verdict; the error names every bound that was broken.
 pub fn run(sizes: &Sizes) -> Result<()> {
     let machine = Machine::observe()?;
-    let cluster = Cluster::up("soak", &[])?;
+    let mut cluster = Cluster::prepare("soak", &[])?;
+    // A window grows with the log, by design.
+    cluster.start_with(&["--retention", "0"])?;
     let mut soak = Soak {
         memory_bytes: cluster.storage_memory_bytes()?,
         cluster,

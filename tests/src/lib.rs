@@ -199,10 +199,16 @@ impl Cluster {
         self.start_with(&[])
     }
 
-    /// The same, with further arguments.
+    /// The same, with further arguments. A new cluster whose pages are to come from the volume has no retention window unless they
+    /// name one: within a window nothing is folded, and a read of a version that is gone would pass.
     pub fn start_with(&mut self, arguments: &[&str]) -> Result<()> {
         let port = self.port().to_string();
-        self.borealis(&[&["up", "--port", &port], arguments].concat())?;
+        let has_smallest_cache = |(name, value): &(String, String)| name.ends_with("CACHE_SIZE") && value == "128kB";
+        let folds_at_once = self.environment.iter().any(has_smallest_cache)
+            && !arguments.contains(&"--retention")
+            && !self.directory.join("cluster.json").exists();
+        let window: &[&str] = if folds_at_once { &["--retention", "0"] } else { &[] };
+        self.borealis(&[&["up", "--port", &port], window, arguments].concat())?;
         self.connect()
     }
 

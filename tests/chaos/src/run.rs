@@ -82,7 +82,9 @@ pub fn run(options: Options) -> Result<Summary> {
     let cache = CACHES[(options.seed % CACHES.len() as u64) as usize];
     let mut cluster = Cluster::prepare("chaos", &[&SETTINGS[..], &[cache]].concat())?;
     let kinds = ["--segments", if options.tails { "full-and-tail" } else { "full" }];
-    cluster.start_with(&[&GROUPS[..], &kinds, &["--readers", &options.readers.to_string()]].concat())?;
+    // Without a window, versions are folded while the faults strike.
+    let others = ["--retention", "0", "--readers", &options.readers.to_string()];
+    cluster.start_with(&[&GROUPS[..], &kinds, &others].concat())?;
     let book = Arc::new(Book::new(CLIENTS_COUNT));
     let mut strikes = Vec::new();
     let outcome = course(&mut cluster, &book, &machine, &plan, options.tails, &mut strikes);

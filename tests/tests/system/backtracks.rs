@@ -35,7 +35,8 @@ fn volume(cluster: &Cluster) -> Result<String> {
 #[test]
 fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_zone() -> Result<()> {
     let mut cluster = Cluster::prepare("backtrack", &["shared_buffers=2MB"])?;
-    cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB", "--readers", "1"])?;
+    let groups = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
+    cluster.start_with(&[groups, ["--readers", "1", "--retention", "1h"]].concat())?;
     let readers = cluster.status_with("the reader endpoint", |status| {
         status["endpoints"]["reader"].as_str().map(str::to_owned)
     })?;

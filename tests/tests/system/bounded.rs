@@ -15,7 +15,8 @@ const SAMPLE: Duration = Duration::from_secs(1);
 #[test]
 #[ignore = "takes minutes"]
 fn a_minute_of_updates_to_a_small_table_grows_neither_memory_nor_disk() -> Result<()> {
-    let cluster = Cluster::up("bounded", &[])?;
+    let mut cluster = Cluster::prepare("bounded", &[])?;
+    cluster.start_with(&["--retention", "0"])?;
     let settings = cluster.storage_memory_bytes()?;
     let mut load = SmallTableUpdates::start(&cluster, 2 * LOAD_MAX)?;
     let started = Instant::now();
