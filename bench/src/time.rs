@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use serde_json::Value;
 use system_tests::{Cluster, Ledger, SOON};
 
 use crate::clients::transactions_a_second;
@@ -99,8 +100,11 @@ fn clones(cluster: &Cluster) -> Result<String> {
         times.push(seconds_of(cluster, &["clone", &name])?);
         stalls.push(ledger.take_longest_stall().as_secs_f64() * 1e3);
         growths.push(fullest_mebibytes(cluster)? - before);
-        let balanced = cluster.borealis(&["psql", "--cluster", &name, "--", "-Atc", BALANCED])?;
-        ensure!(balanced.trim() == "t", "{name} has half a transaction");
+        let status: Value = serde_json::from_str(&cluster.borealis(&["status", "--json", "--cluster", &name])?)?;
+        let url = status["endpoints"]["cluster"]
+            .as_str()
+            .context("a clone has an endpoint")?;
+        ensure!(cluster.sql_at(url, BALANCED)? == "t", "{name} has half a transaction");
         cluster.borealis(&["cluster", "stop", &name])?;
         cluster.borealis(&["cluster", "remove", &name])?;
     }
