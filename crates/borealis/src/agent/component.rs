@@ -136,7 +136,8 @@ impl Component {
             && let Ok(Some(status)) = child.try_wait()
         {
             let replaced = self.kind == Kind::Instance && status.code() == Some(i32::from(REPLACED));
-            ended = Some(if replaced { End::Replaced } else { End::Died });
+            // A death is told below, once: a process may be gone a look before its status is there.
+            ended = replaced.then_some(End::Replaced);
             tracing::warn!(name = %self.name, %status, "process.end");
             self.child = None;
         }

@@ -175,6 +175,8 @@ pub(super) async fn stop(agent: &Shared, name: &str) -> Result<Answer> {
         running.signal(Signal::TERM)?;
         running.signal_tree(Signal::CONT)?;
         end(running, limit).await?;
+        // While it counts as stopped: after a quick `start` this end would pass for a death, and begin a failover.
+        super::look(agent);
     }
     Ok(Answer::Done(format!("{name} is stopped")))
 }
