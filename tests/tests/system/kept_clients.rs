@@ -257,7 +257,7 @@ fn only_a_client_that_was_let_in_returns_without_a_password_and_only_as_who_it_w
 fn the_next_proxy_goes_on_with_the_clients_of_the_last_and_holds_none_for_ever() -> Result<()> {
     let cluster = Cluster::up("rejoined", &["shared_buffers=16MB"])?;
     cluster.sql(SETUP)?;
-    cluster.configure("proxy", |settings| settings["hold_ms_max"] = 10_000.into())?;
+    cluster.configure_proxy(json!({ "hold_ms_max": 10_000 }))?;
     let (mut wire, mut leaving) = (furnished(cluster.url())?, Wire::open(cluster.url())?);
     let before = all_answers(&mut wire)?;
     cluster.kill_writer()?;
