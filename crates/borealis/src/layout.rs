@@ -371,6 +371,11 @@ impl Layout {
         self.home().directory.join("run/control.sock")
     }
 
+    /// Where an instance feeds readers while it is the writer.
+    pub fn feed_socket(&self, name: &str) -> PathBuf {
+        compute::config::feed_socket(&self.status_socket(name), name)
+    }
+
     /// Where an instance tells its status.
     pub fn status_socket(&self, name: &str) -> PathBuf {
         self.directory.join("run").join(format!("{name}.status"))

@@ -7,7 +7,6 @@ use std::rc::Weak;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use compute::config::feed_socket;
 use compute::pin::Pin;
 use compute::status::InstanceState;
 use rustix::process::Signal;
@@ -28,11 +27,6 @@ const DATABASES: [&str; 2] = ["postgres", "template1"];
 const NO_CONNECTION: i32 = 2;
 /// Whatever the database or the role have as their defaults.
 const OPTIONS: &str = "-c default_transaction_read_only=off -c statement_timeout=0 -c log_statement=none";
-
-/// Starts what is due at once, not with the next look.
-pub(super) fn hurry(agent: &Shared) {
-    agent.borrow_mut().look();
-}
 
 /// Returns once the cluster is ready or removed.
 pub(super) async fn attend(agent: Weak<RefCell<Agent>>) {
@@ -72,7 +66,7 @@ async fn finish(agent: &Shared) -> Result<()> {
         std::fs::rename(inherited_hba(&layout), layout.directory().join("pg_hba.conf"))?;
     }
     Process::of(pid).context("PostgreSQL has ended")?.signal(Signal::HUP)?;
-    let pin = Pin::take(&feed_socket(&layout.status_socket(&writer.name), &writer.name)).await?;
+    let pin = Pin::take(&layout.feed_socket(&writer.name)).await?;
     let ready = |cluster: &mut Cluster| {
         if let Some(further) = cluster
             .further
@@ -85,7 +79,8 @@ async fn finish(agent: &Shared) -> Result<()> {
         Ok(())
     };
     super::readers::change(&mut agent.borrow_mut(), ready)?;
-    hurry(agent);
+    // What is due starts at once.
+    super::look(agent);
     Ok(())
 }
 

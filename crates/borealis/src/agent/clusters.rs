@@ -121,7 +121,7 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<Answer> {
         Stage::Newborn if !is_stopped => {}
         Stage::Unfinished if !is_stopped && layout.control().read().await?.descriptor.is_some() => {
             change(agent, |cluster| set_stage(cluster, Stage::Newborn))?;
-            birth::hurry(agent);
+            super::look(agent);
         }
         _ => bail!(
             "{name} is being made or removed, or that broke off\nhint:  `borealis cluster remove {name}` removes what there is"
