@@ -1,6 +1,7 @@
 //! PostgreSQL's client programs, run against a cluster.
 
 use std::path::Path;
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -58,6 +59,19 @@ impl Cluster {
         let output = self.borealis_output(arguments)?;
         ensure!(!output.status.success(), "`borealis {}` succeeds", arguments.join(" "));
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    /// Puts a copy in the place of the stopped cluster's directory. Gives the original's new path.
+    pub fn replace_by_copy(&self) -> Result<PathBuf> {
+        let original = self.directory().with_extension("original");
+        std::fs::rename(self.directory(), &original)?;
+        let copied = Command::new("cp")
+            .arg("-a")
+            .arg(&original)
+            .arg(self.directory())
+            .status()?;
+        ensure!(copied.success(), "copy {}", original.display());
+        Ok(original)
     }
 
     /// The segments of all storage nodes together.

@@ -352,18 +352,7 @@ fn neither_a_clone_nor_a_copy_of_the_directory_writes_to_the_archive() -> Result
     let last = change(&cluster, 10)?;
     cluster.borealis(&["backup", "now"])?;
     cluster.borealis(&["down"])?;
-    let (directory, original) = (
-        cluster.directory().to_owned(),
-        cluster.directory().with_extension("original"),
-    );
-    std::fs::rename(&directory, &original)?;
-    ensure!(
-        Command::new("cp")
-            .arg("-a")
-            .args([&original, &directory])
-            .status()?
-            .success()
-    );
+    cluster.replace_by_copy()?;
     let lists = files(&shelf.path("shop/lists"))?;
     cluster.start()?;
     change(&cluster, 10)?;

@@ -1,7 +1,5 @@
 //! `borealis clone` and `borealis cluster`: further clusters that share files with their originals, and are free of them.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use system_tests::{Cluster, Ledger, SOON};
@@ -127,19 +125,7 @@ fn a_clone_has_the_settings_but_neither_the_password_nor_the_jobs_of_its_origina
     cluster.borealis(&["cluster", "stop", "main"])?;
     cluster.borealis(&["down"])?;
     ensure!(cluster.processes().is_empty(), "something outlives `down`");
-    let (directory, aside) = (
-        cluster.directory().to_owned(),
-        cluster.directory().with_extension("aside"),
-    );
-    std::fs::rename(&directory, &aside)?;
-    ensure!(
-        Command::new("cp")
-            .arg("-a")
-            .args([&aside, &directory])
-            .status()?
-            .success()
-    );
-    std::fs::remove_dir_all(aside)?;
+    std::fs::remove_dir_all(cluster.replace_by_copy()?)?;
     cluster.start()?;
     let states: Vec<Value> = listed(&cluster)?.iter().map(|one| one["state"].clone()).collect();
     ensure!(states == ["stopped", "available", "available"], "{states:?}");

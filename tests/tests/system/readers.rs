@@ -38,12 +38,8 @@ pub fn with_readers(name: &str, settings: &[&str], arguments: &[&str]) -> Result
 }
 
 pub fn refused(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<()> {
-    let output = cluster.borealis_output(arguments)?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        !output.status.success() && said.contains(reason),
-        "{arguments:?}: {said}"
-    );
+    let said = cluster.refusal(arguments)?;
+    ensure!(said.contains(reason), "{arguments:?}: {said}");
     Ok(())
 }
 

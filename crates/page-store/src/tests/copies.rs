@@ -197,23 +197,7 @@ impl Target {
             Lsn::from_raw(first.raw().midpoint(self.complete.lsn.raw())),
             self.complete.lsn,
         ] {
-            let pages = self
-                .store
-                .read_pages(SEGMENT, &world.path, read_point, FORK.page(0), BLOCKS);
-            for (block, page) in pages.expect("pages").iter().enumerate() {
-                let expected = world.model.page(&world.path, read_point, block as u32);
-                assert!(page == &expected, "block {block} as of {read_point}, first {first}");
-            }
-            let entries = self.store.scan_catalog(SEGMENT, &world.path, read_point, None, 100);
-            let entries = entries.expect("the catalog").into_iter();
-            let entries: Vec<_> = entries
-                .map(|entry| (entry.key, entry.value.expect("a value")))
-                .collect();
-            assert_eq!(
-                entries,
-                world.model.catalog(&world.path, read_point),
-                "as of {read_point}"
-            );
+            world.check_store(&self.store, read_point);
             let visible = |end: &&Position| end.lsn <= read_point && world.path.sees(**end);
             if let Some(last) = world.model.batches.keys().rev().find(visible) {
                 let header = self.store.flush_header(SEGMENT, &world.path, read_point);

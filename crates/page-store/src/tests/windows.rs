@@ -27,28 +27,14 @@ fn with_hot_page(log_bytes: u64) -> World {
     world
 }
 
+/// A single page takes another way through the store than a run.
 fn check_moment(world: &World, read_point: Lsn) {
-    let run = world
-        .store
-        .read_pages(SEGMENT, &world.path, read_point, FORK.page(0), BLOCKS);
+    world.check_store(&world.store, read_point);
     let one = world
         .store
         .read_pages(SEGMENT, &world.path, read_point, FORK.page(0), 1);
-    let blocks = (0..BLOCKS).chain([0]);
-    for (block, page) in blocks.zip(run.expect("a run").iter().chain(&one.expect("a page"))) {
-        assert!(
-            *page == world.model.page(&world.path, read_point, block),
-            "block {block} as of {read_point}"
-        );
-    }
-    let entries = world.store.scan_catalog(SEGMENT, &world.path, read_point, None, 100);
-    let entries = entries.expect("the catalog").into_iter();
-    let entries: Vec<_> = entries
-        .map(|entry| (entry.key, entry.value.expect("a value")))
-        .collect();
-    assert_eq!(
-        entries,
-        world.model.catalog(&world.path, read_point),
+    assert!(
+        one.expect("a page")[0] == world.model.page(&world.path, read_point, 0),
         "as of {read_point}"
     );
 }

@@ -277,38 +277,36 @@ impl World {
         self.missed.retain(|batch| batch.batch().position() < last);
     }
 
+    /// Pages and catalog of a store that has this world's history are the model's.
+    pub(super) fn check_store(&self, store: &PageStore, read_point: Lsn) {
+        let pages = store.read_pages(SEGMENT, &self.path, read_point, FORK.page(0), BLOCKS);
+        for (block, page) in (0..).zip(pages.expect("pages")) {
+            let expected = self.model.page(&self.path, read_point, block);
+            assert!(
+                page == expected,
+                "block {block} as of {read_point} (floor {})",
+                self.floor
+            );
+        }
+        let entries = store.scan_catalog(SEGMENT, &self.path, read_point, None, 100);
+        let entries = entries.expect("the catalog").into_iter();
+        let entries: Vec<_> = entries
+            .map(|entry| (entry.key, entry.value.expect("a value")))
+            .collect();
+        assert_eq!(
+            entries,
+            self.model.catalog(&self.path, read_point),
+            "catalog as of {read_point}"
+        );
+    }
+
     pub(super) fn check(&self) {
         for read_point in [
             self.floor,
             Lsn::from_raw(self.floor.raw().midpoint(self.last.lsn.raw())),
             self.last.lsn,
         ] {
-            let read_point = read_point.min(self.complete());
-            let pages = self
-                .store
-                .read_pages(SEGMENT, &self.path, read_point, FORK.page(0), BLOCKS)
-                .expect("pages");
-            for (block, page) in pages.iter().enumerate() {
-                let expected = self.model.page(&self.path, read_point, block as u32);
-                assert!(
-                    page == &expected,
-                    "block {block} as of {read_point} (floor {})",
-                    self.floor
-                );
-            }
-            let entries = self
-                .store
-                .scan_catalog(SEGMENT, &self.path, read_point, None, 100)
-                .expect("the catalog");
-            let entries: Vec<_> = entries
-                .into_iter()
-                .map(|entry| (entry.key, entry.value.expect("a value")))
-                .collect();
-            assert_eq!(
-                entries,
-                self.model.catalog(&self.path, read_point),
-                "catalog as of {read_point}"
-            );
+            self.check_store(&self.store, read_point.min(self.complete()));
         }
         self.check_log();
     }
