@@ -30,7 +30,7 @@ pub use envelope::{FORMAT_VERSION, Object};
 pub use error::ArchiveError;
 pub use format::{Cut, Cuts, List, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot};
 pub use gathering::Gathering;
-pub use objects::{read, read_each};
+pub use objects::{is_made, read, read_each};
 pub use plan::Wanted;
 pub use snapshots::{SNAPSHOTS_MAX, copy_snapshot, open_share, share_snapshot};
 pub use source::{Look, Source};

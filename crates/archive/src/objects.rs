@@ -36,7 +36,7 @@ pub(crate) fn write(
 }
 
 /// Makes an object. `false`: another one has its name. One that is there may be of an attempt whose answer was lost.
-pub(crate) fn is_made(store: &dyn Store, name: &str, content: &Bytes) -> Result<bool, ArchiveError> {
+pub fn is_made(store: &dyn Store, name: &str, content: &Bytes) -> Result<bool, ArchiveError> {
     Ok(match store.create(name, content)? {
         Creation::Made => true,
         Creation::Exists => present(store, name)? == *content,

@@ -111,18 +111,26 @@ pub async fn descriptor(control: &Client) -> Result<Option<VolumeDescriptor>> {
     descriptor.context("the volume's descriptor")
 }
 
-/// The copies on a node that the volume of each cluster has, for those clusters that have a volume.
-pub async fn copies_of_clusters(layout: &Layout, node: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
-    let mut copies = Vec::new();
+/// The clusters that have a volume, each with it.
+pub async fn volumes(layout: &Layout) -> Result<Vec<(Layout, VolumeDescriptor)>> {
+    let mut volumes = Vec::new();
     for (layout, cluster) in layout.clusters()? {
         let descriptor = match descriptor(&layout.control()).await {
             // The control process may not know it yet, or not any more.
             Err(_) if matches!(cluster.stage(), Stage::Unfinished | Stage::Removed) => None,
             read => read?,
         };
-        copies.extend(descriptor.map(|descriptor| (layout, copies_on(&descriptor, node))));
+        volumes.extend(descriptor.map(|descriptor| (layout, descriptor)));
     }
-    Ok(copies)
+    Ok(volumes)
+}
+
+/// The copies on a node that each of those volumes has.
+pub async fn copies_of_clusters(layout: &Layout, node: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
+    let volumes = volumes(layout).await?.into_iter();
+    Ok(volumes
+        .map(|(layout, descriptor)| (layout, copies_on(&descriptor, node)))
+        .collect())
 }
 
 /// The copies on a node, of every list, by their identities.
@@ -132,8 +140,10 @@ fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
     on_node.map(|member| member.segment.to_string()).collect()
 }
 
-/// How many copies of all clusters a node has.
-pub async fn copies_count(layout: &Layout, node: &str) -> Result<usize> {
-    let copies = copies_of_clusters(layout, node).await?;
-    Ok(copies.iter().map(|(_, copies)| copies.len()).sum())
+/// How many copies of these volumes a node has.
+pub fn copies_count(volumes: &[(Layout, VolumeDescriptor)], node: &str) -> usize {
+    volumes
+        .iter()
+        .map(|(_, descriptor)| copies_on(descriptor, node).len())
+        .sum()
 }

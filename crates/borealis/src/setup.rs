@@ -106,6 +106,26 @@ pub struct Division {
     pub segments: SegmentKinds,
 }
 
+/// What every cluster's file begins as.
+fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster {
+    Cluster {
+        format_version: FORMAT_VERSION,
+        cluster: identity,
+        port,
+        storage: Vec::new(),
+        instances: Vec::new(),
+        reader_port: None,
+        endpoints: Vec::new(),
+        stopped: Vec::new(),
+        metrics: BTreeMap::new(),
+        ports,
+        place: None,
+        is_stopped: false,
+        further: None,
+        layout: None,
+    }
+}
+
 /// Makes the cluster in an empty directory. One that is `restored` comes to life as a further cluster does.
 pub fn create(
     layout: &Layout,
@@ -130,20 +150,9 @@ pub fn create(
     fs::write(directory.join("pg_ident.conf"), "")?;
     fs::write(directory.join("postgresql.conf"), SETTINGS)?;
     let mut cluster = Cluster {
-        format_version: FORMAT_VERSION,
-        cluster: random_hex(16)?,
-        port,
-        storage: Vec::new(),
-        instances: Vec::new(),
-        reader_port: None,
-        endpoints: Vec::new(),
-        stopped: Vec::new(),
-        metrics: BTreeMap::new(),
-        ports,
         place: Some(Place::of(directory)?),
-        is_stopped: false,
         further: restored,
-        layout: None,
+        ..without_daemons(random_hex(16)?, port, ports)
     };
     for (zone, number) in ZONES.iter().zip(1..) {
         let port = ports::next(&cluster)?;

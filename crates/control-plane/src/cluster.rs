@@ -67,7 +67,7 @@ impl Store {
     /// The volumes whose segments are to be removed.
     pub(crate) fn discarded(&self) -> Result<Vec<Discarded>, StoreError> {
         let entries = self.texts_under(DISCARDED)?;
-        entries.iter().map(|(_, text)| parsed(DISCARDED, text)).collect()
+        entries.iter().map(|text| parsed(DISCARDED, text)).collect()
     }
 
     pub(crate) fn forget_discarded(&self, number: u64) -> Result<(), StoreError> {
@@ -254,7 +254,7 @@ impl Cluster<'_> {
 
     fn left(&self) -> Result<Vec<LeftVolume>, StoreError> {
         let entries = self.store.texts_under(&self.key(LEFT))?;
-        entries.iter().map(|(_, text)| parsed(LEFT, text)).collect()
+        entries.iter().map(|text| parsed(LEFT, text)).collect()
     }
 
     pub(crate) fn histories(&self) -> Result<Histories, StoreError> {

@@ -207,8 +207,8 @@ impl Store {
         }
     }
 
-    /// The texts whose names begin so, each with the rest of its name.
-    pub(crate) fn texts_under(&self, prefix: &str) -> Result<Vec<(String, String)>, StoreError> {
+    /// The texts whose names begin so, in the order of their names.
+    pub(crate) fn texts_under(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
         let transaction = self.database.begin_read().map_err(database)?;
         let mut found = Vec::new();
         for entry in transaction
@@ -218,10 +218,10 @@ impl Store {
             .map_err(database)?
         {
             let (name, text) = entry.map_err(database)?;
-            match name.value().strip_prefix(prefix) {
-                Some(rest) => found.push((rest.to_owned(), text.value().to_owned())),
-                None => break,
+            if !name.value().starts_with(prefix) {
+                break;
             }
+            found.push(text.value().to_owned());
         }
         Ok(found)
     }

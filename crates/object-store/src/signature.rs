@@ -103,21 +103,8 @@ fn hex(bytes: &[u8]) -> String {
 
 /// Such as `20130524T000000Z`.
 fn stamp(seconds: u64) -> String {
-    let is_leap = |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    let (mut year, mut month, mut days) = (1970, 1, seconds / 86_400);
-    loop {
-        let length = match month {
-            2 => 28 + u64::from(is_leap(year)),
-            4 | 6 | 9 | 11 => 30,
-            _ => 31,
-        };
-        if days < length {
-            break;
-        }
-        (year, month, days) = (year + month / 12, month % 12 + 1, days - length);
-    }
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-    format!("{year}{month:02}{:02}T{hour:02}{minute:02}{second:02}Z", days + 1)
+    let at = jiff::Timestamp::from_second(seconds.cast_signed()).expect("the clock is before the year 10000");
+    at.strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use compute::config::feed_socket;
 use compute::drain::WRITER_NAMED;
 use compute::status::{InstanceState, InstanceStatus, Role};
 use control_plane::Client;
@@ -95,7 +94,7 @@ async fn drain(agent: &RefCell<Agent>) -> Instant {
         return Instant::now();
     };
     tracing::info!(writer, "writer.drain");
-    let socket = feed_socket(&agent.borrow().layout.status_socket(&writer), &writer);
+    let socket = agent.borrow().layout.feed_socket(&writer);
     let finished = compute::drain::ask(&socket, Drain::Finish).await;
     let held_since = Instant::now();
     let held = match finished {

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Look, Settings, Shape, Source};
-use compute::config::feed_socket;
 use compute::pin::Pin;
 use compute::state::said;
 use compute_postgresql::settings_files::{AUTHENTICATION, SettingsFiles};
@@ -81,10 +80,9 @@ impl Nodes {
     /// Every commit that was acknowledged by now lies at or below this; `None`: no writer tells.
     fn acknowledged(&self) -> Result<Option<Lsn>> {
         let cluster = Cluster::load(&self.layout)?;
-        let socket = |name: &str| feed_socket(&self.layout.status_socket(name), name);
         let pin = cluster
             .writer()
-            .map(|writer| self.runtime.block_on(Pin::take(&socket(&writer.name))));
+            .map(|writer| self.runtime.block_on(Pin::take(&self.layout.feed_socket(&writer.name))));
         Ok(pin.and_then(Result::ok).map(|pin| pin.durable))
     }
 

@@ -185,8 +185,9 @@ async fn list(layout: &Layout, places: &Places) -> Result<()> {
     }
     let mut moments = places.moments(&places.present).await?;
     let mut first = moments.first().await.map_err(explain)?;
-    if first.end.lsn < born_lsn(layout)? {
-        first = moments.of_lsn(born_lsn(layout)?).await.map_err(explain)?;
+    let born = born_lsn(layout)?;
+    if first.end.lsn < born {
+        first = moments.of_lsn(born).await.map_err(explain)?;
     }
     let since = of_micros(first.written_at_us).max(Timestamp::now() - window);
     // The first whole second.

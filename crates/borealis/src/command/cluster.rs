@@ -78,11 +78,9 @@ pub fn run(layout: &Layout, what: ClusterCommand) -> Result<ExitCode> {
     match what {
         ClusterCommand::List { json } => list(layout, json)?,
         ClusterCommand::Stop { name } => {
-            let said = done(
-                &layout.home(),
-                &Order::new(Verb::ClusterStop, layout.named(&name)?.name()),
-            )?;
-            wait_until(&layout.named(&name)?, ClusterState::Stopped)?;
+            let layout = layout.named(&name)?;
+            let said = done(&layout.home(), &Order::new(Verb::ClusterStop, layout.name()))?;
+            wait_until(&layout, ClusterState::Stopped)?;
             println!("{said}; the data is kept");
         }
         ClusterCommand::Start { name } => {

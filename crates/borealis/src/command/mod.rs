@@ -93,6 +93,11 @@ fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::task::LocalSet::new().block_on(&runtime, work)
 }
 
+/// Whether the agent's daemon of this name is the directory's, and no single cluster's.
+fn serves_all_clusters(name: &str) -> bool {
+    name == "control" || name.starts_with("storage-")
+}
+
 /// Versions of this build and of what it reads.
 pub fn version() -> Result<ExitCode> {
     println!("borealis {}", env!("CARGO_PKG_VERSION"));
@@ -111,8 +116,7 @@ pub fn logs(layout: &Layout, name: &str, follow: bool) -> Result<ExitCode> {
         "writer" => cluster.writer().context("no instance is the writer")?.name.clone(),
         name => name.to_owned(),
     };
-    let is_common = ["agent", "control"].contains(&name.as_str()) || name.starts_with("storage-");
-    let path = if is_common {
+    let path = if name == "agent" || serves_all_clusters(&name) {
         layout.home().log_file(&name)
     } else {
         layout.log_file(&name)

@@ -74,10 +74,17 @@ fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<Moment, String> {
 
 /// A writer's wall clock.
 pub fn of_micros(at_us: u64) -> Timestamp {
-    let at = i64::try_from(at_us)
-        .ok()
-        .and_then(|at| Timestamp::from_microsecond(at).ok());
-    at.unwrap_or(Timestamp::MAX)
+    crate::surface::backup::Time::of_micros(at_us).0
+}
+
+/// Says which one counts of a time that the local clock showed twice.
+pub fn tell_if_twice(moment: &Moment) {
+    if let Moment::Time { at, is_twice: true } = *moment {
+        println!(
+            "the clocks here showed that time twice: the later one counts, {}",
+            shown(at)
+        );
+    }
 }
 
 /// In local time, to the second; `parse` takes it.

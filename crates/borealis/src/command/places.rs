@@ -1,7 +1,6 @@
 //! From a moment to the place where a fork leaves one of a cluster's volumes.
 
 use anyhow::{Context, Result, anyhow, bail};
-use compute::config::feed_socket;
 use compute::moments::{Flush, MomentError, Moments};
 use compute::pin::Pin;
 use control_plane::message::Leaving;
@@ -10,7 +9,7 @@ use node_link::Caller;
 use units::Lsn;
 use volume::VolumeDescriptor;
 
-use super::moment::{Moment, of_micros, shown};
+use super::moment::{Moment, of_micros, shown, tell_if_twice};
 use super::retention;
 use crate::asking::caller;
 use crate::layout::{Cluster, Layout, Stage};
@@ -44,7 +43,7 @@ impl Places {
         let ask = async || control.histories().await.map_err(|error| anyhow!("{error}\n{hint}"));
         let before = ask().await?;
         let writer = &cluster.writer().context("no instance is the writer")?.name;
-        let pin = Pin::take(&feed_socket(&layout.status_socket(writer), writer)).await;
+        let pin = Pin::take(&layout.feed_socket(writer)).await;
         let pin =
             pin.map_err(|error| anyhow!("{writer} of {name} does not tell where the log ends: {error}\n{hint}"))?;
         let histories = ask().await?;
@@ -94,19 +93,14 @@ impl Places {
 
     /// A time is looked for in the volume that the cluster had then, an LSN in the present one.
     pub(super) async fn find(&self, moment: &Moment) -> Result<(&History, Flush)> {
-        let (at, is_twice) = match *moment {
-            Moment::Time { at, is_twice } => (at, is_twice),
+        tell_if_twice(moment);
+        let at = match *moment {
+            Moment::Time { at, .. } => at,
             Moment::Lsn(lsn) => {
                 let flush = self.moments(&self.present).await?.of_lsn(lsn).await;
                 return Ok((&self.present, flush.map_err(explain).with_context(|| lsn.to_string())?));
             }
         };
-        if is_twice {
-            println!(
-                "the clocks here showed that time twice: the later one counts, {}",
-                shown(at)
-            );
-        }
         // A history that was left before then is gone, and another one would answer in its place.
         if at < Timestamp::now() - self.window() {
             let kept = retention::words(self.present.descriptor.retention_seconds);

@@ -107,17 +107,10 @@ impl StateArguments {
 
     fn find_in_store(&self, layout: &Layout, from: Option<Location>) -> Result<(Filling, String)> {
         let (location, store) = self.access.open(layout, from.as_ref())?;
+        self.at.iter().for_each(moment::tell_if_twice);
         let wanted = match (&self.snapshot, &self.at) {
             (Some(name), _) => Wanted::Snapshot(name.clone()),
-            (None, Some(Moment::Time { at, is_twice })) => {
-                if *is_twice {
-                    println!(
-                        "the clocks here showed that time twice: the later one counts, {}",
-                        shown(*at)
-                    );
-                }
-                Wanted::Time(at.as_microsecond().unsigned_abs())
-            }
+            (None, Some(Moment::Time { at, .. })) => Wanted::Time(at.as_microsecond().unsigned_abs()),
             (None, Some(Moment::Lsn(lsn))) => Wanted::Lsn(*lsn),
             (None, None) => Wanted::Newest,
         };

@@ -25,8 +25,7 @@ pub fn run(layout: &Layout, seconds: Option<u64>) -> Result<ExitCode> {
 
 fn show(layout: &Layout) -> Result<()> {
     let control = layout.control();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let descriptor = runtime.block_on(crate::asking::descriptor(&control))?;
+    let descriptor = super::block_on(crate::asking::descriptor(&control))?;
     let descriptor = descriptor.context("there is no volume yet")?;
     println!("{}", words(descriptor.retention_seconds));
     Ok(())
@@ -35,8 +34,7 @@ fn show(layout: &Layout) -> Result<()> {
 /// Asks for another window. When this returns the volume's descriptor has it, unless there is no writer just now.
 pub fn set(layout: &Layout, seconds: u64) -> Result<()> {
     let control = layout.control();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let asked = runtime.block_on(control.set_retention(seconds));
+    let asked = super::block_on(async { Ok(control.set_retention(seconds).await?) });
     asked.context("ask the control process for another retention window")?;
     let deadline = Instant::now() + TAKEN_LIMIT;
     while kept_seconds(layout)? != Some(seconds) {

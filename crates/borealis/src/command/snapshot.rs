@@ -4,7 +4,7 @@ mod export;
 
 use std::process::ExitCode;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use archive::{ArchiveError, Catalog, Snapshot};
 use clap::Subcommand;
 use jiff::{SignedDuration, Timestamp};
@@ -17,7 +17,7 @@ use super::stores::{AccessArguments, progress};
 use crate::backup::questions::ask;
 use crate::backup::{config, explain, random};
 use crate::layout::{Cluster, Layout};
-use crate::setup::further::NAME_BYTES_MAX;
+use crate::setup::further::check_spelling;
 use crate::surface::backup::Question;
 
 /// Of `snapshot`.
@@ -114,12 +114,7 @@ pub fn run(layout: &Layout, what: SnapshotCommand) -> Result<ExitCode> {
 }
 
 fn create(layout: &Layout, name: &str) -> Result<()> {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
-    ensure!(
-        name.chars().all(is_plain) && name.starts_with(char::is_alphanumeric) && name.len() <= NAME_BYTES_MAX,
-        "{name:?} is no name for a snapshot\nhint:  up to {NAME_BYTES_MAX} bytes of letters, digits, `-`, `_` and `.`, with a letter or \
-         a digit first"
-    );
+    check_spelling("snapshot", name)?;
     if ask(layout, &Question::Report)?.spans.is_empty() {
         eprintln!("waiting for the first copy: `borealis backup` shows how far it is");
     }

@@ -291,7 +291,7 @@ fn quorums(descriptor: Option<&VolumeDescriptor>, counting: &BTreeSet<SegmentId>
 fn left_behind(layout: &Layout) -> Result<Vec<Listed>> {
     let mut living = super::up::living(layout)?;
     if !layout.is_home() {
-        let is_common = |(name, _): &(String, _)| name == "control" || name.starts_with("storage-");
+        let is_common = |(name, _): &(String, _)| super::serves_all_clusters(name);
         living.extend(super::up::living(&layout.home())?.into_iter().filter(is_common));
     }
     Ok(living
@@ -315,14 +315,13 @@ pub fn run(layout: &Layout, as_json: bool) -> Result<ExitCode> {
         // Data flows without the agent: what lives is known by the pid files.
         Err(_) => left_behind(layout)?,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let known = Known {
         layout,
         cluster: &cluster,
         first: &Cluster::load(&layout.home())?,
         listed: &listed,
     };
-    let status = runtime.block_on(known.collect()).context("collect the status")?;
+    let status = super::block_on(known.collect()).context("collect the status")?;
     if as_json {
         // As a value, whose keys are in alphabetical order.
         println!("{:#}", serde_json::to_value(&status)?);

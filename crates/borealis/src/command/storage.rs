@@ -13,7 +13,7 @@ use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
 use control_plane::message::{Roster, StorageWish};
 
-use crate::asking::{copies_count, copies_of_clusters, instance_status};
+use crate::asking::{copies_count, copies_of_clusters, instance_status, volumes};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
 use crate::surface::order::Verb;
@@ -93,26 +93,25 @@ pub enum StorageCommand {
 /// Does it.
 pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
     let cluster = Cluster::load(layout)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let control = layout.control();
     match command {
-        StorageCommand::List { json } => runtime.block_on(list(layout, &cluster, &control, json)),
+        StorageCommand::List { json } => super::block_on(list(layout, &cluster, &control, json)),
         StorageCommand::Add { zone } => order(layout, Verb::StorageAdd, zone.as_deref().unwrap_or_default()),
         StorageCommand::Replace { name, no_wait } => {
             check_name(&cluster, &name)?;
             ask_agent(layout, Verb::List, "")?;
-            runtime.block_on(replace(layout, &control, &name, !no_wait))
+            super::block_on(replace(layout, &control, &name, !no_wait))
         }
         StorageCommand::Drain { name, no_wait } => {
             check_name(&cluster, &name)?;
             ask_agent(layout, Verb::List, "")?;
-            runtime.block_on(drain(layout, &control, &name, !no_wait))
+            super::block_on(drain(layout, &control, &name, !no_wait))
         }
         StorageCommand::Keep { name } => {
             check_name(&cluster, &name)?;
-            runtime.block_on(async {
+            super::block_on(async {
                 wish(&control, &name, StorageWish::Keep).await?;
-                for (further, _) in copies_of_clusters(layout, &name).await?.iter().skip(1) {
+                for (further, _) in volumes(layout).await?.iter().skip(1) {
                     wish(&further.control(), &name, StorageWish::Keep).await?;
                 }
                 anyhow::Ok(())
@@ -122,7 +121,7 @@ pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
         }
         StorageCommand::Scrub { name, all: _, wait } => {
             name.iter().try_for_each(|name| check_name(&cluster, name))?;
-            runtime.block_on(scrub::run(layout, &cluster, name.as_deref(), wait))
+            super::block_on(scrub::run(layout, &cluster, name.as_deref(), wait))
         }
         StorageCommand::Remove { name } => {
             check_name(&cluster, &name)?;
@@ -156,10 +155,11 @@ async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
 
 async fn list(layout: &Layout, cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
     let fleet = fleet(control).await?;
+    let volumes = volumes(layout).await?;
     let mut nodes = Vec::new();
     for entry in &cluster.storage {
         let known = fleet.nodes.iter().find(|node| node.name == entry.name);
-        let copies = copies_count(layout, &entry.name).await?;
+        let copies = copies_count(&volumes, &entry.name);
         nodes.push(ListedNode {
             name: entry.name.clone(),
             zone: entry.zone.clone(),
@@ -290,7 +290,7 @@ async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Re
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let is_empty = copies_count(layout, name).await? == 0;
+        let is_empty = copies_count(&volumes(layout).await?, name) == 0;
         Ok(is_empty.then(|| format!("{name} holds no copies any more; `borealis storage remove {name}` ends it")))
     })
     .await

@@ -49,6 +49,20 @@ pub enum Stage {
     Removed,
 }
 
+impl Further {
+    /// Of a cluster that has no volume yet.
+    pub fn unfinished(name: &str, key: String, origin: &str) -> Further {
+        Further {
+            name: name.to_owned(),
+            key,
+            stage: Stage::Unfinished,
+            origin: origin.to_owned(),
+            born_lsn: 0,
+            has_old_password: false,
+        }
+    }
+}
+
 impl Cluster {
     /// The first cluster is always ready.
     pub fn stage(&self) -> Stage {

@@ -1,6 +1,5 @@
 //! Making the folder of a further cluster, with the settings of another one.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
@@ -9,15 +8,15 @@ use compute_postgresql::config::CERTIFICATES_FOLDER;
 use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, SettingsFiles};
 use proxy::ProxyConfig;
 
-use super::{configuration, make_folder, next_instance, ports, random_hex, write_secret};
+use super::{configuration, make_folder, next_instance, ports, random_hex, without_daemons, write_secret};
 use crate::files::remove_folder;
-use crate::layout::{Cluster, FORMAT_VERSION, Further, Layout, Stage, write_atomically};
+use crate::layout::{Cluster, Further, Layout, Stage, write_atomically};
 use crate::surface::order::NewCluster;
 
 /// As long as a label in a host's name.
-pub const NAME_BYTES_MAX: usize = 63;
+const NAME_BYTES_MAX: usize = 63;
 /// What a further cluster's folder has; empty ones may be left out of a copy.
-pub(super) const FOLDERS: [&str; 5] = ["config", "run", "log", "instances", "secrets"];
+const FOLDERS: [&str; 5] = ["config", "run", "log", "instances", "secrets"];
 /// Until the superuser has its new password, nobody gets in but through the socket of the directory's owner.
 const NEWBORN_HBA: &str = "local all all trust\n";
 /// What a copy of a database must not do a second time: take a subscription's changes away from the original, and run its jobs.
@@ -28,14 +27,20 @@ pub fn inherited_hba(layout: &Layout) -> PathBuf {
     layout.directory().join("pg_hba.conf.inherited")
 }
 
-/// Refuses a name that cannot be, or is taken.
-pub fn check_name(home: &Layout, name: &str) -> Result<()> {
+/// Refuses a name that no cluster or snapshot can have; `kind` says which it is for.
+pub fn check_spelling(kind: &str, name: &str) -> Result<()> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
     ensure!(
         name.chars().all(is_plain) && name.starts_with(char::is_alphanumeric) && name.len() <= NAME_BYTES_MAX,
-        "{name:?} is no name for a cluster\nhint:  up to {NAME_BYTES_MAX} bytes of letters, digits, `-`, `_` and `.`, with a letter or \
+        "{name:?} is no name for a {kind}\nhint:  up to {NAME_BYTES_MAX} bytes of letters, digits, `-`, `_` and `.`, with a letter or \
          a digit first"
     );
+    Ok(())
+}
+
+/// Refuses a name that cannot be, or is taken.
+pub fn check_name(home: &Layout, name: &str) -> Result<()> {
+    check_spelling("cluster", name)?;
     match home.clusters()?.iter().find(|(layout, _)| layout.name() == name) {
         Some((_, cluster)) if cluster.stage() == Stage::Unfinished => bail!(
             "a cluster {name} is being made, or its making broke off\nhint:  `borealis cluster remove {name}` removes what there is"
@@ -48,14 +53,7 @@ pub fn check_name(home: &Layout, name: &str) -> Result<()> {
 /// Makes the folder of an unfinished cluster. After an error nothing of it is left.
 pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<Layout> {
     check_name(home, name)?;
-    let further = Further {
-        name: name.to_owned(),
-        key: random_hex(16)?,
-        stage: Stage::Unfinished,
-        origin: new.origin.clone(),
-        born_lsn: 0,
-        has_old_password: false,
-    };
+    let further = Further::unfinished(name, random_hex(16)?, &new.origin);
     let layout = home.next_further(&further)?;
     match fill(&layout, further, new) {
         Ok(()) => Ok(layout),
@@ -67,20 +65,9 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     let like = layout.named(&new.like)?;
     let (first, model) = (Cluster::load(&layout.home())?, Cluster::load(&like)?);
     let mut cluster = Cluster {
-        format_version: FORMAT_VERSION,
-        cluster: first.cluster,
-        port: 0,
-        storage: Vec::new(),
-        instances: Vec::new(),
-        reader_port: None,
-        endpoints: Vec::new(),
-        stopped: Vec::new(),
-        metrics: BTreeMap::new(),
-        ports: first.ports,
-        place: None,
-        is_stopped: false,
         further: Some(further),
         layout: Some(layout.clone()),
+        ..without_daemons(first.cluster, 0, first.ports)
     };
     cluster.port = match new.port {
         Some(port) => ports::require_free(&cluster, port)?,

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use object_store::{Creation, Location, Store};
+use object_store::{Location, Store};
 use units::ByteCount;
 
 use crate::backup::{explain, random};
@@ -200,12 +200,7 @@ fn export_table(layout: &Layout, table: &Table, store: &dyn Store) -> Result<u64
 }
 
 fn put(store: &dyn Store, name: &str, file: Vec<u8>) -> Result<()> {
-    let file = file.into();
-    let is_there = store.create(name, &file).and_then(|creation| match creation {
-        Creation::Made => Ok(true),
-        Creation::Exists => Ok(store.get(name)? == Some(file)),
-    });
-    let is_there = is_there.map_err(|error| explain(error.into()))?;
+    let is_there = archive::is_made(store, name, &file.into()).map_err(explain)?;
     ensure!(
         is_there,
         "the store has another {name} already\nhint:  name a prefix or a folder that is empty"

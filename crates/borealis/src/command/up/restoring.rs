@@ -81,14 +81,7 @@ impl RestoringArguments {
 impl Restoring {
     /// What the new cluster's file says of it.
     pub(super) fn unfinished(&self) -> Further {
-        Further {
-            name: FIRST_NAME.to_owned(),
-            key: String::new(),
-            stage: Stage::Unfinished,
-            origin: self.found.origin.clone(),
-            born_lsn: 0,
-            has_old_password: false,
-        }
+        Further::unfinished(FIRST_NAME, String::new(), &self.found.origin)
     }
 
     /// Writes the settings files of that time.
