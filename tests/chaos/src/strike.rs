@@ -18,7 +18,7 @@ use system_tests::{Cluster, end_of};
 use crate::book::Book;
 use crate::fault::{Fault, Files, Node, Zone, seconds};
 use crate::machine::{Machine, SmallDisk, Trace};
-use crate::plan::Planned;
+use crate::plan::{Planned, WRITES_GO_ON_WITHOUT};
 pub use disks::Mended;
 
 /// How long something that is to be killed may be away already, because something else was faster.
@@ -96,6 +96,15 @@ impl<'a> Hand<'a> {
             _ => Vec::new(),
         });
         nodes.collect()
+    }
+
+    /// Whether writes may wait for the end of a fault. Only the hand brings that about, so it must not wait for them.
+    fn may_lack_quorum(&self) -> bool {
+        let lasting = self
+            .strikes
+            .iter()
+            .filter(|strike| strike.ended.is_none() && !strike.missed);
+        WRITES_GO_ON_WITHOUT < lasting.flat_map(|strike| strike.fault.nodes()).count()
     }
 
     /// Has a fault begin.
@@ -176,7 +185,7 @@ impl<'a> Hand<'a> {
             Fault::ProxyKilled => Ok(self.try_order(&["kill", "proxy"])),
             Fault::AgentKilled => self.kill_agent(),
             Fault::Failover => {
-                self.must(&["failover"])?;
+                self.fail_over()?;
                 Ok(Done::So(format!("to {}", self.writer()?)))
             }
             Fault::Zombie => {
@@ -184,7 +193,7 @@ impl<'a> Hand<'a> {
                 if let Done::Missed(why) = self.pause(number, &old) {
                     return Ok(Done::Missed(why));
                 }
-                self.must(&["failover"])?;
+                self.fail_over()?;
                 Ok(Done::So(format!("{old} sleeps, {} takes over", self.writer()?)))
             }
             Fault::Everything => {
@@ -251,6 +260,12 @@ impl<'a> Hand<'a> {
     }
 
     fn kill_agent(&mut self) -> Result<Done> {
+        if self.may_lack_quorum()
+            && let Some(up) = &mut self.up
+            && up.try_wait()?.is_none()
+        {
+            return Ok(Done::Missed("the last `up` waits for a write quorum".to_owned()));
+        }
         self.join_up()?;
         let Some(pid) = self.pid_of("agent") else {
             return Ok(Done::Missed("no agent runs".to_owned()));

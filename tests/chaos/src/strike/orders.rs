@@ -15,8 +15,26 @@ use super::{Done, Hand, POLL, VICTIM_LIMIT};
 const ORDER_LIMIT: Duration = Duration::from_secs(60);
 /// How long an order that must succeed is given again: the agent, or the control process, may be away itself.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long `failover` is waited for while the new writer may have no quorum to open the volume with.
+const NAMING_LIMIT: Duration = Duration::from_secs(3);
 
 impl Hand<'_> {
+    /// The command ends when the new writer writes. Where that may wait for the end of a fault, it is enough that it is named.
+    pub(super) fn fail_over(&self) -> Result<()> {
+        if !self.may_lack_quorum() {
+            return self.must(&["failover"]);
+        }
+        let (old, started) = (self.writer()?, Instant::now());
+        loop {
+            match self.order_within(&["failover"], NAMING_LIMIT) {
+                Ok(_) => return Ok(()),
+                Err(_) if self.writer()? != old => return Ok(()),
+                Err(said) if PATIENCE < started.elapsed() => bail!("borealis failover: {said}"),
+                Err(_) => std::thread::sleep(POLL),
+            }
+        }
+    }
+
     /// A writer that was replaced while it slept may have been killed since: then nobody knows it any more.
     pub(super) fn start_again(&mut self, name: &str) -> Result<()> {
         let started = Instant::now();
