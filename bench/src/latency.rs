@@ -78,8 +78,17 @@ fn measure_in(
     Ok(latencies.map(|latency| latency.expect("each was set just now")))
 }
 
+/// The median latency of a run of `pgbench`, in milliseconds. It gets the arguments that make it log its transactions.
+pub fn median_of<T>(pgbench: impl FnOnce(&[&str]) -> Result<T>) -> Result<f64> {
+    let directory = system_tests::new_directory("bench-latency");
+    pgbench(&["-l", &format!("--log-prefix={}/log", directory.display())])?;
+    let median = of_directory(&directory, 0)?.p50;
+    std::fs::remove_dir_all(&directory)?;
+    Ok(median)
+}
+
 /// The latencies of one script, numbered as `pgbench` numbers them, in the logs that it left in a directory.
-pub fn of_directory(directory: &std::path::Path, script: usize) -> Result<Latency> {
+fn of_directory(directory: &std::path::Path, script: usize) -> Result<Latency> {
     of(&logs(directory)?, script)
 }
 

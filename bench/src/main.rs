@@ -85,7 +85,7 @@ enum Command {
     Failovers(failovers::Sizes),
     /// More clients than backends, beside PgBouncer.
     Clients(clients::Sizes),
-    /// What a retention window costs, and how long clones and backtracks take.
+    /// What a retention window and a backup cost, and how long clones, backtracks and restores take.
     Time(time::Sizes),
 }
 

@@ -180,12 +180,7 @@ impl Repair {
 
     /// The median latency in milliseconds at so many transactions a second.
     fn latency(&self, rate: f64, seconds: u32) -> Result<f64> {
-        let directory = new_directory("bench-repair-latency");
-        let prefix = format!("--log-prefix={}/log", directory.display());
-        self.pgbench(&["-R", &rate.to_string(), "-l", &prefix], seconds)?;
-        let median = latency::of_directory(&directory, 0)?.p50;
-        std::fs::remove_dir_all(&directory)?;
-        Ok(median)
+        latency::median_of(|log| self.pgbench(&[&["-R", &rate.to_string()], log].concat(), seconds))
     }
 }
 

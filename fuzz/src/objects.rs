@@ -3,13 +3,13 @@
 use std::fmt::Debug;
 
 use archive::{
-    Catalog, Cut, Cuts, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot,
+    Catalog, Cut, Cuts, Head, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot,
 };
 use bytes::Bytes;
 use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
 use wire_format::message::VersionCursor;
-use wire_format::versions::{BlockName, Run};
+use wire_format::versions::{BlockName, Origin, Run};
 
 /// Any bytes, sealed, as an object of every kind.
 pub(crate) fn object(data: &[u8]) {
@@ -22,6 +22,15 @@ pub(crate) fn object(data: &[u8]) {
     }
     for part in read::<Parts>(&sealed).iter().flat_map(|parts| &parts.parts) {
         assert_eq!(part.versions().content, part.content);
+    }
+    let object = Origin {
+        archive: 1,
+        list: 1,
+        random: 1,
+        offset: 0,
+    };
+    if let Ok(outlines) = Parts::outlines(Bytes::copy_from_slice(data), object) {
+        assert!(outlines.is_sorted_by_key(|(_, outline)| outline.origin.offset));
     }
     read::<Cuts>(&sealed);
     read::<Settings>(&sealed);
@@ -45,6 +54,7 @@ fn name(random: u64) -> ObjectName {
         random,
         bytes: 100,
         digest: [7; 32],
+        head: Some(Head { bytes: 9, checksum: 1 }),
     }
 }
 

@@ -6,6 +6,7 @@ use wire_format::{CodecError, Element};
 
 /// Version of everything in an archive.
 pub const FORMAT_VERSION: u8 = 1;
+pub(crate) const CHECKSUM_BYTES: usize = 4;
 const MAGIC: [u8; 7] = *b"BORARCH";
 
 /// A value that is an object of its own.
@@ -29,27 +30,35 @@ pub trait Object: Element {
 
     /// The inverse.
     fn decode(bytes: Bytes) -> Result<Self, CodecError> {
-        let (checked, found) = bytes.split_last_chunk().ok_or(CodecError::Short("checksum"))?;
+        let (checked, found) = bytes
+            .split_last_chunk::<CHECKSUM_BYTES>()
+            .ok_or(CodecError::Short("checksum"))?;
         let (found, computed) = (u32::from_le_bytes(*found), crc32c::crc32c(checked));
         if found != computed {
             return Err(CodecError::Checksum { found, computed });
         }
-        let mut input = Reader::new(bytes.slice(..checked.len()));
-        if input.array("magic")? != MAGIC {
-            return Err(CodecError::Malformed("magic"));
-        }
-        let (found, spoken) = (input.u8("version")?, FORMAT_VERSION);
-        if found != spoken {
-            return Err(CodecError::Version { found, spoken });
-        }
-        if input.u8("kind")? != Self::KIND {
-            return Err(CodecError::Malformed("kind"));
-        }
-        if !input.bytes("name of the key")?.is_empty() {
-            return Err(CodecError::Malformed("name of the key"));
-        }
+        let mut input = body(bytes.slice(..checked.len()), Self::KIND)?;
         let value = Self::read(&mut input, "object")?;
         input.finish()?;
         Ok(value)
     }
+}
+
+/// Reads what every object begins with.
+pub(crate) fn body(bytes: Bytes, kind: u8) -> Result<Reader, CodecError> {
+    let mut input = Reader::new(bytes);
+    if input.array("magic")? != MAGIC {
+        return Err(CodecError::Malformed("magic"));
+    }
+    let (found, spoken) = (input.u8("version")?, FORMAT_VERSION);
+    if found != spoken {
+        return Err(CodecError::Version { found, spoken });
+    }
+    if input.u8("kind")? != kind {
+        return Err(CodecError::Malformed("kind"));
+    }
+    if !input.bytes("name of the key")?.is_empty() {
+        return Err(CodecError::Malformed("name of the key"));
+    }
+    Ok(input)
 }

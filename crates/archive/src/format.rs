@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use timeline::Path;
-use units::{EngineId, Epoch, GroupId, Lsn, Position, VolumeId};
+use units::{EngineId, Epoch, Lsn, Position, VolumeId};
 use wire_format::codec::{Reader, Writer};
-use wire_format::message::{VersionCursor, Versions};
-use wire_format::versions::Run;
 use wire_format::{CodecError, Element, layout};
 
 use crate::envelope::Object;
+use crate::parts::{Head, Parts};
 
 /// The end of a flush and of a record: a volume can begin there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,6 +29,8 @@ pub struct ObjectName {
     pub bytes: u64,
     /// SHA-256 of all of it.
     pub digest: [u8; 32],
+    /// Only of [`Parts`].
+    pub head: Option<Head>,
 }
 
 /// What a volume is made like.
@@ -134,28 +135,6 @@ pub struct Share {
     pub links: Vec<String>,
 }
 
-/// One answer of a storage node. The parts of a group from an empty cursor to one without a next are a pass.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Part {
-    /// Whose versions they are.
-    pub group: GroupId,
-    /// Where they begin.
-    pub from: VersionCursor,
-    /// Where the next part does.
-    pub next: Option<VersionCursor>,
-    /// What the blocks are.
-    pub runs: Vec<Run>,
-    /// The blocks, as layers have them.
-    pub content: Bytes,
-}
-
-/// Some megabytes of versions.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Parts {
-    /// In the order in which they were fetched.
-    pub parts: Vec<Part>,
-}
-
 /// The cuts of a round: the end of each, and its time. Their epochs follow from the round's path.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Cuts(pub Vec<(Lsn, u64)>);
@@ -173,7 +152,12 @@ impl ObjectName {
 
     /// Its name in the store.
     pub fn text(&self) -> String {
-        format!("{}/{:012}-{:016x}", ObjectName::FOLDER, self.list, self.random)
+        ObjectName::text_of(self.list, self.random)
+    }
+
+    /// The name in the store of the one with these numbers.
+    pub fn text_of(list: u64, random: u64) -> String {
+        format!("{}/{list:012}-{random:016x}", ObjectName::FOLDER)
     }
 }
 
@@ -245,26 +229,6 @@ impl Plan {
     }
 }
 
-impl Part {
-    /// As a storage node takes it.
-    pub fn versions(&self) -> Versions {
-        Versions {
-            runs: self.runs.clone(),
-            content: self.content.clone(),
-            next: self.next.clone(),
-            through: Position::ZERO,
-            floor: Position::ZERO,
-            splits: Vec::new(),
-            bytes_expected: 0,
-        }
-    }
-
-    fn is_sound(&self) -> bool {
-        let blocks = self.runs.iter().flat_map(|run| &run.blocks);
-        blocks.map(|block| u64::from(block.bytes)).sum::<u64>() == self.content.len() as u64
-    }
-}
-
 impl Shape {
     fn is_sound(&self) -> bool {
         0 < self.stripe_blocks && 0 < self.group_blocks && (1..=1 << 20).contains(&self.groups_count)
@@ -285,7 +249,7 @@ pub(crate) fn bytes_of<'a>(objects: impl IntoIterator<Item = &'a ObjectName>) ->
 }
 
 layout! { struct Cut { position, at_us } }
-layout! { struct ObjectName { list, random, bytes, digest } }
+layout! { struct ObjectName { list, random, bytes, digest, head } }
 layout! { struct Shape { engine, group_blocks, stripe_blocks, has_tails, groups_count } if Shape::is_sound }
 layout! {
     struct Round {
@@ -296,8 +260,6 @@ layout! { struct Snapshot { name, at_us, bytes, plan } }
 layout! { struct List { number, token, is_of_copies, first, rounds, snapshots } if List::is_sound }
 layout! { struct Plan { shape, path, cut, epoch_max, settings, data } if Plan::is_sound }
 layout! { struct Share { plan, links } if Share::is_sound }
-layout! { struct Part { group, from, next, runs, content } if Part::is_sound }
-layout! { struct Parts { parts } }
 layout! { struct Settings { files } }
 
 /// Each number is what it adds to the one before, modulo 2^64: a clock may go back.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use units::GroupId;
 use wire_format::message::VersionCursor;
 
-use crate::format::Part;
+use crate::parts::Part;
 
 /// Of the small passes of a group that become one.
 const BYTES_MAX: usize = 512 << 10;
@@ -24,16 +24,21 @@ impl Gathering {
     pub fn add(&mut self, part: Part) -> Option<Part> {
         let is_whole = part.from == VersionCursor::default() && part.next.is_none();
         if !is_whole || !fit([&part]) {
-            match part.next {
-                Some(_) => self.open.insert(part.group),
-                None => self.open.remove(&part.group),
-            };
+            self.pass_by(part.group, part.next.is_some());
             return Some(part);
         }
         let waiting = self.waiting.entry(part.group).or_default();
         let full = (!fit(waiting.iter().chain([&part]))).then(|| std::mem::take(waiting));
         waiting.push(part);
         joined(full?)
+    }
+
+    /// A part is given as it is.
+    pub fn pass_by(&mut self, group: GroupId, goes_on: bool) {
+        match goes_on {
+            true => self.open.insert(group),
+            false => self.open.remove(&group),
+        };
     }
 
     /// What is left to be given; `None`: a pass has not ended.

@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use object_store::{Creation, Store};
 use sha2::{Digest, Sha256};
+use units::GroupId;
 use wire_format::CodecError;
+use wire_format::versions::{Origin, Outline};
 
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::ObjectName;
+use crate::parts::Parts;
 
 /// Objects that are read at once.
 const READS_MAX: usize = 16;
@@ -28,11 +31,19 @@ pub(crate) fn write(
         random,
         bytes: content.len() as u64,
         digest: digest(content),
+        head: None,
     };
     match is_made(store, &name.text(), content)? {
         true => Ok(name),
         false => Err(damaged(&name.text(), "it has other content than was written")),
     }
+}
+
+/// The same, with a name that leads to their head.
+pub(crate) fn write_parts(store: &dyn Store, name: (u64, u64), parts: &Parts) -> Result<ObjectName, ArchiveError> {
+    let encoded = parts.encode();
+    let head = Some(parts.head(&encoded));
+    write(store, name, &encoded).map(|name| ObjectName { head, ..name })
 }
 
 /// Makes an object. `false`: another one has its name. One that is there may be of an attempt whose answer was lost.
@@ -60,6 +71,41 @@ pub(crate) fn content(store: &dyn Store, name: &ObjectName) -> Result<Bytes, Arc
 /// An object, as it was written.
 pub fn read<T: Object>(store: &dyn Store, name: &ObjectName) -> Result<T, ArchiveError> {
     decode(&name.text(), content(store, name)?)
+}
+
+/// What an object of parts has, without its blocks. Storage nodes know its archive by this number.
+pub fn read_outlines(
+    store: &dyn Store,
+    name: &ObjectName,
+    archive: u64,
+) -> Result<Vec<(GroupId, Outline)>, ArchiveError> {
+    let head = name
+        .head
+        .ok_or_else(|| damaged(&name.text(), "it is named as one without versions"))?;
+    let object = Origin {
+        archive,
+        list: name.list,
+        random: name.random,
+        offset: 0,
+    };
+    let content = read_range(store, object, head.bytes)?;
+    if crc32c::crc32c(&content) != head.checksum {
+        return Err(changed(object));
+    }
+    Parts::outlines(content, object).map_err(|error| damaged(&name.text(), &error.to_string()))
+}
+
+/// So many bytes of an object that has to be there, or fewer. The caller has their checksums.
+pub fn read_range(store: &dyn Store, from: Origin, bytes: u64) -> Result<Bytes, ArchiveError> {
+    let name = ObjectName::text_of(from.list, from.random);
+    let content = store.get_range(&name, from.offset..from.offset.saturating_add(bytes))?;
+    content.ok_or(ArchiveError::Missing(name))
+}
+
+/// What [`read_range`] gave has other checksums.
+pub fn changed(at: Origin) -> ArchiveError {
+    let name = ObjectName::text_of(at.list, at.random);
+    damaged(&name, "it has other bytes than when it was written")
 }
 
 /// The value in the object of this name.

@@ -11,8 +11,9 @@ use wire_format::message::VersionCursor;
 
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{Cut, Cuts, ObjectName, Part, Parts, Round, bytes_of};
+use crate::format::{Cut, Cuts, ObjectName, Round, bytes_of};
 use crate::objects;
+use crate::parts::{Part, Parts};
 use crate::source::{Look, Source};
 
 /// An object takes no further part once it has so many bytes.
@@ -161,7 +162,7 @@ impl Transfer {
         }
         if !self.fetched.parts.is_empty() {
             let name = (list, source.random()?);
-            self.data.push(objects::write(store, name, &self.fetched.encode())?);
+            self.data.push(objects::write_parts(store, name, &self.fetched)?);
             self.fetched.parts.clear();
         }
         Ok(())

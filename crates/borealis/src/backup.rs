@@ -6,6 +6,7 @@ pub mod filling;
 pub mod metrics;
 mod nodes;
 pub mod questions;
+pub mod ways;
 mod worker;
 
 /// What the daemon is called.

@@ -36,6 +36,7 @@ A first set of alerts:
 | `backup_age_seconds > 120` | the last commits cannot be restored |
 | `backup_lag_bytes / backup_backlog_limit_bytes > 0.5` | the backup is on its way to a gap |
 | `backup_gaps > 0 or backup_failing == 1` | some seconds cannot be restored, or the store does not do its part |
+| `rate(storage_fetches_failed_total[5m]) > 0` | a restored cluster lacks data that its backup does not give |
 | `histogram_quantile(0.99, rate(volume_commit_seconds_bucket[5m])) > 0.1` | commits are slow |
 
 The write amplification of a node is the bytes of layers that it wrote for each byte of log, and one more for the journal:

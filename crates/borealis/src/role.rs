@@ -10,6 +10,7 @@ use supervision::Process;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use crate::backup::ways::NodeArchives;
 use crate::layout::{Cluster, Layout};
 use crate::setup::configuration;
 use crate::surface::daemon::Kind;
@@ -122,9 +123,11 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 let config = configuration::of_storage(layout, &cluster, name)?;
                 let control = layout.control();
                 tokio::task::spawn_local(heartbeat::run(control, config.clone()));
+                let archives = NodeArchives::new(layout.home(), config.directory.clone());
                 apart(storage_node::run(
                     config,
                     vec![Arc::new(redo::PostgreSql)],
+                    Box::new(archives),
                     metrics,
                     stop,
                 ))

@@ -255,7 +255,7 @@ impl PageSource {
                 catalog.stripes.run(first, count).max(1),
             )
         };
-        let mut patience = PATIENCE;
+        let (mut patience, not_fetched) = (PATIENCE, RefCell::new(None));
         loop {
             let Some(needed) = self.groups.needed(group, needed) else {
                 if deadline < Instant::now() + RETRY_PAUSE {
@@ -277,6 +277,7 @@ impl PageSource {
                 read_point,
                 patience,
                 deadline,
+                not_fetched: &not_fetched,
             };
             let what = match self.read_once(&round).await {
                 Ok(pages) => {
@@ -288,7 +289,7 @@ impl PageSource {
                 }
                 Err(Failure::Fenced(promised)) => return Err(ReadPagesError::Fenced { promised }),
                 Err(Failure::Wrong(what)) => return Err(ReadPagesError::Wrong { key: first, what }),
-                Err(Failure::Other(what)) => what,
+                Err(Failure::Other(what)) => not_fetched.borrow().clone().unwrap_or(what),
             };
             if deadline < Instant::now() + RETRY_PAUSE {
                 return Err(ReadPagesError::Unreachable {
@@ -304,7 +305,7 @@ impl PageSource {
 
     /// Asks one copy after the other: the next as soon as one refuses, or when those that were asked take long. The first that
     /// has the pages counts.
-    async fn read_once(&self, round: &Round) -> Result<Vec<SentPage>, Failure> {
+    async fn read_once(&self, round: &Round<'_>) -> Result<Vec<SentPage>, Failure> {
         let mut said = "no copy is connected".to_owned();
         let mut asked = Asked::default();
         let mut candidates = self.candidates(round).into_iter();
@@ -339,7 +340,7 @@ impl PageSource {
     }
 
     /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`.
-    fn candidates(&self, round: &Round) -> Vec<Rc<ReadCopy>> {
+    fn candidates(&self, round: &Round<'_>) -> Vec<Rc<ReadCopy>> {
         let (first, needed) = (round.first, round.needed);
         let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
         let copies = self.copies.borrow();
@@ -353,7 +354,7 @@ impl PageSource {
         connected
     }
 
-    async fn ask(&self, copy: Rc<ReadCopy>, round: &Round) -> Result<Vec<SentPage>, Failure> {
+    async fn ask(&self, copy: Rc<ReadCopy>, round: &Round<'_>) -> Result<Vec<SentPage>, Failure> {
         let count = round.count;
         let request = Request::ReadPages {
             segment: copy.segment,
@@ -370,6 +371,9 @@ impl PageSource {
             Ok(Response::Refused(refusal)) => {
                 if let (Refusal::BelowFloor { floor, .. }, Some(replay)) = (&refusal, &self.replay) {
                     replay.hear_floor(floor.lsn);
+                }
+                if let Refusal::NotFetched { what } = &refusal {
+                    round.not_fetched.replace(Some(what.clone()));
                 }
                 Err(Failure::Other(refusal.to_string()))
             }
@@ -396,7 +400,7 @@ enum Failure {
 }
 
 /// What one round over the copies is about.
-struct Round {
+struct Round<'a> {
     group: GroupId,
     first: PageKey,
     count: u32,
@@ -404,6 +408,8 @@ struct Round {
     read_point: Lsn,
     patience: Duration,
     deadline: Instant,
+    /// What a copy said last of the backup that it waits for: that tells more than the silence of others that wait, too.
+    not_fetched: &'a RefCell<Option<String>>,
 }
 
 /// A read under way at its read point.

@@ -21,6 +21,7 @@ pub fn is_read(request: &Request) -> bool {
             | Request::FetchHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
+            | Request::OutlineSegment { .. }
             | Request::ReadFlushHeader { .. }
     )
 }
@@ -59,6 +60,7 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
         Read::Fill(from, versions) => store
             .take_archived(id, &from, &versions)
             .map(|()| Response::SegmentFilled)?,
+        Read::Outline(outline) => store.take_outline(id, &outline).map(|()| Response::SegmentFilled)?,
         Read::Batches { positions, bytes_max } => {
             let bytes_max = bytes_max.min(BATCHES_BYTES_MAX);
             Response::Batches(store.read_batches(id, &positions, bytes_max as usize)?)
@@ -78,6 +80,9 @@ pub fn refusal(error: ReadError, epoch: Epoch) -> Refusal {
             oldest: Position::new(epoch, oldest),
         },
         ReadError::Malformed(what) => Refusal::Malformed { what },
+        ReadError::NotFetched { .. } => Refusal::NotFetched {
+            what: error.to_string(),
+        },
         ReadError::Engine(error) => Refusal::Redo {
             what: error.to_string(),
         },

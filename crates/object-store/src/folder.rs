@@ -1,7 +1,8 @@
 //! A store in a folder. The folder itself is never made here: where it is missing, a disk may not be mounted.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -73,6 +74,18 @@ impl Store for Folder {
         read.map_err(|error| self.failed("read", name, &error))
     }
 
+    fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        let read = File::open(self.0.join(name)).and_then(|mut file| {
+            let bytes = (range.end - range.start).min(OBJECT_BYTES_MAX);
+            let mut content = Vec::with_capacity(bytes.min(file.metadata()?.len()) as usize);
+            file.seek(SeekFrom::Start(range.start))?;
+            file.take(bytes).read_to_end(&mut content)?;
+            Ok(Some(content.into()))
+        });
+        let read = self.unless_absent(read, None);
+        read.map_err(|error| self.failed("read", name, &error))
+    }
+
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
         let written = self.write(&self.0.join(name), content);
         written.map_err(|error| self.failed("write", name, &error))
@@ -112,6 +125,9 @@ mod tests {
         assert_eq!(store.create("lists/1", &first), Ok(Creation::Made));
         assert_eq!(store.create("lists/1", &Bytes::from("second")), Ok(Creation::Exists));
         assert_eq!(store.get("lists/1"), Ok(Some(first)));
+        assert_eq!(store.get_range("lists/1", 1..3), Ok(Some("ir".into())));
+        assert_eq!(store.get_range("lists/1", 3..9), Ok(Some("st".into())));
+        assert_eq!(store.get_range("lists/2", 0..1), Ok(None));
         assert_eq!(store.list("lists").unwrap(), ["lists/1"]);
         assert_eq!((store.remove("lists/1"), store.remove("lists/1")), (Ok(()), Ok(())));
         assert_eq!(store.list("lists"), Ok(Vec::new()));

@@ -1,5 +1,6 @@
 //! One request to a server, and what its answer means.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 use crate::signature::Pairs;
-use crate::store::{OBJECT_BYTES_MAX, StoreError, Trouble};
+use crate::store::{OBJECT_BYTES_MAX, StoreError, Trouble, part_of};
 
 const SYSTEM_AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// How long a server may take to be reached, to begin its answer, and to take or give an object.
@@ -91,7 +92,21 @@ impl Client {
     }
 }
 
+/// The header that asks for these bytes of an object.
+pub(crate) fn range_header(range: &Range<u64>) -> Pairs {
+    vec![("range", format!("bytes={}-{}", range.start, range.end - 1))]
+}
+
 impl Answer {
+    /// The answer to a request with a [`range_header`]. A server may give all of the object instead.
+    pub(crate) fn range(self, what: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        match self.status {
+            206 => Ok(Some(self.body)),
+            416 => Ok(Some(Bytes::new())),
+            _ => Ok(self.object(what)?.map(|object| part_of(&object, range))),
+        }
+    }
+
     /// The answer to a request for an object.
     pub(crate) fn object(self, what: &str) -> Result<Option<Bytes>, StoreError> {
         match self.status {

@@ -1,11 +1,12 @@
 //! A store that is read through signed URLs, without credentials.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::http::Client;
+use crate::http::{Client, range_header};
 use crate::store::{Creation, Store, StoreError, Trouble};
 
 /// Objects of one server, each behind a URL of its own.
@@ -50,6 +51,15 @@ impl Store for Links {
         };
         let what = format!("read {name} by its link");
         self.client.ask(&what, ("GET", link), &Vec::new(), None)?.object(&what)
+    }
+
+    fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        let Some(link) = self.links.get(name) else {
+            return Ok(None);
+        };
+        let what = format!("read {name} by its link");
+        let answer = self.client.ask(&what, ("GET", link), &range_header(&range), None)?;
+        answer.range(&what, range)
     }
 
     fn create(&self, _: &str, _: &Bytes) -> Result<Creation, StoreError> {

@@ -1,6 +1,7 @@
 //! A store that is asked again when it asks for patience.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +35,10 @@ fn repeated<T>(ask: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError>
 impl<S: Store> Store for Patient<S> {
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
         repeated(|| self.0.get(name))
+    }
+
+    fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        repeated(|| self.0.get_range(name, range.clone()))
     }
 
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {

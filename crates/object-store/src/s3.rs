@@ -1,10 +1,11 @@
 //! A store in a bucket of a server that speaks S3.
 
+use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
-use crate::http::{Answer, Client, elements};
+use crate::http::{Answer, Client, elements, range_header};
 use crate::location::{Access, Credentials};
 use crate::signature::{self, Pairs, Signer};
 use crate::store::{Creation, Store, StoreError, Trouble};
@@ -86,14 +87,13 @@ impl Bucket {
     fn ask(
         &self,
         what: &str,
-        method: &str,
-        path: &str,
+        (method, path): (&str, &str),
         query: Pairs,
+        headers: Pairs,
         body: Option<&[u8]>,
     ) -> Result<Answer, StoreError> {
         let query = signature::query(query);
-        let condition = body.map(|_| ("if-none-match", "*".to_owned())).into_iter().collect();
-        let headers = (self.signer()).headers(method, path, &query, condition, body.unwrap_or_default());
+        let headers = (self.signer()).headers(method, path, &query, headers, body.unwrap_or_default());
         let url = format!("{}://{}{path}?{query}", self.scheme, self.host);
         self.client
             .ask(what, (method, url.trim_end_matches('?')), &headers, body)
@@ -103,13 +103,20 @@ impl Bucket {
 impl Store for Bucket {
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
         let what = self.what("read", name);
-        self.ask(&what, "GET", &self.path(name), Vec::new(), None)?
-            .object(&what)
+        let answer = self.ask(&what, ("GET", &self.path(name)), Vec::new(), Vec::new(), None)?;
+        answer.object(&what)
+    }
+
+    fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        let what = self.what("read", name);
+        let answer = self.ask(&what, ("GET", &self.path(name)), Vec::new(), range_header(&range), None)?;
+        answer.range(&what, range)
     }
 
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
         let what = self.what("write", name);
-        let answer = self.ask(&what, "PUT", &self.path(name), Vec::new(), Some(content))?;
+        let if_absent = vec![("if-none-match", "*".to_owned())];
+        let answer = self.ask(&what, ("PUT", &self.path(name)), Vec::new(), if_absent, Some(content))?;
         match answer.status {
             200 => Ok(Creation::Made),
             412 => Ok(Creation::Exists),
@@ -123,7 +130,7 @@ impl Store for Bucket {
             let prefix = format!("{}{folder}/", self.prefix);
             let mut query = vec![("list-type", "2".to_owned()), ("prefix", prefix)];
             query.extend(next.take().map(|token| ("continuation-token", token)));
-            let answer = self.ask(&what, "GET", &self.root, query, None)?;
+            let answer = self.ask(&what, ("GET", &self.root), query, Vec::new(), None)?;
             let text = String::from_utf8_lossy(&answer.body);
             if answer.status != 200 || !text.contains("</ListBucketResult>") {
                 return Err(answer.error(&what));
@@ -140,7 +147,7 @@ impl Store for Bucket {
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         let what = self.what("remove", name);
-        let answer = self.ask(&what, "DELETE", &self.path(name), Vec::new(), None)?;
+        let answer = self.ask(&what, ("DELETE", &self.path(name)), Vec::new(), Vec::new(), None)?;
         match answer.status {
             200 | 204 => Ok(()),
             _ => answer.object(&what).map(drop),

@@ -1,5 +1,7 @@
 //! What is asked of a store, and what can go wrong.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 /// No object is longer: a reader takes no more into memory.
@@ -9,6 +11,11 @@ pub const OBJECT_BYTES_MAX: u64 = 1 << 30;
 pub trait Store: Send + Sync {
     /// An object; `None`: there is none of that name.
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError>;
+
+    /// These bytes of an object, or fewer if it ends before. The range is not empty.
+    fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
+        Ok(self.get(name)?.map(|object| part_of(&object, range)))
+    }
 
     /// Makes an object unless there is one. After an error it may be there, or come later.
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError>;
@@ -23,6 +30,12 @@ pub trait Store: Send + Sync {
     fn link(&self, _name: &str, _seconds: u64) -> Option<String> {
         None
     }
+}
+
+/// What an object has of these bytes.
+pub(crate) fn part_of(object: &Bytes, range: Range<u64>) -> Bytes {
+    let [start, end] = [range.start, range.end].map(|at| at.min(object.len() as u64) as usize);
+    object.slice(start..end)
 }
 
 /// What became of an object that was to be made.

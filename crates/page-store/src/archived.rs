@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use units::SegmentId;
-use wire_format::message::{VersionCursor, Versions};
+use wire_format::message::{Outline, VersionCursor, Versions};
 
 use crate::block::entries;
 use crate::error::ReadError;
 use crate::incoming::PassPart;
 use crate::key::{Key, Version, order};
 use crate::layer::unpack;
-use crate::layer::writer::checked_runs;
+use crate::layer::writer::{LayerWriter, checked_runs, outlined_runs};
 use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
@@ -39,19 +39,17 @@ impl PageStore {
         {
             return self.write_sorted(&segment, sorted);
         }
-        let follows = {
-            let mut incoming = segment.incoming.lock();
-            if begins && incoming.pass == PART.pass {
-                *incoming = Incoming::default();
-            }
-            begins || incoming.parts.contains_key(&PART.part)
+        in_order(&segment, from, || self.take_versions(id, PART, from, versions))
+    }
+
+    /// The same for versions whose blocks stay in the archive for now: their layers are sparse.
+    pub fn take_outline(&self, id: SegmentId, outline: &Outline) -> Result<(), ReadError> {
+        let push = |writer: &mut LayerWriter, run, origin| {
+            writer.push_outlined_run(run, origin);
+            Ok(())
         };
-        match follows && self.take_versions(id, PART, from, versions)? {
-            true => Ok(()),
-            false => Err(ReadError::Malformed(
-                "the versions do not follow those before".to_owned(),
-            )),
-        }
+        let take = || self.take_part(id, PART, (&outline.from, &outline.next), outlined_runs(outline), push);
+        in_order(&*self.segment(id)?, &outline.from, take)
     }
 
     fn write_sorted(&self, segment: &SegmentStore, sorted: BTreeMap<Key, Vec<Version>>) -> Result<(), ReadError> {
@@ -65,6 +63,27 @@ impl PageStore {
         self.counters.repaired(taken.as_deref());
         segment.note_late();
         Ok(())
+    }
+}
+
+/// Has a part taken that begins a pass, or goes on with the one under way.
+fn in_order(
+    segment: &SegmentStore,
+    from: &VersionCursor,
+    take: impl FnOnce() -> Result<bool, ReadError>,
+) -> Result<(), ReadError> {
+    let follows = {
+        let (mut incoming, begins) = (segment.incoming.lock(), *from == VersionCursor::default());
+        if begins && incoming.pass == PART.pass {
+            *incoming = Incoming::default();
+        }
+        begins || incoming.parts.contains_key(&PART.part)
+    };
+    match follows && take()? {
+        true => Ok(()),
+        false => Err(ReadError::Malformed(
+            "the versions do not follow those before".to_owned(),
+        )),
     }
 }
 

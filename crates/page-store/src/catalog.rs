@@ -8,7 +8,7 @@ use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::error::ReadError;
 use crate::key::{Key, Value, Version, order};
-use crate::layer::BlockCache;
+use crate::layer::{BlockCache, each_layer};
 use crate::search::{Depth, Search, View};
 use crate::segment_store::SegmentStore;
 
@@ -125,7 +125,7 @@ fn part(
         }
     }
     let mut searched = Vec::new();
-    for layer in segment.layers().iter() {
+    each_layer(segment.layers().iter(), |layer| {
         let (mut taken, mut in_a_row) = (Taken::default(), (None, 0));
         let mut scan = layer.scan(Some(&from))?;
         while let Some((Key::Catalog(key), version)) = scan.next()? {
@@ -141,7 +141,8 @@ fn part(
                 break;
             }
         }
-    }
+        Ok(())
+    })?;
     for (key, layer) in searched {
         let Some(versions) = keys.get_mut(&key) else { continue };
         let mut search = Search {

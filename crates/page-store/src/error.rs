@@ -43,6 +43,12 @@ pub enum ReadError {
     /// A file would have to be read from the disk, and the caller does not wait for that (see [`io::at_once`]).
     #[error("it would have to wait for the disk")]
     WouldWait,
+    /// Blocks that the read needs are still in an archive. They are fetched before others.
+    #[error("it is still in the archive")]
+    NotFetched {
+        /// Which one.
+        archive: u64,
+    },
     /// A file cannot be read or written.
     #[error("{file}: {what}")]
     Io {

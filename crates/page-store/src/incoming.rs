@@ -13,7 +13,7 @@ use units::SegmentId;
 use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ReadError;
-use crate::layer::writer::checked_runs;
+use crate::layer::writer::{CheckedRun, LayerWriter, checked_runs};
 use crate::segment_store::{Incoming, SegmentStore};
 use crate::store::PageStore;
 
@@ -43,6 +43,22 @@ impl PageStore {
         from: &VersionCursor,
         versions: &Versions,
     ) -> Result<bool, ReadError> {
+        let push = |writer: &mut LayerWriter, run, content| {
+            writer.push_run(run, content)?;
+            writer.sync_beyond(UNSYNCED_BYTES_MAX)
+        };
+        self.take_part(segment, part, (from, &versions.next), checked_runs(versions), push)
+    }
+
+    /// The same, for the runs from one cursor to the next, whatever `push` makes of each.
+    pub(crate) fn take_part<T>(
+        &self,
+        segment: SegmentId,
+        part: PassPart,
+        (from, next): (&VersionCursor, &Option<VersionCursor>),
+        runs: Result<Vec<(CheckedRun, T)>, ReadError>,
+        push: impl Fn(&mut LayerWriter, CheckedRun, T) -> Result<(), ReadError>,
+    ) -> Result<bool, ReadError> {
         let segment = self.segment(segment)?;
         let mut incoming = segment.incoming.lock();
         if incoming.pass < part.pass {
@@ -58,7 +74,21 @@ impl PageStore {
         if expected.as_ref() != Some(from) {
             return Ok(false);
         }
-        let taken = self.take_runs(&segment, &mut incoming, part, versions);
+        let take = || {
+            for (at, (run, blocks)) in runs?.into_iter().enumerate() {
+                if incoming.writers.len() <= at {
+                    incoming.writers.push(None);
+                }
+                push(
+                    incoming.writers[at].get_or_insert_with(|| self.layer_writer()),
+                    run,
+                    blocks,
+                )?;
+            }
+            incoming.parts.insert(part.part, next.clone());
+            self.finish_layers(&segment, &mut incoming, part)
+        };
+        let taken = take();
         if taken.is_err() {
             incoming.failed = true;
             incoming.writers.clear();
@@ -66,23 +96,8 @@ impl PageStore {
         taken.map(|()| true)
     }
 
-    fn take_runs(
-        &self,
-        segment: &SegmentStore,
-        incoming: &mut Incoming,
-        part: PassPart,
-        versions: &Versions,
-    ) -> Result<(), ReadError> {
-        for (at, (run, content)) in checked_runs(versions)?.into_iter().enumerate() {
-            if incoming.writers.len() <= at {
-                incoming.writers.push(None);
-            }
-            let new = || self.layer_writer();
-            let writer = incoming.writers[at].get_or_insert_with(new);
-            writer.push_run(run, content)?;
-            writer.sync_beyond(UNSYNCED_BYTES_MAX)?;
-        }
-        incoming.parts.insert(part.part, versions.next.clone());
+    /// Those that are long enough, and all at the end of the pass.
+    fn finish_layers(&self, segment: &SegmentStore, incoming: &mut Incoming, part: PassPart) -> Result<(), ReadError> {
         let done = incoming.parts.values().filter(|expected| expected.is_none()).count();
         let ends = part.parts as usize <= done;
         for place in &mut incoming.writers {

@@ -3,6 +3,7 @@
 mod blocks;
 mod check;
 mod scan;
+mod sparse;
 pub(crate) mod writer;
 
 use std::io as std_io;
@@ -12,6 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use io::Disk;
 use units::Position;
+use wire_format::Element;
+use wire_format::codec::Reader;
 use wire_format::versions::Extent;
 
 use crate::block::{Block, Entries, entries};
@@ -21,10 +24,12 @@ use crate::key::{Key, Version};
 use crate::search::{Depth, Search, View};
 use crate::settled::SettledBlocks;
 use blocks::Index;
+use sparse::Unfetched;
 
 pub(crate) use blocks::{BlockEntry, Blocks, IndexCache, Walk};
 pub(crate) use check::Lost;
 pub(crate) use scan::{Scan, ScannedBlock};
+pub(crate) use sparse::Piece;
 
 pub(crate) const FOLDER: &str = "layers";
 pub(crate) const MAGIC: &[u8; 8] = b"BORLAYR2";
@@ -58,6 +63,7 @@ pub(crate) struct Layer {
     footer: [u8; FOOTER_BYTES],
     obsolete: AtomicBool,
     rotten: AtomicBool,
+    unfetched: Unfetched,
     /// This process wrote it with old versions that a retention window wanted: it is written anew once the floor has passed it.
     pub(crate) keeps_history: bool,
     /// Known of layers that this process wrote. Of others it turns out when they are merged.
@@ -79,27 +85,23 @@ impl Layer {
     pub(crate) fn open(disk: Arc<dyn Disk>, indexes: Arc<IndexCache>, number: u64) -> Result<Layer, ReadError> {
         let name = file_name(number);
         let corrupt = |what: &str| ReadError::corrupt(&name, what);
-        let file_bytes = disk.length(&name).map_err(|error| ReadError::io(&name, &error))?;
-        let footer_at = file_bytes
-            .checked_sub(FOOTER_BYTES as u64)
-            .ok_or_else(|| corrupt("shorter than its footer"))?;
-        let mut footer = [0; FOOTER_BYTES];
-        read_at(&*disk, &name, footer_at, &mut footer)?;
-        let number_at = |at: usize| {
-            let bytes = footer[at..at + 8].try_into().expect("eight bytes");
-            u64::from_le_bytes(bytes)
-        };
-        let (index_at, index_bytes) = (number_at(0), number_at(8));
-        let checksum = u32::from_le_bytes(footer[16..20].try_into().expect("four bytes"));
-        if &footer[20..] != MAGIC || index_at.checked_add(index_bytes) != Some(footer_at) {
+        let mut file_bytes = disk.length(&name).map_err(|error| ReadError::io(&name, &error))?;
+        let (mut last, mut pieces) = (Section::read(&*disk, &name, file_bytes)?, Vec::new());
+        if last.footer.ends_with(sparse::MAGIC) {
+            let listed = Vec::<Piece>::read(&mut Reader::new(last.content), "pieces");
+            pieces = listed.map_err(|error| corrupt(&error.to_string()))?;
+            file_bytes = last.at;
+            last = Section::read(&*disk, &name, file_bytes)?;
+        }
+        let Section {
+            at: index_at,
+            footer,
+            content,
+        } = last;
+        if !footer.ends_with(MAGIC) || !Piece::are_sound(&pieces, index_at) {
             return Err(corrupt("its footer is not one"));
         }
-        let mut index = vec![0; index_bytes as usize];
-        read_at(&*disk, &name, index_at, &mut index)?;
-        if crc32c::crc32c(&index) != checksum {
-            return Err(corrupt("its index has another checksum"));
-        }
-        let index = Index::read(disk.clone(), indexes, index_at, index.into());
+        let index = Index::read(disk.clone(), indexes, index_at, content);
         let index = index.map_err(|error| corrupt(&error.to_string()))?;
         if index.number != number {
             return Err(corrupt("it is another layer"));
@@ -115,6 +117,7 @@ impl Layer {
             footer,
             obsolete: AtomicBool::new(false),
             rotten: AtomicBool::new(false),
+            unfetched: Unfetched::new(pieces),
             keeps_history: false,
             settled: SettledBlocks::default(),
         })
@@ -134,12 +137,18 @@ impl Layer {
         self.rotten.load(Ordering::Relaxed)
     }
 
+    /// Whether all of it can be read.
+    pub(crate) fn is_whole(&self) -> bool {
+        !self.is_rotten() && !self.is_sparse()
+    }
+
     pub(crate) fn corrupt(&self, what: &str) -> ReadError {
         ReadError::corrupt(&file_name(self.number), what)
     }
 
     /// The bytes of a block, from the file.
     fn unpack(&self, entry: &BlockEntry) -> Result<Bytes, ReadError> {
+        self.require_fetched(entry.offset..entry.end())?;
         let mut packed = vec![0; entry.bytes as usize];
         read_at(&*self.disk, &file_name(self.number), entry.offset, &mut packed)?;
         if !entry.is_of(&packed) {
@@ -161,6 +170,7 @@ impl Layer {
             let [first, ..] = stretch else { continue };
             let begin = into.len();
             let bytes: usize = stretch.iter().map(|block| block.bytes as usize).sum();
+            self.require_fetched(first.offset..first.offset + bytes as u64)?;
             into.resize(begin + bytes, 0);
             read_at(&*self.disk, &name, first.offset, &mut into[begin..])?;
             for block in stretch {
@@ -269,6 +279,67 @@ impl Layer {
             blocks.push((walk.at() - 1, entry));
         }
         Ok(blocks)
+    }
+}
+
+/// Reads one layer after the other. It goes on behind one that lacks a piece, so that what all of them lack is fetched at once.
+pub(crate) fn each_layer<'a>(
+    layers: impl IntoIterator<Item = &'a Arc<Layer>>,
+    mut read: impl FnMut(&'a Arc<Layer>) -> Result<(), ReadError>,
+) -> Result<(), ReadError> {
+    let mut all = Ok(());
+    for layer in layers {
+        match read(layer) {
+            lacking @ Err(ReadError::NotFetched { .. }) => all = lacking,
+            other => other?,
+        }
+    }
+    all
+}
+
+/// What a footer leads to: the index, or the list of pieces.
+struct Section {
+    at: u64,
+    content: Bytes,
+    footer: [u8; FOOTER_BYTES],
+}
+
+impl Section {
+    /// The footer behind `content`, which begins at `at`.
+    fn footer(at: u64, content: &[u8], magic: &[u8; 8]) -> Vec<u8> {
+        let (bytes, checksum) = (content.len() as u64, crc32c::crc32c(content));
+        [
+            &at.to_le_bytes()[..],
+            &bytes.to_le_bytes(),
+            &checksum.to_le_bytes(),
+            magic,
+        ]
+        .concat()
+    }
+
+    /// The one whose footer ends at `end`.
+    fn read(disk: &dyn Disk, name: &str, end: u64) -> Result<Section, ReadError> {
+        let corrupt = |what: &str| ReadError::corrupt(name, what);
+        let footer_at = end
+            .checked_sub(FOOTER_BYTES as u64)
+            .ok_or_else(|| corrupt("shorter than its footer"))?;
+        let mut footer = [0; FOOTER_BYTES];
+        read_at(disk, name, footer_at, &mut footer)?;
+        let number_at = |at: usize| {
+            let bytes = footer[at..at + 8].try_into().expect("eight bytes");
+            u64::from_le_bytes(bytes)
+        };
+        let (at, bytes) = (number_at(0), number_at(8));
+        if at.checked_add(bytes) != Some(footer_at) {
+            return Err(corrupt("its footer is not one"));
+        }
+        let mut content = vec![0; bytes as usize];
+        read_at(disk, name, at, &mut content)?;
+        if crc32c::crc32c(&content).to_le_bytes() != footer[16..20] {
+            return Err(corrupt("its index has another checksum"));
+        }
+        let content = content.into();
+        Ok(Section { at, content, footer })
     }
 }
 

@@ -104,7 +104,9 @@ impl PageStore {
             return Ok(None);
         }
         let mut rotten = Vec::new();
-        for layer in segment.layers().iter() {
+        // What is not fetched yet is not lost. Of a sparse layer that is rotten, peers give that, too.
+        let is_checked = |layer: &&Arc<Layer>| layer.is_rotten() || !layer.is_sparse();
+        for layer in segment.layers().iter().filter(is_checked) {
             let lost = layer.lost()?;
             if !lost.is_empty() || layer.is_rotten() {
                 if !layer.mark_rotten() {

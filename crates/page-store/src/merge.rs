@@ -51,7 +51,7 @@ fn push_all(writer: &mut LayerWriter, key: &Key, versions: &[Version]) -> Result
 /// wait until there are many.
 pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers: usize) -> Option<Vec<Arc<Layer>>> {
     let class = |layer: &Layer| (layer.file_bytes / SIZE_CLASS_BYTES).max(1).ilog(4);
-    let sound = || layers.iter().filter(|layer| !layer.is_rotten());
+    let sound = || layers.iter().filter(|layer| layer.is_whole());
     let mut classes: Vec<u32> = sound().map(|layer| class(layer)).collect();
     classes.sort_unstable();
     classes.dedup();
@@ -67,7 +67,7 @@ pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers
 /// The layers whose old versions nobody wants any more. They need not wait for others to be merged with.
 pub(crate) fn expired(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, horizon: &Horizon) -> Option<Vec<Arc<Layer>>> {
     let is_passed = |layer: &Layer| layer.keeps_history && layer.extent.reach(&horizon.path) <= horizon.fold_point();
-    let is_due = |layer: &&Arc<Layer>| is_passed(layer) && !layer.is_rotten() && !shared.contains(&layer.number);
+    let is_due = |layer: &&Arc<Layer>| is_passed(layer) && layer.is_whole() && !shared.contains(&layer.number);
     let due: Vec<Arc<Layer>> = layers.iter().filter(is_due).cloned().collect();
     (!due.is_empty()).then_some(due)
 }

@@ -51,7 +51,7 @@ impl PageStore {
         };
         let mut seen = BTreeSet::new();
         for segment in self.all_segments() {
-            let is_due = |layer: &&Arc<Layer>| !layer.is_rotten() && seen.insert(layer.number);
+            let is_due = |layer: &&Arc<Layer>| layer.is_whole() && seen.insert(layer.number);
             for layer in segment.layers().iter().filter(is_due) {
                 if ended.get() {
                     return Ok(scrubbed);

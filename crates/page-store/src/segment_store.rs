@@ -17,7 +17,7 @@ use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
 use crate::key::{Key, Value, Version, order};
 use crate::layer::writer::LayerWriter;
-use crate::layer::{BlockCache, Layer};
+use crate::layer::{BlockCache, Layer, each_layer};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
@@ -381,9 +381,7 @@ impl SegmentStore {
         let layers = self.layers();
         let mut newest_first: Vec<&Arc<Layer>> = layers.iter().collect();
         newest_first.sort_by_key(|layer| Reverse(layer.extent.newest()));
-        for layer in newest_first {
-            layer.search(&mut search, cache)?;
-        }
+        each_layer(newest_first, |layer| layer.search(&mut search, cache))?;
         order(&mut search.found);
         Ok(search.found)
     }
@@ -419,13 +417,15 @@ impl SegmentStore {
                 }
             }
         }
-        for layer in self.layers().iter() {
-            if !layer.collect_run((&first_key, &last_key), count, cache, &mut add)? {
-                return Ok(None);
-            }
-        }
-        run.iter_mut().for_each(order);
-        Ok(Some(run))
+        let mut are_few = true;
+        each_layer(self.layers().iter(), |layer| {
+            are_few = are_few && layer.collect_run((&first_key, &last_key), count, cache, &mut add)?;
+            Ok(())
+        })?;
+        Ok(are_few.then(|| {
+            run.iter_mut().for_each(order);
+            run
+        }))
     }
 
     /// What ends pages of a fork, and what nobody could read.

@@ -17,6 +17,7 @@ mod pages;
 mod rest;
 mod scrub;
 mod sharing;
+mod sparse;
 mod tails;
 mod toy;
 mod windows;

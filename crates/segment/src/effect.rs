@@ -4,7 +4,7 @@ use bytes::Bytes;
 use timeline::Path;
 use units::{Lsn, PageKey, Position, SegmentId};
 use wire_format::log::LogAsked;
-use wire_format::message::{Member, Request, Response, VersionCursor, Versions, VersionsAsked};
+use wire_format::message::{Member, Outline, Request, Response, VersionCursor, Versions, VersionsAsked};
 use wire_format::{CatalogKey, EncodedBatch};
 
 /// What the shell has to do, in this order.
@@ -86,6 +86,8 @@ pub enum Read {
     Flushes(VersionsAsked),
     /// No read, but as long a piece of work: an unborn segment keeps versions of an archive, from this cursor on.
     Fill(VersionCursor, Box<Versions>),
+    /// The same, with blocks that stay in the archive for now.
+    Outline(Box<Outline>),
     /// These batches, oldest first, up to about so many bytes, at least one.
     Batches {
         /// Their names.

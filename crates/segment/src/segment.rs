@@ -218,6 +218,7 @@ impl Segment {
             | Request::FetchHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
+            | Request::OutlineSegment { .. }
             | Request::ReadFlushHeader { .. } => self.permit(request).map(Effect::Read),
             Request::Status | Request::VolumeStatus { .. } | Request::Scrub => {
                 Err(malformed("a question to the node, not to a segment"))

@@ -30,7 +30,7 @@ pub(crate) struct Arrived {
 }
 
 /// Rests as long as the configured pace asks for after so many bytes, while log comes in.
-fn rest(node: &Node, bytes: u64) {
+pub(crate) fn rest(node: &Node, bytes: u64) {
     let began = Instant::now();
     let due = Duration::from_secs_f64(bytes as f64 / node.repair_bytes_per_second_busy.max(1) as f64);
     while node.is_busy() && began.elapsed() < due {
@@ -43,7 +43,9 @@ fn rest(node: &Node, bytes: u64) {
 pub(crate) fn give(node: &Node, mut queue: mpsc::Receiver<ReadWork>) {
     upkeep::yield_to_others();
     while let Some(work) = queue.blocking_recv() {
-        let response = reads::answer(node, &work.request).unwrap_or_else(Response::Refused);
+        let Some((work, response)) = reads::answer(node, work) else {
+            continue;
+        };
         let bytes = match &response {
             Response::Versions(versions) => versions.content.len() as u64,
             _ => 0,

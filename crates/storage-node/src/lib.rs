@@ -18,6 +18,7 @@
 //! | `network` | connections of instances and peers |
 //! | `peers` | questions to other nodes |
 //! | `copies` | the threads that give and take the versions of whole segments |
+//! | `fetching` | the threads that fetch what a restore has left in an archive |
 //! | `upkeep` | the background thread |
 //! | `scrub` | the thread that reads everything at rest again |
 //! | `mend` | the thread that takes what was lost at rest from peers |
@@ -28,6 +29,7 @@ mod contained;
 mod copies;
 mod error;
 mod farewell;
+mod fetching;
 mod identity;
 mod last_pass;
 pub mod load;
@@ -60,6 +62,7 @@ pub use config::StorageConfig;
 use contained::Contained;
 pub use error::StorageError;
 pub use error::{FORMAT_VERSION, IdentityError};
+pub use fetching::Archives;
 use last_pass::LastPass;
 use metrics::STORAGE;
 pub use network::GREETING_LIMIT;
@@ -71,6 +74,7 @@ pub use page_store::STORE_VERSION;
 pub async fn run(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
+    archives: Box<dyn Archives>,
     metrics_address: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), StorageError> {
@@ -87,7 +91,7 @@ pub async fn run(
     let (limits, choice) = (config.store(), engines.clone());
     let opening = tokio::task::spawn_blocking(move || PageStore::open(disk, limits, choice));
     let opened = opening.await.map_err(|error| StorageError::Thread(error.into()))??;
-    let node = Arc::new(Node::new(&config, opened, engines)?);
+    let node = Arc::new(Node::new(&config, opened, engines, archives)?);
     tracing::info!(node = %config.name, address = %config.listen, segments = node.segment_count(), "node.start");
 
     let (work, work_queue) = mpsc::channel(turns::QUEUE_MAX);
@@ -142,6 +146,11 @@ pub async fn run(
         named("upkeep")
             .spawn(move || upkeep::run(&node, &stop))
             .map_err(StorageError::Thread)?;
+    }
+    {
+        let (node, stop) = (node.clone(), stop.clone());
+        let fetch = move || fetching::run(&node, &stop).expect("the system gives a dozen threads");
+        named("wait").spawn(fetch).map_err(StorageError::Thread)?;
     }
     {
         let (node, schedule, stop) = (node.clone(), config.scrub(), stop.clone());

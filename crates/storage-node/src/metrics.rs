@@ -38,6 +38,8 @@ telemetry::metrics! {
     pub(crate) SEGMENT_FLOOR_LAG_BYTES: Sampled = Sampled::gauge("storage_segment_floor_lag_bytes", &["segment"]);
     /// Bytes of the segment's layer files.
     pub(crate) SEGMENT_LAYER_BYTES: Sampled = Sampled::gauge("storage_segment_layer_bytes", &["segment"]);
+    /// Bytes of the segment's layers that a restore has left in the backup, and that are still to be fetched.
+    pub(crate) SEGMENT_UNFETCHED_BYTES: Sampled = Sampled::gauge("storage_segment_unfetched_bytes", &["segment"]);
     /// Bytes that the segment took from the layers of its peers since it last began to.
     pub(crate) SEGMENT_COPIED_BYTES: Sampled = Sampled::gauge("storage_segment_repair_copied_bytes", &["segment"]);
     /// Bytes that the segment takes from the layers of its peers all in all, about.
@@ -113,6 +115,10 @@ telemetry::metrics! {
     pub(crate) REPAIR_SERVED_BYTES: Counter = Counter::new("storage_repair_served_bytes_total");
     /// Times that versions of peers could not be written; they are asked for again.
     pub(crate) REPAIR_FAILED: Counter = Counter::new("storage_repair_writes_failed_total");
+    /// Bytes that this node has read from backups.
+    pub(crate) FETCHED_BYTES: Counter = Counter::new("storage_fetched_bytes_total");
+    /// Times that a piece of a backup could not be fetched; it is tried again.
+    pub(crate) FETCH_FAILED: Counter = Counter::new("storage_fetches_failed_total");
     /// Bytes of versions a second that repair gives and takes at most while log comes in, as it is set.
     pub(crate) REPAIR_LIMIT: Sampled = Sampled::gauge("storage_repair_limit_bytes", &[]);
     /// Connections of instances and peers that are open.

@@ -244,7 +244,8 @@ async fn answer_all(
                 request @ (Request::FetchVersions { .. }
                 | Request::FetchHistory { .. }
                 | Request::ReadFlushes { .. }
-                | Request::FillSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),
+                | Request::FillSegment { .. }
+                | Request::OutlineSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),
                 request if is_read(&request) => match reads::answer_at_once(&served.node, &request) {
                     Some(response) => {
                         reply.send(&response);

@@ -13,6 +13,7 @@ use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, 
 
 use crate::StorageConfig;
 use crate::error::StorageError;
+use crate::fetching::{Archives, Fetching};
 use crate::passes::Passes;
 
 /// Links of batches held in memory, at most, by all segments together; beyond it the oldest durable ones are forgotten.
@@ -38,10 +39,16 @@ pub(crate) struct Node {
     started: Instant,
     /// Passes over everything at rest.
     pub(crate) scrub: Passes,
+    pub(crate) fetching: Fetching,
 }
 
 impl Node {
-    pub(crate) fn new(config: &StorageConfig, opened: Opened, engines: Engines) -> Result<Node, StorageError> {
+    pub(crate) fn new(
+        config: &StorageConfig,
+        opened: Opened,
+        engines: Engines,
+        archives: Box<dyn Archives>,
+    ) -> Result<Node, StorageError> {
         for recovered in opened.segments.iter().filter(|recovered| !recovered.vouches) {
             let id = recovered.segment;
             tracing::error!(segment = %id, "segment.damaged: it keeps serving as a source, but has no vote");
@@ -61,6 +68,7 @@ impl Node {
             log_came_ms: AtomicU64::new(0),
             started: Instant::now(),
             scrub: Passes::default(),
+            fetching: Fetching::new(archives),
         };
         Ok(node)
     }
@@ -172,6 +180,7 @@ impl Node {
                 copied_bytes: segment.copied_bytes().0,
                 copied_bytes_expected: segment.copied_bytes().1,
                 mending: segment.is_to_be_mended() && self.store.is_mendable(segment.id()),
+                unfetched_bytes: self.store.unfetched_bytes(segment.id()),
             }
         };
         NodeStatus {
@@ -181,6 +190,7 @@ impl Node {
             pages_read: self.pages_read.load(Ordering::Relaxed),
             stopped: self.stopped(),
             scrub: self.scrub_status(),
+            fetch_error: self.fetching.error(),
         }
     }
 }

@@ -41,16 +41,18 @@ pub(crate) fn run(node: &Node, queue: &SharedQueue) {
         let Some(work) = next else {
             return;
         };
-        work.reply.send(&counted(&work.request, answer(node, &work.request)));
+        if let Some((work, response)) = answer(node, work) {
+            work.reply.send(&counted(&work.request, response));
+        }
     }
 }
 
-fn counted(request: &Request, answer: Result<Response, Refusal>) -> Response {
+pub(crate) fn counted(request: &Request, response: Response) -> Response {
     metrics::count_read(request);
-    answer.unwrap_or_else(|refusal| {
-        metrics::count_refusal(&refusal);
-        Response::Refused(refusal)
-    })
+    if let Response::Refused(refusal) = &response {
+        metrics::count_refusal(refusal);
+    }
+    response
 }
 
 /// The answer to a read of few pages that needs no waiting for the disk. The thread that serves the connection gives it: to wake one of the
@@ -59,15 +61,27 @@ pub(crate) fn answer_at_once(node: &Node, request: &Request) -> Option<Response>
     if !matches!(request, Request::ReadPages { count, .. } if *count <= PAGES_AT_ONCE_MAX) {
         return None;
     }
-    let answer = match io::at_once(|| carry_out(node, request)) {
-        Err(Failure::Read(ReadError::WouldWait, _)) => return None,
-        answer => answer.map_err(Failure::into_refusal),
+    let response = match io::at_once(|| carry_out(node, request)) {
+        Err(Failure::Read(ReadError::WouldWait | ReadError::NotFetched { .. }, _)) => return None,
+        answer => answer.unwrap_or_else(Failure::into_response),
     };
-    Some(counted(request, answer))
+    Some(counted(request, response))
 }
 
-pub(crate) fn answer(node: &Node, request: &Request) -> Result<Response, Refusal> {
-    carry_out(node, request).map_err(Failure::into_refusal)
+/// The work, and its answer. `None`: it waits for an archive, and another thread answers it.
+pub(crate) fn answer(node: &Node, work: ReadWork) -> Option<(ReadWork, Response)> {
+    match try_answer(node, &work.request) {
+        Ok(response) => Some((work, response)),
+        Err(archive) => Some((node.fetching.hold(work)?, node.fetching.refusal(archive))),
+    }
+}
+
+/// The error is the archive that a piece has to come from first.
+pub(crate) fn try_answer(node: &Node, request: &Request) -> Result<Response, u64> {
+    match carry_out(node, request) {
+        Err(Failure::Read(ReadError::NotFetched { archive }, _)) => Err(archive),
+        answer => Ok(answer.unwrap_or_else(Failure::into_response)),
+    }
 }
 
 /// Why there is no answer yet, or none but a refusal.
@@ -78,9 +92,9 @@ enum Failure {
 }
 
 impl Failure {
-    fn into_refusal(self) -> Refusal {
+    fn into_response(self) -> Response {
         let (error, epoch) = match self {
-            Failure::Refused(refusal) => return refusal,
+            Failure::Refused(refusal) => return Response::Refused(refusal),
             Failure::Read(error, epoch) => (error, epoch),
         };
         let refusal = refusal(error, epoch);
@@ -89,7 +103,7 @@ impl Failure {
             Refusal::Damaged { what } => tracing::error!(error = what, "page.read"),
             _ => {}
         }
-        refusal
+        Response::Refused(refusal)
     }
 }
 

@@ -61,6 +61,7 @@ fn segments(node: &Node, scrape: &mut Scrape) {
         scrape.set(&metrics::SEGMENT_LAG_BYTES, &[&id], behind(segment.complete));
         scrape.set(&metrics::SEGMENT_FLOOR_LAG_BYTES, &[&id], behind(segment.floor));
         scrape.set(&metrics::SEGMENT_LAYER_BYTES, &[&id], segment.layer_bytes);
+        scrape.set(&metrics::SEGMENT_UNFETCHED_BYTES, &[&id], segment.unfetched_bytes);
         scrape.set(&metrics::SEGMENT_COPIED_BYTES, &[&id], segment.copied_bytes);
         scrape.set(
             &metrics::SEGMENT_COPIED_BYTES_EXPECTED,

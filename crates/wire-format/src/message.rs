@@ -14,7 +14,7 @@ use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, Segment
 
 use crate::log::{Flushes, LogAsked, LogPart};
 pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
-pub use crate::versions::{VersionCursor, Versions, VersionsAsked};
+pub use crate::versions::{Outline, VersionCursor, Versions, VersionsAsked};
 use crate::{CatalogEntry, CatalogKey, EncodedBatch, SentPage};
 
 /// One of the six: a segment and where it lives.
@@ -234,6 +234,8 @@ pub enum Request {
         from: VersionCursor,
         versions: Box<Versions>,
     },
+    /// As [`Request::FillSegment`], but the node fetches the blocks by itself, later.
+    OutlineSegment { segment: SegmentId, outline: Box<Outline> },
 }
 
 impl Request {
@@ -258,6 +260,7 @@ impl Request {
             | Request::FetchHistory { segment, .. }
             | Request::ReadFlushes { segment, .. }
             | Request::FillSegment { segment, .. }
+            | Request::OutlineSegment { segment, .. }
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
             Request::Status | Request::VolumeStatus { .. } | Request::Scrub => None,
         }
@@ -333,6 +336,9 @@ pub enum Refusal {
     /// The request contradicts itself or what is known.
     #[error("malformed request: {what}")]
     Malformed { what: String },
+    /// The read needs blocks that the node has not fetched from an archive yet.
+    #[error("{what}")]
+    NotFetched { what: String },
 }
 
 /// What a storage node answers.

@@ -39,6 +39,7 @@ layout! {
         40 => FetchHistory { segment, after, through, from, bytes_max },
         41 => ReadFlushes { segment, after, through },
         42 => FillSegment { segment, from, versions },
+        43 => OutlineSegment { segment, outline },
     }
 }
 
@@ -79,18 +80,19 @@ layout! {
         9 => Redo { what },
         10 => Malformed { what },
         11 => LogOnly,
+        12 => NotFetched { what },
     }
 }
 
 layout! { struct Member { segment, node, address, zone, kind } }
 layout! { struct Promised { segment, epoch, vouches, path, complete, durable, held } }
 layout! { struct Standing { segment, path, complete, durable, floor, all_complete, on_every_full } }
-layout! { struct NodeStatus { segments, journal_bytes, memory_table_bytes, pages_read, stopped, scrub } }
+layout! { struct NodeStatus { segments, journal_bytes, memory_table_bytes, pages_read, stopped, scrub, fetch_error } }
 layout! { struct ScrubStatus { asked, ended, ended_at, is_under_way, bytes, bytes_expected, damaged, mended, failed } }
 layout! {
     struct SegmentStatus {
         segment, volume, group, kind, promised, complete, durable, floor, layer_bytes, vouches, stranded, copying,
-        copied_through, copied_bytes, copied_bytes_expected, mending,
+        copied_through, copied_bytes, copied_bytes_expected, mending, unfetched_bytes,
     }
 }
 

@@ -37,6 +37,8 @@ pub struct SegmentStatus {
     pub copied_bytes_expected: u64,
     /// What it lost is being taken from its peers, or will be: it vouches again after that.
     pub mending: bool,
+    /// Of `layer_bytes` those that are still to be fetched from an archive.
+    pub unfetched_bytes: u64,
 }
 
 /// In one word how a segment is.
@@ -112,4 +114,6 @@ pub struct NodeStatus {
     pub stopped: Option<String>,
     /// What became of what it has at rest.
     pub scrub: ScrubStatus,
+    /// Why it cannot fetch from an archive just now.
+    pub fetch_error: Option<String>,
 }

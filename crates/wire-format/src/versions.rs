@@ -108,6 +108,13 @@ pub struct Run {
     pub extent: Extent,
 }
 
+impl Run {
+    /// Bytes of its blocks.
+    pub fn bytes(&self) -> u64 {
+        self.blocks.iter().map(|block| u64::from(block.bytes)).sum()
+    }
+}
+
 /// A part of a segment's versions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Versions {
@@ -138,11 +145,38 @@ impl Versions {
     }
 
     fn are_as_long_as_their_blocks(&self) -> bool {
-        let blocks = self.runs.iter().flat_map(|run| &run.blocks);
-        blocks.map(|block| u64::from(block.bytes)).sum::<u64>() == self.content.len() as u64
+        self.runs.iter().map(Run::bytes).sum::<u64>() == self.content.len() as u64
     }
 }
 
+/// Where bytes lie in an archive.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Origin {
+    /// By this number a storage node finds the way to the archive's store.
+    pub archive: u64,
+    /// The first number in the object's name.
+    pub list: u64,
+    /// The second.
+    pub random: u64,
+    /// Where they begin in the object.
+    pub offset: u64,
+}
+
+/// A part of a pass whose blocks stay in an archive until the segment's node has fetched them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outline {
+    /// Where it begins.
+    pub from: VersionCursor,
+    /// Where the next part does; `None`: this is the last one.
+    pub next: Option<VersionCursor>,
+    /// What the blocks are.
+    pub runs: Vec<Run>,
+    /// Where their bytes are, one run after the other.
+    pub origin: Origin,
+}
+
+layout! { struct Origin { archive, list, random, offset } }
+layout! { struct Outline { from, next, runs, origin } }
 layout! { struct VersionCursor { key, above } }
 layout! { struct Extent { oldest, newest } if Extent::has_rising_reigns }
 layout! { struct BlockName { first_key, bytes, checksum } }

@@ -119,6 +119,20 @@ fn requests() -> Vec<Request> {
             after: lsn(2000),
             through: at(2, 4000),
         },
+        Request::OutlineSegment {
+            segment,
+            outline: Box::new(wire_format::versions::Outline {
+                from: Default::default(),
+                next: Some(Default::default()),
+                runs: vec![Default::default()],
+                origin: wire_format::versions::Origin {
+                    archive: 1,
+                    list: 2,
+                    random: 3,
+                    offset: 4,
+                },
+            }),
+        },
     ]
 }
 
@@ -173,6 +187,7 @@ fn responses() -> Vec<Response> {
         copied_bytes: 5,
         copied_bytes_expected: 6,
         mending: false,
+        unfetched_bytes: 7,
     };
     let entry = CatalogEntry {
         key: CatalogKey::ForkBlocks(FORK),
@@ -259,6 +274,7 @@ fn responses() -> Vec<Response> {
             memory_table_bytes: 6,
             pages_read: 7,
             stopped: Some("the disk is full".to_owned()),
+            fetch_error: Some("away".to_owned()),
             scrub: ScrubStatus {
                 asked: 2,
                 ended: 1,

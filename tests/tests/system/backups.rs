@@ -317,7 +317,7 @@ fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -
     let name = format!("{} is damaged", object.file_name().context("a name")?.display());
     ensure!(refused(&mut cluster.borealis_command(&["backup", "verify"]), &name)?.contains("undone is not"));
     refused(
-        &mut cluster.borealis_command(&["restore", "broken", "--snapshot", "undone"]),
+        &mut cluster.borealis_command(&["restore", "broken", "--snapshot", "undone", "--fetch-first"]),
         &name,
     )?;
     ensure!(!cluster.borealis(&["cluster", "list"])?.contains("broken"));

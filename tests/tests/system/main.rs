@@ -46,6 +46,7 @@ mod refusals;
 mod replayed;
 mod rescue;
 mod restarts;
+mod restores;
 mod scrub;
 mod settings;
 mod settings_files;

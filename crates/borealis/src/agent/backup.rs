@@ -9,9 +9,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use object_store::Location;
 
 use super::orders::{self, Shared};
-use crate::backup::{NAME, config, explain, random};
+use crate::backup::{NAME, config, explain, random, ways};
 use crate::layout::{Layout, Stage};
-use crate::surface::backup::BackupSettings;
+use crate::surface::backup::{ArchiveWay, BackupSettings};
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
 
@@ -25,10 +25,8 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<An
         stage == Stage::Ready,
         "the cluster is being made or removed\nhint:  `borealis cluster list` shows how it is"
     );
-    let (tell, tried) = tokio::sync::oneshot::channel();
     let (own, wanted) = (layout.clone(), settings.clone());
-    std::thread::spawn(move || tell.send(try_store(&own, &wanted)).is_ok());
-    let warning = tried.await??;
+    let warning = ask_store(move || try_store(&own, &wanted)).await?;
     end_process(agent).await?;
     let stored = config::store(&layout, &settings);
     let mut agent = agent.borrow_mut();
@@ -38,6 +36,20 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<An
         agent.add(Kind::Backup, NAME);
     }
     stored.map(|()| Answer::Done(warning))
+}
+
+/// The storage nodes run as the agent does: they get a way only if it leads the agent to the archive.
+pub(super) async fn keep_way(agent: &Shared, way: ArchiveWay) -> Result<Answer> {
+    let home = agent.borrow().layout.home();
+    ask_store(move || ways::keep(&home, &way)).await?;
+    Ok(Answer::Done(String::new()))
+}
+
+/// On a thread that the agent's end does not wait for.
+async fn ask_store<T: Send + 'static>(ask: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let (tell, told) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || tell.send(ask()).is_ok());
+    told.await?
 }
 
 fn try_store(layout: &Layout, settings: &BackupSettings) -> Result<String> {

@@ -1,5 +1,5 @@
-//! What nobody needs any more goes: clusters whose removal broke off, volumes that were left a window ago, and the segments of
-//! discarded volumes.
+//! What nobody needs any more goes: clusters whose removal broke off, volumes that were left a window ago, the segments of
+//! discarded volumes, and the credentials of restores that have everything.
 //!
 //! Invariant: the agent has a segment removed only if the metadata store calls its volume discarded.
 
@@ -15,6 +15,8 @@ use wire_format::{Request, Response};
 use super::clusters::finish_removal;
 use super::orders::Shared;
 use crate::asking::{ask_node, ask_node_all, credentials};
+use crate::backup::ways;
+use crate::files::remove_file;
 use crate::layout::{Cluster, Layout, Stage};
 
 const PAUSE: Duration = Duration::from_secs(2);
@@ -39,7 +41,26 @@ pub(super) async fn run(first: Shared) {
         let (layout, cluster) = (first.borrow().layout.clone(), first.borrow().cluster.clone());
         let removed = remove_discarded(&layout, &cluster, &mut seen_at).await;
         removed.unwrap_or_else(|error| tracing::debug!("volume.collect: {error:#}"));
+        let removed = remove_ways(&first, &layout, &cluster).await;
+        removed.unwrap_or_else(|error| tracing::debug!("restore.collect: {error:#}"));
     }
+}
+
+/// In this order: a restore has its way before its layers, and those before its cluster is finished.
+async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Result<()> {
+    let files = ways::files(layout)?;
+    let is_unfinished = |agent: &Shared| agent.borrow().cluster.stage() == Stage::Unfinished;
+    if files.is_empty() || super::all(first).iter().any(is_unfinished) {
+        return Ok(());
+    }
+    let credentials = credentials(layout, cluster)?;
+    for node in &cluster.storage {
+        let status = ask_node(&credentials, node.port, &Request::Status).await;
+        if status.is_none_or(|status| status.segments.iter().any(|segment| 0 < segment.unfetched_bytes)) {
+            return Ok(());
+        }
+    }
+    files.iter().try_for_each(|file| remove_file(file))
 }
 
 /// Discards the oldest volume that the cluster has left, if that was a window ago or a disk is nearly full.

@@ -53,6 +53,7 @@ pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
         Verb::StorageAdd => storage::add(agent, name),
         Verb::StorageRemove => storage::remove(agent, name).await,
         Verb::BackupTo => backup::begin(agent, order.backup.clone().context("it names no store")?).await,
+        Verb::Restore => backup::keep_way(agent, order.way.clone().context("it names no store")?).await,
         Verb::BackupOff => backup::end(agent).await,
         Verb::Down => down(agent).await,
         Verb::ClusterAdd | Verb::ClusterStart | Verb::ClusterStop | Verb::ClusterRemove => {

@@ -44,25 +44,37 @@ fn tokens_file(layout: &Layout) -> PathBuf {
     layout.secret_file("backup-tokens.json")
 }
 
-/// The value in a file, and whether it was written in another directory.
-fn read<T: DeserializeOwned>(layout: &Layout, path: &Path) -> Result<Option<(T, bool)>> {
+/// The value in a file that may have secrets; `None`: there is no file.
+pub(super) fn read_secret<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
     let text = match std::fs::read(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         text => text.with_context(|| format!("read {}", path.display()))?,
     };
     // The parser's own words may quote a secret.
     let unfit = |error: serde_json::Error| anyhow!("{}, line {}, cannot be understood", path.display(), error.line());
-    let placed: Placed<T> = serde_json::from_slice(&text).map_err(unfit)?;
+    serde_json::from_slice(&text).map(Some).map_err(unfit)
+}
+
+/// Writes a file that only its owner reads.
+pub(super) fn write_durably(path: &Path, value: &impl Serialize) -> Result<()> {
+    write_secret(path, &serde_json::to_string_pretty(value)?)?;
+    let folder = path.parent().context("a file has a folder")?;
+    let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
+    synced.with_context(|| format!("sync {}", folder.display()))
+}
+
+/// The value in a file, and whether it was written in another directory.
+fn read<T: DeserializeOwned>(layout: &Layout, path: &Path) -> Result<Option<(T, bool)>> {
+    let Some(placed) = read_secret::<Placed<T>>(path)? else {
+        return Ok(None);
+    };
     let is_copy = !placed.place.is_same_file(&Place::of(layout.directory())?);
     Ok(Some((placed.value, is_copy)))
 }
 
 fn write<T: Serialize>(layout: &Layout, path: &Path, value: T) -> Result<()> {
     let place = Place::of(layout.directory())?;
-    write_secret(path, &serde_json::to_string_pretty(&Placed { place, value })?)?;
-    let folder = path.parent().context("a file has a folder")?;
-    let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
-    synced.with_context(|| format!("sync {}", folder.display()))
+    write_durably(path, &Placed { place, value })
 }
 
 /// Whether the cluster has a backup.

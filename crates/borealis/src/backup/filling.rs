@@ -1,4 +1,4 @@
-//! A new volume out of an archive: a fork whose full copies are filled with the objects of a plan.
+//! A new volume out of an archive: a fork whose copies are filled with the objects of a plan, or with the outlines of the large ones.
 //!
 //! Invariant: a copy counts as filled only if it has taken every part of its group, in order. One that has missed a part is asked no
 //! more, and copies its peers once they have begun.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use archive::{ArchiveError, Gathering, Part, Parts, Plan, Settings, read, read_each};
+use archive::{ArchiveError, Gathering, ObjectName, Part, Parts, Plan, Settings, read, read_each, read_outlines};
 use compute::fork::Forking;
 use compute::state::said;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
@@ -23,6 +23,7 @@ use volume::fork::FILLED_COPIES_MIN;
 use volume::placement::{DISK_FREE_BYTES_MIN, StorageNode};
 use volume::retention::WINDOW_USUAL;
 use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
+use wire_format::versions::{Outline, Run};
 use wire_format::{Member, Request, Response};
 
 use super::explain;
@@ -33,6 +34,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// How long the storage nodes may take to be heard of: they may be starting.
 const NODES_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
+/// An object up to this length is fetched at once: it takes no longer than its head, and small ones make one layer together.
+const SMALL_OBJECT_BYTES: u64 = 1 << 20;
 /// What the directory has for itself: no settings file of an archive goes there.
 const RESERVED: [&str; 13] = [
     "bin",
@@ -58,6 +61,12 @@ pub struct Filling {
     pub plan: Plan,
 }
 
+/// What has come of an object.
+enum Fetched {
+    Whole(Parts),
+    Head(Vec<(GroupId, Outline)>),
+}
+
 impl Filling {
     /// The settings files of that time, by their names.
     pub fn settings(&self) -> Result<Vec<(String, Vec<u8>)>> {
@@ -79,26 +88,53 @@ impl Filling {
         Ok(kept.into_iter().collect())
     }
 
-    /// Makes the volume of the cluster that `forking` works for, and tells how many bytes are in.
-    pub async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>, tell: &mut dyn FnMut(u64)) -> Result<()> {
+    /// Whether it has objects that are worth leaving in the archive.
+    pub fn has_large_objects(&self) -> bool {
+        self.plan.data.iter().any(is_large)
+    }
+
+    /// Makes the volume of the cluster that `forking` works for, and tells how many bytes of the plan are done with. With the number by
+    /// which the storage nodes reach the `archive`, they fetch the large objects by themselves. Answers how many bytes those are.
+    pub async fn fill(
+        &self,
+        (layout, forking): (&Layout, &mut Forking<'_>),
+        archive: Option<u64>,
+        tell: &mut dyn FnMut(u64),
+    ) -> Result<u64> {
         let cut = self.plan.cut.position;
         let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
         let mut copies: BTreeMap<GroupId, Vec<Member>> = BTreeMap::new();
         for (group, copy) in fork.unborn() {
             copies.entry(group).or_default().push(copy);
         }
-        let (mut objects, mut bytes, mut gathering) = (self.download(), 0, Gathering::default());
+        let (mut objects, mut gathering) = (self.download(archive), Gathering::default());
+        let (mut bytes, mut left_bytes, mut lacking) = (0, 0, BTreeMap::new());
         for name in &self.plan.data {
             let object = objects.recv().await.context("the download has ended")?;
-            for part in object
-                .map_err(explain)?
-                .parts
-                .into_iter()
-                .filter_map(|part| gathering.add(part))
-            {
-                require_room(layout, &copies).await?;
-                give(forking, &mut copies, &part).await?;
+            match object.map_err(explain)? {
+                Fetched::Whole(Parts { parts }) => {
+                    for part in parts.into_iter().filter_map(|part| gathering.add(part)) {
+                        give_part(forking, &mut copies, &part).await?;
+                    }
+                }
+                Fetched::Head(outlines) => {
+                    for (group, outline) in outlines {
+                        gathering.pass_by(group, outline.next.is_some());
+                        for copy in copies.get(&group).into_iter().flatten() {
+                            *lacking.entry(copy.node.clone()).or_default() +=
+                                outline.runs.iter().map(Run::bytes).sum::<u64>();
+                        }
+                        let outline = Box::new(outline);
+                        let request = |segment| Request::OutlineSegment {
+                            segment,
+                            outline: outline.clone(),
+                        };
+                        give(forking, &mut copies, group, request).await?;
+                    }
+                    left_bytes += name.bytes;
+                }
             }
+            require_room(layout, &copies, &lacking).await?;
             bytes += name.bytes;
             tell(bytes);
         }
@@ -106,19 +142,23 @@ impl Filling {
             .finish()
             .context("the backup ends amid the versions of a group")?
         {
-            give(forking, &mut copies, &part).await?;
+            give_part(forking, &mut copies, &part).await?;
         }
         for copy in copies.values().flatten() {
             fork.filled(copy.segment, compute_postgresql::log_needed_from(cut.lsn));
         }
-        Ok(forking.adopt(fork, None).await.map(drop)?)
+        forking.adopt(fork, None).await?;
+        Ok(left_bytes)
     }
 
     /// The objects in their order, read ahead by another thread until nobody takes them.
-    fn download(&self) -> mpsc::Receiver<Result<Parts, ArchiveError>> {
+    fn download(&self, archive: Option<u64>) -> mpsc::Receiver<Result<Fetched, ArchiveError>> {
         let (store, names, (arrived, objects)) = (self.store.clone(), self.plan.data.clone(), mpsc::channel(8));
         std::thread::spawn(move || {
-            let mut objects = read_each(&names, |name| read::<Parts>(&*store, name));
+            let mut objects = read_each(&names, |name| match archive.filter(|_| is_large(name)) {
+                Some(archive) => read_outlines(&*store, name, archive).map(Fetched::Head),
+                None => read(&*store, name).map(Fetched::Whole),
+            });
             objects.try_for_each(|(_, object)| arrived.blocking_send(object).ok())
         });
         objects
@@ -167,6 +207,10 @@ impl Filling {
     }
 }
 
+fn is_large(object: &ObjectName) -> bool {
+    SMALL_OBJECT_BYTES < object.bytes
+}
+
 /// Whether a settings file may have this name in a cluster's directory.
 fn is_free(name: &str) -> bool {
     let mut parts = Path::new(name).components();
@@ -189,12 +233,17 @@ async fn nodes(layout: &Layout) -> Result<Vec<StorageNode>> {
     }
 }
 
-/// A restore ends before it fills a disk: other clusters commit there.
-async fn require_room(layout: &Layout, copies: &BTreeMap<GroupId, Vec<Member>>) -> Result<()> {
+/// A restore ends before it fills a disk: other clusters commit there. Each node is still to fetch what it is `lacking`.
+async fn require_room(
+    layout: &Layout,
+    copies: &BTreeMap<GroupId, Vec<Member>>,
+    lacking: &BTreeMap<String, u64>,
+) -> Result<()> {
     for node in layout.control().storage().await?.nodes {
         let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
         let is_filled = copies.values().flatten().any(|copy| copy.node == node.name);
-        if is_filled && 0 < node.disk_total_bytes && free < DISK_FREE_BYTES_MIN {
+        if is_filled && 0 < node.disk_total_bytes && free < DISK_FREE_BYTES_MIN + lacking.get(&node.name).unwrap_or(&0)
+        {
             let (name, free) = (node.name, ByteCount(free));
             bail!(
                 "{name} has only {free} left\nhint:  make room, or restore on another host with `borealis up --restore`"
@@ -204,18 +253,28 @@ async fn require_room(layout: &Layout, copies: &BTreeMap<GroupId, Vec<Member>>) 
     Ok(())
 }
 
-/// Gives a part to all copies at once. Those that do not take it leave `copies`.
-async fn give(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Member>>, part: &Part) -> Result<()> {
+async fn give_part(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Member>>, part: &Part) -> Result<()> {
+    let request = |segment| Request::FillSegment {
+        segment,
+        from: part.from.clone(),
+        versions: part.versions().into(),
+    };
+    give(forking, copies, part.group, request).await
+}
+
+/// Asks all copies of a group at once to take a part. Those that do not leave `copies`.
+async fn give(
+    forking: &mut Forking<'_>,
+    copies: &mut BTreeMap<GroupId, Vec<Member>>,
+    group: GroupId,
+    request: impl Fn(SegmentId) -> Request,
+) -> Result<()> {
     let copies = copies
-        .get_mut(&part.group)
+        .get_mut(&group)
         .context("the backup names a group that it does not have")?;
     let mut giving = JoinSet::new();
     for copy in copies.drain(..) {
-        let request = Request::FillSegment {
-            segment: copy.segment,
-            from: part.from.clone(),
-            versions: part.versions().into(),
-        };
+        let request = request(copy.segment);
         let link = forking.link(&copy);
         giving.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
     }
@@ -227,7 +286,7 @@ async fn give(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Memb
             Ok(Err(_)) | Err(_) => refusals.push(format!("{} does not answer", copy.node)),
         }
     }
-    let (group, why) = (part.group, refusals.join("; "));
+    let why = refusals.join("; ");
     ensure!(
         FILLED_COPIES_MIN <= copies.len(),
         "too few copies of group {group} take the data ({why})"

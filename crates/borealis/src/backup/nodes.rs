@@ -18,7 +18,7 @@ use wire_format::log::Flushes;
 use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
-use super::{config, metrics};
+use super::{config, metrics, ways};
 use crate::asking::{ask_node, ask_node_within, credentials, descriptor};
 use crate::layout::{Cluster, Layout};
 use crate::surface::backup::BackupSettings;
@@ -66,6 +66,15 @@ impl Nodes {
     /// The writer keeps nothing for the backup any more.
     pub(super) fn release(&self) -> Result<()> {
         Ok(self.runtime.block_on(self.layout.control().set_backup_hold(None))?)
+    }
+
+    /// Whether a restore in this directory may still read from the store. In doubt it does.
+    pub(super) fn is_restored_from(&self) -> bool {
+        let leads = ways::any_leads_to(&self.layout.home(), &self.settings.location);
+        leads.unwrap_or_else(|error| {
+            tracing::warn!("backup.sweep: old objects stay: {error:#}");
+            true
+        })
     }
 
     fn read_descriptor(&self) -> Result<VolumeDescriptor> {

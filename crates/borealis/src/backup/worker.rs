@@ -138,6 +138,11 @@ impl Worker {
     }
 
     fn take_turn(&mut self, task: Task) {
+        // The next round asks again.
+        if task == Task::Sweep && self.nodes.is_restored_from() {
+            self.due.remove(&task);
+            return;
+        }
         if task == Task::Round && self.round_began.is_none() {
             self.round_began = Some(Instant::now());
             for job in &mut self.jobs {

@@ -1,27 +1,32 @@
 //! `borealis restore`: a further cluster out of an archive, and what `up --restore` has in common with it.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use archive::{ArchiveError, Catalog, Wanted};
 use clap::Args;
 use compute::fork::Forking;
-use object_store::Location;
+use object_store::{Location, Store};
+use units::ByteCount;
 
 use super::backup::shown_from;
 use super::cluster::{self, MakingArguments};
+use super::done;
 use super::moment::{self, Moment, of_micros, shown};
 use super::stores::{AccessArguments, progress};
 use crate::backup::filling::Filling;
 use crate::backup::questions::ask;
-use crate::backup::{config, explain};
+use crate::backup::{config, explain, random};
 use crate::layout::{Cluster, Layout};
 use crate::setup::further::check_name;
-use crate::surface::backup::Question;
+use crate::surface::backup::{ArchiveWay, Question, Way};
+use crate::surface::order::{Order, Verb};
 
 const HELP: &str = "\
 The new cluster has everything that was committed by then, and the settings of that time; unlogged tables are empty. It answers
-once all its data is here. It has an endpoint and a superuser's password of its own, and no backup; the archive is only read.
+before its data is here: pages are read from the store until everything is fetched, and `borealis status` shows how far that is.
+It has an endpoint and a superuser's password of its own, and no backup; the archive is only read.
 
 Examples:
   borealis restore before --at '2026-12-16 09:00'
@@ -52,6 +57,9 @@ pub struct StateArguments {
     /// A snapshot in the archive.
     #[arg(long, value_name = "NAME", conflicts_with = "at")]
     snapshot: Option<String>,
+    /// Fetch and check everything before the cluster starts: it never needs the store.
+    #[arg(long)]
+    fetch_first: bool,
     #[command(flatten)]
     access: AccessArguments,
 }
@@ -59,6 +67,8 @@ pub struct StateArguments {
 /// A state that an archive has.
 pub(super) struct Found {
     filling: Filling,
+    /// How the storage nodes reach it; `None`: they get everything at once.
+    way: Option<Way>,
     /// Completes "a cluster of its own, as …".
     pub(super) origin: String,
     /// Its settings files.
@@ -73,7 +83,7 @@ impl StateArguments {
 
     /// Looks for it in the archive at `from`, or in the cluster's own. Nothing changes here.
     pub(super) fn find(&self, layout: &Layout, from: Option<&str>) -> Result<Found> {
-        let (filling, origin) = match from {
+        let (filling, way, origin) = match from {
             Some("-") => self.find_behind_link(layout)?,
             Some(url) if url.starts_with("http") => {
                 let hint = "others can read a command line: name - in its place, and give the link on standard input";
@@ -82,10 +92,16 @@ impl StateArguments {
             _ => self.find_in_store(layout, from.map(str::parse).transpose().map_err(anyhow::Error::msg)?)?,
         };
         let files = filling.settings()?;
-        Ok(Found { filling, origin, files })
+        let way = Some(way).filter(|_| !self.fetch_first && filling.has_large_objects());
+        Ok(Found {
+            filling,
+            way,
+            origin,
+            files,
+        })
     }
 
-    fn find_behind_link(&self, layout: &Layout) -> Result<(Filling, String)> {
+    fn find_behind_link(&self, layout: &Layout) -> Result<(Filling, Way, String)> {
         ensure!(
             !self.are_given(),
             "a link gives one state\nhint:  leave --at and --snapshot away"
@@ -96,17 +112,13 @@ impl StateArguments {
         let authorities = self.access.access(layout, None)?.authorities;
         let (plan, store) = archive::open_share(link.trim(), authorities.as_deref()).map_err(explain)?;
         let origin = format!("a shared snapshot was at {}", shown(of_micros(plan.cut.at_us)));
-        Ok((
-            Filling {
-                store: store.into(),
-                plan,
-            },
-            origin,
-        ))
+        let (store, link) = (store.into(), link.trim().to_owned());
+        Ok((Filling { store, plan }, Way::Link { link, authorities }, origin))
     }
 
-    fn find_in_store(&self, layout: &Layout, from: Option<Location>) -> Result<(Filling, String)> {
-        let (location, store) = self.access.open(layout, from.as_ref())?;
+    fn find_in_store(&self, layout: &Layout, from: Option<Location>) -> Result<(Filling, Way, String)> {
+        let (location, access) = self.access.reach(layout, from.as_ref())?;
+        let store: Arc<dyn Store> = location.open(&access).map_err(|error| explain(error.into()))?.into();
         self.at.iter().for_each(moment::tell_if_twice);
         let wanted = match (&self.snapshot, &self.at) {
             (Some(name), _) => Wanted::Snapshot(name.clone()),
@@ -127,13 +139,7 @@ impl StateArguments {
             Wanted::Time(at_us) => format!("{location} was at {}", shown(of_micros(at_us))),
             Wanted::Lsn(_) | Wanted::Newest => format!("{location} was at {}", shown(of_micros(plan.cut.at_us))),
         };
-        Ok((
-            Filling {
-                store: store.into(),
-                plan,
-            },
-            origin,
-        ))
+        Ok((Filling { store, plan }, Way::Store { location, access }, origin))
     }
 }
 
@@ -199,10 +205,36 @@ impl Found {
         })
     }
 
-    /// Makes the volume, and says how far that is.
-    pub(super) async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>) -> Result<()> {
-        let (all, mut tell) = (self.filling.plan.bytes(), progress("fetched"));
-        self.filling.fill(layout, forking, &mut |done| tell(done, all)).await
+    /// Makes the volume, and says how far that is. Answers with the line that tells what is left in the store, if anything is.
+    pub(super) async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>) -> Result<Option<String>> {
+        let archive = self.show_way(layout)?;
+        let (all, mut tell) = (
+            self.filling.plan.bytes(),
+            progress(archive.map_or("fetched", |_| "looked at")),
+        );
+        let left = (self.filling)
+            .fill((layout, forking), archive, &mut |done| tell(done, all))
+            .await?;
+        Ok(archive.map(|_| {
+            let (left, name) = (ByteCount(left), layout.name());
+            format!("{left} are read from the store when needed, and fetched meanwhile: `borealis status --cluster {name}` shows how far")
+        }))
+    }
+
+    /// The number by which the storage nodes reach the archive, if they are to and can. They may run as another user.
+    fn show_way(&self, layout: &Layout) -> Result<Option<u64>> {
+        let Some(way) = self.way.clone() else { return Ok(None) };
+        let (archive, object) = (random()?, self.filling.plan.settings.text());
+        let order = Order {
+            way: Some(ArchiveWay { archive, way, object }),
+            ..Order::new(Verb::Restore, "")
+        };
+        let shown = done(&layout.home(), &order).inspect_err(|error| {
+            eprintln!(
+                "warning: everything is fetched first, since the storage nodes do not reach the store: {error:#}"
+            );
+        });
+        Ok(shown.ok().map(|_| archive))
     }
 }
 
@@ -218,11 +250,16 @@ pub fn run(layout: &Layout, arguments: RestoreArguments) -> Result<ExitCode> {
     Cluster::load(layout)?;
     check_name(layout, &arguments.making.name)?;
     let found = arguments.state.find(layout, arguments.from.as_deref())?;
+    let mut left = None;
     super::block_on(async {
         found.skip_epochs(layout).await?;
-        let fill = async |forking: &mut Forking<'_>| found.fill(layout, forking).await;
+        let fill = async |forking: &mut Forking<'_>| {
+            left = found.fill(&layout.named(&arguments.making.name)?, forking).await?;
+            Ok(())
+        };
         let (origin, files) = (found.origin.clone(), Some(found.files.clone()));
         cluster::make(layout, &arguments.making, origin, files, fill).await
     })?;
+    left.inspect(|left| println!("{left}"));
     Ok(ExitCode::SUCCESS)
 }

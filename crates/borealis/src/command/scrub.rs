@@ -165,6 +165,7 @@ mod tests {
     #[test]
     fn the_outcome_tells_what_this_pass_found() {
         let status = |damaged, mended, failed: Option<&str>| NodeStatus {
+            fetch_error: None,
             segments: Vec::new(),
             journal_bytes: 0,
             memory_table_bytes: 0,

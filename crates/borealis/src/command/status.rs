@@ -16,6 +16,7 @@ use wire_format::message::NodeStatus;
 use crate::asking::{ask_node, credentials, descriptor, instance_status};
 use crate::command::ask_agent;
 use crate::layout::{Cluster, Layout, USUAL_TIER};
+use crate::surface::backup::Unfetched;
 use crate::surface::daemon::{Listed, State};
 use crate::surface::order::{Answer, Verb};
 use crate::surface::status::{Agent, Control, Endpoints, Instance, Proxy, Quorums, Scrub, Status, Storage, Volume};
@@ -55,7 +56,9 @@ impl Known<'_> {
         // Without it, what the nodes say of themselves has to do.
         let descriptor = descriptor(&control).await.ok().flatten();
         let (mut storage, mut missing, mut counting) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (node, told) in self.first.storage.iter().zip(self.ask_nodes().await?) {
+        let told = self.ask_nodes().await?;
+        let unfetched = descriptor.as_ref().and_then(|descriptor| unfetched(&told, descriptor));
+        for (node, told) in self.first.storage.iter().zip(told) {
             let held = told.iter().flat_map(|told| &told.segments);
             // One that stopped acknowledging, or does not vouch for what it acknowledged, counts for no quorum.
             let takes_log = told.as_ref().is_some_and(|told| told.stopped.is_none());
@@ -122,6 +125,7 @@ impl Known<'_> {
             },
             clusters: super::cluster::listed(self.layout).await?,
             backup: super::backup::status(self.layout)?,
+            unfetched,
         })
     }
 
@@ -259,6 +263,24 @@ fn storage_of(told: NodeStatus, members: &BTreeSet<SegmentId>, durable: Option<L
         stopped_because: told.stopped,
         ..Storage::default()
     }
+}
+
+fn unfetched(told: &[Option<NodeStatus>], descriptor: &VolumeDescriptor) -> Option<Unfetched> {
+    let mut all = Unfetched::default();
+    for node in told.iter().flatten() {
+        for segment in node
+            .segments
+            .iter()
+            .filter(|segment| segment.volume == descriptor.volume)
+        {
+            all.bytes += segment.unfetched_bytes;
+            all.bytes_total += segment.layer_bytes;
+            if 0 < segment.unfetched_bytes && all.error.is_none() {
+                all.error.clone_from(&node.fetch_error);
+            }
+        }
+    }
+    (0 < all.bytes).then_some(all)
 }
 
 fn quorums(descriptor: Option<&VolumeDescriptor>, counting: &BTreeSet<SegmentId>, missing: Vec<String>) -> Quorums {

@@ -76,12 +76,17 @@ impl AccessArguments {
 
     /// The store at `location`; without one, that of the cluster's backup, reached as the backup process reaches it.
     pub(super) fn open(&self, layout: &Layout, location: Option<&Location>) -> Result<(Location, Box<dyn Store>)> {
-        let (location, access) = match location {
-            Some(location) => (location.clone(), self.access(layout, Some(location))?),
-            None => config::require(layout).map(|config| (config.settings.location, config.settings.access))?,
-        };
+        let (location, access) = self.reach(layout, location)?;
         let store = location.open(&access).map_err(|error| explain(error.into()))?;
         Ok((location, store))
+    }
+
+    /// Where that store lies, and how it is reached.
+    pub(super) fn reach(&self, layout: &Layout, location: Option<&Location>) -> Result<(Location, Access)> {
+        match location {
+            Some(location) => Ok((location.clone(), self.access(layout, Some(location))?)),
+            None => config::require(layout).map(|config| (config.settings.location, config.settings.access)),
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! What a person wants of a backup, what its process is asked, and what `borealis backup --json` prints: fields are added, never
 //! renamed.
 
+use std::fmt;
+use std::path::PathBuf;
+
 use jiff::Timestamp;
 use object_store::{Access, Location};
 use serde::{Deserialize, Serialize};
@@ -117,4 +120,46 @@ impl From<Time> for String {
     fn from(time: Time) -> String {
         time.0.to_string()
     }
+}
+
+/// How an archive's store is reached. It has secrets.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Way {
+    Store {
+        location: Location,
+        access: Access,
+    },
+    /// What `snapshot share` has printed.
+    Link {
+        link: String,
+        authorities: Option<PathBuf>,
+    },
+}
+
+impl fmt::Debug for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Way")
+    }
+}
+
+/// The way that the storage nodes are to take for one restore.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ArchiveWay {
+    /// Their layers name it by this number.
+    pub archive: u64,
+    pub way: Way,
+    /// One that it has to lead to.
+    pub object: String,
+}
+
+/// What a restore has left in its archive so far, for `status`.
+#[derive(Clone, Default, Debug, Serialize)]
+pub struct Unfetched {
+    /// Bytes that the storage nodes are still to fetch, all copies together.
+    pub bytes: u64,
+    /// Bytes of all those copies.
+    pub bytes_total: u64,
+    /// Why some node cannot just now.
+    pub error: Option<String>,
 }

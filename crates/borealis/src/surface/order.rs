@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backup::BackupSettings;
+use super::backup::{ArchiveWay, BackupSettings};
 use super::daemon::Listed;
 use crate::layout::Selection;
 
@@ -31,6 +31,9 @@ pub struct Order {
     /// Of a backup that begins, or is changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSettings>,
+    /// Of a restore that leaves data in its archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub way: Option<ArchiveWay>,
 }
 
 /// How a further cluster is to be.
@@ -60,6 +63,7 @@ impl Order {
             cluster: None,
             new: None,
             backup: None,
+            way: None,
         }
     }
 }
@@ -90,6 +94,8 @@ pub enum Verb {
     ClusterRemove,
     BackupTo,
     BackupOff,
+    /// Let the storage nodes reach an archive.
+    Restore,
     Down,
 }
 

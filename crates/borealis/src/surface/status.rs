@@ -8,7 +8,7 @@ use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use serde::Serialize;
 use volume::SegmentKinds;
 
-use super::backup::Backup;
+use super::backup::{Backup, Unfetched};
 use super::daemon::State;
 
 /// The whole cluster.
@@ -25,6 +25,8 @@ pub struct Status {
     pub clusters: Vec<ListedCluster>,
     /// Null if the cluster has none.
     pub backup: Option<Backup>,
+    /// Null once the storage nodes that answer have everything.
+    pub unfetched: Option<Unfetched>,
 }
 
 /// One cluster of the directory; `cluster list --json` prints a list of them.

@@ -150,7 +150,10 @@ impl Scan {
         if entry.offset < self.read_at || read_end < entry.end() {
             // Only who goes through blocks that follow each other will want the next ones, too.
             let follows = !self.read.is_empty() && (self.read_at..=read_end).contains(&entry.offset);
-            let ahead = if follows { entry.offset + READ_BYTES } else { 0 };
+            // What lies behind the block may be fetched before the scan gets there.
+            let reads_ahead = follows && !self.layer.is_sparse();
+            self.layer.require_fetched(entry.offset..entry.end())?;
+            let ahead = if reads_ahead { entry.offset + READ_BYTES } else { 0 };
             let end = entry.end().max(ahead.min(self.layer.index_at));
             let mut bytes = vec![0; (end - entry.offset) as usize];
             let name = file_name(self.layer.number);

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use io::Disk;
 use wire_format::Element;
 use wire_format::codec::Writer;
-use wire_format::versions::{Extent, Run, Versions};
+use wire_format::versions::{Extent, Origin, Outline, Run, Versions};
 
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::layer::{BlockEntry, FOLDER, IndexCache, Layer, MAGIC, ScannedBlock, file_name, pack};
+use crate::layer::{
+    BlockEntry, FOLDER, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse,
+};
 use crate::settled::{SettledBlocks, Settling};
 
 /// Runs in one answer, at most: each has a layer being written. Merging keeps them far fewer.
@@ -33,6 +35,19 @@ pub(crate) struct CheckedRun {
 impl CheckedRun {
     /// `run` if that is what `content` holds.
     pub(crate) fn of(run: &Run, content: &[u8]) -> Result<CheckedRun, ReadError> {
+        let run = CheckedRun::without_content(run)?;
+        let is_there = |block: &BlockEntry| {
+            let packed = content.get(block.offset as usize..block.end() as usize);
+            packed.is_some_and(|packed| block.is_of(packed))
+        };
+        match run.blocks.iter().all(is_there) {
+            true => Ok(run),
+            false => Err(ReadError::Malformed("a block has another checksum".to_owned())),
+        }
+    }
+
+    /// `run`, whose blocks are checked when they come.
+    fn without_content(run: &Run) -> Result<CheckedRun, ReadError> {
         let malformed = |what: &str| ReadError::Malformed(what.to_owned());
         // A copy of its own: a key must not keep the whole message in memory.
         let key = |bytes: &Bytes| {
@@ -45,19 +60,18 @@ impl CheckedRun {
         for name in &run.blocks {
             let block = BlockEntry {
                 first_key: key(&name.first_key)?,
-                offset: offset as u64,
+                offset,
                 bytes: name.bytes,
                 checksum: name.checksum,
             };
-            let end = offset + name.bytes as usize;
-            if name.bytes == 0 || !content.get(offset..end).is_some_and(|packed| block.is_of(packed)) {
-                return Err(malformed("a block has another checksum"));
+            if name.bytes == 0 {
+                return Err(malformed("a block is empty"));
             }
             let is_behind = blocks.last().is_none_or(|last| last.first_key <= block.first_key);
             if !is_behind || last_key < block.first_key {
                 return Err(malformed("keys do not rise"));
             }
-            offset = end;
+            offset = block.end();
             blocks.push(block);
         }
         let extent = run.extent.clone();
@@ -71,14 +85,11 @@ impl CheckedRun {
 
 /// The runs of an answer, each with the bytes of its blocks.
 pub(crate) fn checked_runs(versions: &Versions) -> Result<Vec<(CheckedRun, &[u8])>, ReadError> {
-    if RUNS_MAX < versions.runs.len() {
-        return Err(ReadError::Malformed("too many runs at once".to_owned()));
-    }
+    require_few(&versions.runs)?;
     let mut rest = &versions.content[..];
     let mut runs = Vec::with_capacity(versions.runs.len());
     for run in &versions.runs {
-        let bytes: u64 = run.blocks.iter().map(|block| u64::from(block.bytes)).sum();
-        let split = usize::try_from(bytes)
+        let split = usize::try_from(run.bytes())
             .ok()
             .and_then(|bytes| rest.split_at_checked(bytes));
         let (content, behind) = split.ok_or_else(|| ReadError::Malformed("a run is cut".to_owned()))?;
@@ -86,6 +97,25 @@ pub(crate) fn checked_runs(versions: &Versions) -> Result<Vec<(CheckedRun, &[u8]
         runs.push((CheckedRun::of(run, content)?, content));
     }
     Ok(runs)
+}
+
+/// The runs of an outline, each with where its blocks begin.
+pub(crate) fn outlined_runs(outline: &Outline) -> Result<Vec<(CheckedRun, Origin)>, ReadError> {
+    require_few(&outline.runs)?;
+    let mut next = outline.origin;
+    let runs = outline.runs.iter().map(|run| {
+        let (origin, end) = (next, next.offset.checked_add(run.bytes()));
+        next.offset = end.ok_or_else(|| ReadError::Malformed("a run lies behind every object".to_owned()))?;
+        Ok((CheckedRun::without_content(run)?, origin))
+    });
+    runs.collect()
+}
+
+fn require_few(runs: &[Run]) -> Result<(), ReadError> {
+    match runs.len() <= RUNS_MAX {
+        true => Ok(()),
+        false => Err(ReadError::Malformed("too many runs at once".to_owned())),
+    }
 }
 
 /// Writes a layer, of versions or of runs. Versions must come sorted by key, then position.
@@ -108,6 +138,8 @@ pub(crate) struct LayerWriter {
     settled: Vec<u64>,
     /// First and last key of each run.
     ranges: Vec<(Key, Key)>,
+    /// What is left out of the file.
+    pieces: Vec<Piece>,
     /// The last of what was written so far: on its way to the file.
     gathered: Vec<u8>,
     written: u64,
@@ -147,6 +179,7 @@ impl LayerWriter {
             settling: Settling::new(config),
             settled: Vec::new(),
             ranges: Vec::new(),
+            pieces: Vec::new(),
             gathered: Vec::new(),
             written: 0,
             synced: 0,
@@ -261,10 +294,36 @@ impl LayerWriter {
             .write_gathered()
             .and_then(|()| self.disk.write_at(&name, begin, content));
         written.map_err(|error| ReadError::io(&name, &error))?;
-        self.written += content.len() as u64;
-        let Some(first) = run.blocks.first() else {
-            return Ok(());
+        self.name_run(run);
+        Ok(())
+    }
+
+    /// As [`LayerWriter::push_run`], but the places of the blocks stay empty. The runs of such a layer come in order.
+    pub(crate) fn push_outlined_run(&mut self, run: CheckedRun, origin: Origin) {
+        assert!(self.gathered.is_empty(), "a layer is made of versions or of runs");
+        let stretch_of = |block: &BlockEntry| block.offset / sparse::PIECE_BYTES;
+        let mut first_block = self.blocks.len() as u32;
+        for blocks in run.blocks.chunk_by(|one, next| stretch_of(one) == stretch_of(next)) {
+            let (begin, blocks_count) = (blocks[0].offset, blocks.len() as u32);
+            let offset = origin.offset + begin;
+            self.pieces.push(Piece {
+                at: self.written + begin,
+                bytes: blocks.iter().map(|block| u64::from(block.bytes)).sum(),
+                first_block,
+                blocks_count,
+                origin: Origin { offset, ..origin },
+            });
+            first_block += blocks_count;
+        }
+        self.name_run(run);
+    }
+
+    /// The index gets the blocks of a run that lies at the file's end.
+    fn name_run(&mut self, run: CheckedRun) {
+        let (begin, Some(first), Some(last)) = (self.written, run.blocks.first(), run.blocks.last()) else {
+            return;
         };
+        self.written += last.end();
         self.ranges.push((first.first_key.clone(), run.last_key.clone()));
         self.last_key = self.last_key.take().max(Some(run.last_key));
         self.blocks.extend(run.blocks.into_iter().map(|mut block| {
@@ -272,7 +331,6 @@ impl LayerWriter {
             block
         }));
         self.extent.add_all(&run.extent);
-        Ok(())
     }
 
     /// Runs become the blocks of one layer: in the order of their keys.
@@ -280,6 +338,10 @@ impl LayerWriter {
         self.ranges.sort();
         if self.ranges.windows(2).any(|two| two[1].0 < two[0].1) {
             return Err(ReadError::Malformed("runs of the same range of keys".to_owned()));
+        }
+        // Pieces name their blocks by number.
+        if !self.pieces.is_empty() && !self.blocks.is_sorted_by_key(|block| &block.first_key) {
+            return Err(ReadError::Malformed("outlined runs out of order".to_owned()));
         }
         // Stable: the versions of one key stay in their order.
         self.blocks.sort_by(|one, other| one.first_key.cmp(&other.first_key));
@@ -313,6 +375,11 @@ impl LayerWriter {
         self.write(packed)
     }
 
+    fn write_section(&mut self, content: &[u8], magic: &[u8; 8]) -> std_io::Result<()> {
+        let footer = Section::footer(self.written, content, magic);
+        self.write(content).and_then(|()| self.write(&footer))
+    }
+
     /// Writes the index, makes the file durable and opens it; `None`: nothing was pushed.
     pub(crate) fn finish(mut self) -> Result<Option<Layer>, ReadError> {
         let name = file_name(self.number);
@@ -333,16 +400,12 @@ impl LayerWriter {
         }
         last_key.write(&mut index);
         self.extent.write(&mut index);
-        let index = index.finish();
-        let index_at = self.written;
-        let footer = [
-            &index_at.to_le_bytes()[..],
-            &(index.len() as u64).to_le_bytes(),
-            &crc32c::crc32c(&index).to_le_bytes(),
-            MAGIC,
-        ];
-        self.write(&index).map_err(io)?;
-        self.write(&footer.concat()).map_err(io)?;
+        self.write_section(&index.finish(), MAGIC).map_err(io)?;
+        if !self.pieces.is_empty() {
+            let mut pieces = Writer::default();
+            self.pieces.write(&mut pieces);
+            self.write_section(&pieces.finish(), sparse::MAGIC).map_err(io)?;
+        }
         self.write_gathered().map_err(io)?;
         self.disk.sync(&name).map_err(io)?;
         self.disk.sync_names(FOLDER).map_err(io)?;

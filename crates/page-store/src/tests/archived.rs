@@ -7,18 +7,23 @@ use super::copies::Target;
 use super::toy::*;
 use super::world::*;
 
+/// The question for one part of what leads from `after` to the world's end.
+pub(super) fn asked(world: &World, after: Position, from: VersionCursor, bytes_max: u32) -> VersionsAsked {
+    VersionsAsked {
+        path: world.path.ending_at(world.newest_complete()).expect("it is seen"),
+        after,
+        from,
+        until: Default::default(),
+        bytes_max,
+        through: world.newest_complete(),
+        floor: Position::ZERO,
+    }
+}
+
 /// The parts that lead from `after` to the world's end, each with the cursor at which it begins.
-fn pass(world: &World, after: Position, bytes_max: u32) -> Vec<(VersionCursor, Versions)> {
+pub(super) fn pass(world: &World, after: Position, bytes_max: u32) -> Vec<(VersionCursor, Versions)> {
     let part = |from: VersionCursor| {
-        let asked = VersionsAsked {
-            path: world.path.ending_at(world.newest_complete()).expect("it is seen"),
-            after,
-            from: from.clone(),
-            until: Default::default(),
-            bytes_max,
-            through: world.newest_complete(),
-            floor: Position::ZERO,
-        };
+        let asked = asked(world, after, from.clone(), bytes_max);
         (from, world.store.versions(SEGMENT, &asked).expect("a good disk"))
     };
     let parts = std::iter::successors(Some(part(VersionCursor::default())), |(_, last)| {

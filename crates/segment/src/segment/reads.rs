@@ -27,6 +27,7 @@ impl Segment {
             | Request::FetchHistory { .. }
             | Request::ReadFlushes { .. }
             | Request::FillSegment { .. }
+            | Request::OutlineSegment { .. }
                 if self.is_tail() =>
             {
                 Err(Refusal::LogOnly)
@@ -132,11 +133,8 @@ impl Segment {
                 let after = Position::new(Epoch::ZERO, *after);
                 self.permit_history(after, *through).map(Read::Flushes)
             }
-            Request::FillSegment { from, versions, .. } => {
-                let is_unborn = self.state.copying && self.vouches && self.peers().is_empty();
-                let fill = is_unborn.then(|| Read::Fill(from.clone(), versions.clone()));
-                fill.ok_or_else(|| crate::segment::malformed("only an unborn segment is filled"))
-            }
+            Request::FillSegment { from, versions, .. } => self.permit_fill(Read::Fill(from.clone(), versions.clone())),
+            Request::OutlineSegment { outline, .. } => self.permit_fill(Read::Outline(outline.clone())),
             Request::FetchBatches {
                 path,
                 after,
@@ -199,6 +197,12 @@ impl Segment {
             });
         }
         Ok(asked.clone())
+    }
+
+    fn permit_fill(&self, fill: Read) -> Result<Read, Refusal> {
+        let is_unborn = self.state.copying && self.vouches && self.peers().is_empty();
+        let fill = is_unborn.then_some(fill);
+        fill.ok_or_else(|| crate::segment::malformed("only an unborn segment is filled"))
     }
 
     /// Exactly what leads to `through`. A path that sees a position has its whole history, whichever reign the segment heard of last.

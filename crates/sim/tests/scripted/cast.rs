@@ -282,6 +282,7 @@ fn carry_out(batches: &[EncodedBatch], read: Read) -> Response {
         }
         Read::Pages { .. }
         | Read::Catalog { .. }
+        | Read::Outline(_)
         | Read::Versions(_)
         | Read::Log(_)
         | Read::Layers { .. }

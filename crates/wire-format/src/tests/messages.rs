@@ -350,6 +350,7 @@ fn a_segment_is_in_one_word_what_matters_most() {
         copied_bytes: 0,
         copied_bytes_expected: 0,
         mending: false,
+        unfetched_bytes: 0,
     };
     assert_eq!(sound.health(), SegmentHealth::Complete);
     let behind = SegmentStatus {

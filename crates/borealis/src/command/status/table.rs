@@ -139,6 +139,11 @@ pub(super) fn of(status: &Status) -> String {
         out += &format!("clusters: {}\n", clusters.collect::<Vec<_>>().join(", "));
     }
     out += &format!("backup: {}", crate::command::backup::lines(status.backup.as_ref()));
+    if let Some(unfetched) = &status.unfetched {
+        let here = 100 * unfetched.bytes_total.saturating_sub(unfetched.bytes) / unfetched.bytes_total.max(1);
+        out += &format!("restore: {here} % of the data is here; the rest is still read from the store\n");
+        out.extend(unfetched.error.iter().map(|error| format!("  that fails: {error}\n")));
+    }
     out.extend(volume.changes.iter().flatten().map(moving));
     out.push('\n');
     out += &format!(

@@ -1,6 +1,6 @@
 //! `borealis up --restore`: the directory's first cluster comes out of an archive.
 //!
-//! Invariant: it is unfinished until its volume is whole. No PostgreSQL of it has run until then, and another attempt begins anew.
+//! Invariant: it is unfinished until its volume has begun. No PostgreSQL of it has run until then, and another attempt begins anew.
 
 use std::time::{Duration, Instant};
 
@@ -98,17 +98,17 @@ impl Restoring {
             }
             self.found.skip_epochs(layout).await?;
             let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
-            self.found
-                .fill(layout, &mut Forking::new(&control, &caller, epoch))
-                .await?;
-            done(layout, &Order::new(Verb::ClusterStart, FIRST_NAME))
+            let mut forking = Forking::new(&control, &caller, epoch);
+            let left = self.found.fill(layout, &mut forking).await?;
+            done(layout, &Order::new(Verb::ClusterStart, FIRST_NAME)).map(|_| left)
         });
         if filled.is_err() || is_foreground {
             down::run(layout)?;
         }
-        filled?;
+        let left = filled?;
         let (origin, jobs) = (&self.found.origin, if self.with_jobs { "on" } else { "off" });
         println!("{FIRST_NAME} is restored as {origin}, with subscriptions and pg_cron {jobs}, and has no backup yet");
+        left.inspect(|left| println!("{left}"));
         Ok(())
     }
 }

@@ -99,6 +99,7 @@ pub(super) fn node_status() -> impl Strategy<Value = NodeStatus> {
                     copied_bytes,
                     copied_bytes_expected,
                     mending,
+                    unfetched_bytes: layer_bytes / 2,
                 }
             },
         );
@@ -114,6 +115,7 @@ pub(super) fn node_status() -> impl Strategy<Value = NodeStatus> {
                 journal_bytes,
                 memory_table_bytes,
                 pages_read,
+                fetch_error: scrub.failed.clone(),
                 stopped,
                 scrub,
             },

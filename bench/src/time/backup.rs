@@ -1,0 +1,124 @@
+//! A backup to an S3 server that takes 30 ms longer for every request, and restores from it.
+
+use std::fmt::Write;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use system_tests::bucket::{Relay, SECRET, Server, command};
+use system_tests::{Cluster, Session, new_directory};
+
+use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, page_milliseconds, remove};
+use crate::clients::transactions_a_second;
+use crate::latency;
+use crate::spread::median;
+
+const DELAY: Duration = Duration::from_millis(30);
+/// Of `pgbench` with a backup and without, in turn; each is as long as the time between two uploads.
+const TURNS: usize = 3;
+const TURN_SECONDS: &str = "30";
+/// Pages that are read as soon as a restored cluster answers, spread over its largest table.
+const PAGES_COUNT: u64 = 21;
+const FETCH_LIMIT: Duration = Duration::from_secs(1800);
+
+pub(super) fn run(scale: u32) -> Result<String> {
+    let folder = new_directory("bench-bucket");
+    let server = Server::start(&folder)?;
+    let url = Relay::with_delay(DELAY).start(&server)?;
+    let mut restores =
+        "| restore, 30 ms a request | first query, s | a page just then, median, ms | `pgbench` meanwhile, a second | \
+                        all is here, s |\n|---|---|---|---|---|\n"
+            .to_owned();
+    let mut costs = String::new();
+    for (scale, measures_cost) in [(scale.div_ceil(10), false), (scale, true)] {
+        let (cluster, bucket) = (loaded("backup", scale)?, format!("s3://backups/scale-{scale}"));
+        server.wait_until_ready(&cluster)?;
+        let back_up = || {
+            let output = command(&cluster, &["backup", "to", &bucket], (&url, SECRET)).output()?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            cluster.borealis(&["backup", "now"]).map(drop)
+        };
+        back_up()?;
+        if measures_cost {
+            costs = cost(&cluster, &back_up)?;
+        }
+        writeln!(restores, "| `pgbench` scale {scale} | {} |", restore(&cluster)?)?;
+    }
+    drop(server);
+    std::fs::remove_dir_all(folder)?;
+    Ok(format!("{costs}\n{restores}"))
+}
+
+fn cost(cluster: &Cluster, back_up: &dyn Fn() -> Result<()>) -> Result<String> {
+    let (first, log_before) = (stored_bytes(cluster)?, log_bytes(cluster)?);
+    let half = half_rate(cluster)?;
+    let (mut with, mut without) = (Vec::new(), Vec::new());
+    for _ in 0..TURNS {
+        cluster.borealis(&["backup", "off"])?;
+        without.push(median_latency(cluster, &half)?);
+        back_up()?;
+        with.push(median_latency(cluster, &half)?);
+    }
+    cluster.borealis(&["backup", "now"])?;
+    let (later, log) = (stored_bytes(cluster)? - first, log_bytes(cluster)? - log_before);
+    let volume = cluster.status_with("a size", |status| status["volume"]["size_bytes"].as_f64())?;
+    let [with, without, first, later, log, volume] = [
+        median(&with),
+        median(&without),
+        first / MEBIBYTE,
+        later / MEBIBYTE,
+        log / MEBIBYTE,
+        volume / MEBIBYTE,
+    ];
+    Ok(format!(
+        "| backup | with | without, or of | ratio |\n|---|---|---|---|\n\
+         | median latency at {half} transactions a second, ms; median of {TURNS} turns | {with:.2} | {without:.2} | {:.2} |\n\
+         | the first copy, of the volume's size, MiB | {first:.0} | {volume:.0} | {:.2} |\n\
+         | later uploads, of the log, MiB | {later:.0} | {log:.0} | {:.2} |\n",
+        with / without,
+        first / volume,
+        later / log
+    ))
+}
+
+/// The cells of one row.
+fn restore(cluster: &Cluster) -> Result<String> {
+    let pages: u64 = cluster
+        .sql("SELECT pg_relation_size('pgbench_accounts') / 8192")?
+        .parse()?;
+    let began = Instant::now();
+    let said = cluster.borealis(&["restore", "back"])?;
+    let (url, session) = (endpoint(&said)?, Session::open(endpoint(&said)?)?);
+    ensure!(session.sql(BALANCED)? == "t", "half a transaction");
+    let answered = began.elapsed().as_secs_f64();
+    // From the end: the storage nodes begin with the lowest.
+    let blocks = (0..PAGES_COUNT).rev().map(|number| pages * number / PAGES_COUNT);
+    let times = blocks.map(|block| page_milliseconds(&session, "pgbench_accounts", block));
+    let page = median(&times.collect::<Result<Vec<f64>>>()?);
+    let unfetched = || {
+        let status: Value = serde_json::from_str(&cluster.borealis(&["status", "--json", "--cluster", "back"])?)?;
+        let unfetched = &status["unfetched"];
+        anyhow::Ok(unfetched["bytes"].as_f64().zip(unfetched["bytes_total"].as_f64()))
+    };
+    let lacking = unfetched()?.map_or(0.0, |(bytes, all)| 100.0 * bytes / all);
+    let rate = transactions_a_second(&cluster.pgbench(&["-n", "-c", "8", "-T", "5", url])?)?;
+    cluster.wait_for("everything", FETCH_LIMIT, |_| Ok(unfetched()?.is_none()))?;
+    let whole = began.elapsed().as_secs_f64();
+    remove(cluster, "back")?;
+    Ok(format!(
+        "{answered:.1} | {page:.0}, with {lacking:.0} % still in the store | {rate:.0} | {whole:.0}"
+    ))
+}
+
+fn median_latency(cluster: &Cluster, rate: &str) -> Result<f64> {
+    latency::median_of(|log| cluster.pgbench(&[&["-n", "-c", "8", "-T", TURN_SECONDS, "-R", rate], log].concat()))
+}
+
+fn stored_bytes(cluster: &Cluster) -> Result<f64> {
+    let report: Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
+    report["archive"]["bytes"].as_f64().context("an archive has a size")
+}
+
+fn log_bytes(cluster: &Cluster) -> Result<f64> {
+    Ok(cluster.sql("SELECT pg_current_wal_lsn() - '0/0'")?.parse()?)
+}

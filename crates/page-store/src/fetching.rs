@@ -1,0 +1,121 @@
+//! Which piece of an archive is fetched next, and what becomes of its bytes. The store asks no archive itself.
+//!
+//! Invariant: only bytes with the checksums that the layer's index names get into the layer.
+
+use std::sync::Arc;
+
+use units::SegmentId;
+use wire_format::versions::Origin;
+
+use crate::error::ReadError;
+use crate::layer::{Layer, Piece};
+use crate::store::PageStore;
+
+/// A piece that its holder is to fetch. Dropped before it is here, it is given out again.
+pub struct Fetch {
+    layer: Arc<Layer>,
+    number: usize,
+    piece: Piece,
+    is_here: bool,
+}
+
+impl Fetch {
+    /// Where it begins.
+    pub fn origin(&self) -> Origin {
+        self.piece.origin
+    }
+
+    /// How long it is.
+    pub fn bytes(&self) -> u64 {
+        self.piece.bytes
+    }
+
+    fn of(layer: &Arc<Layer>, (number, piece): (usize, Piece)) -> Fetch {
+        Fetch {
+            layer: layer.clone(),
+            number,
+            piece,
+            is_here: false,
+        }
+    }
+}
+
+impl Drop for Fetch {
+    fn drop(&mut self) {
+        if !self.is_here {
+            self.layer.give_back(self.number);
+        }
+    }
+}
+
+impl PageStore {
+    fn sparse_layers(&self) -> Vec<Arc<Layer>> {
+        let mut layers = Vec::new();
+        for segment in self.all_segments() {
+            // A rotten one is replaced with what peers have.
+            let is_to_be_filled = |layer: &&Arc<Layer>| layer.is_sparse() && !layer.is_rotten();
+            layers.extend(segment.layers().iter().filter(is_to_be_filled).cloned());
+        }
+        layers
+    }
+
+    /// Whether anything is still to be fetched.
+    pub fn has_unfetched(&self) -> bool {
+        !self.sparse_layers().is_empty()
+    }
+
+    /// Bytes of a segment's layers that are still to be fetched.
+    pub fn unfetched_bytes(&self, segment: SegmentId) -> u64 {
+        let layers = self.segment(segment).map(|segment| segment.layers());
+        layers.map_or(0, |layers| layers.iter().map(|layer| layer.unfetched_bytes()).sum())
+    }
+
+    /// A piece for lack of which a read has failed.
+    pub fn awaited_fetch(&self) -> Option<Fetch> {
+        let layers = self.sparse_layers();
+        layers
+            .iter()
+            .find_map(|layer| Some(Fetch::of(layer, layer.take_awaited()?)))
+    }
+
+    /// Any other piece. Small layers come first, since every read looks into each layer; those that fail come last.
+    pub fn next_fetch(&self) -> Option<Fetch> {
+        let mut layers = self.sparse_layers();
+        layers.sort_by_cached_key(|layer| (layer.fetch_failures(), layer.file_bytes));
+        layers
+            .iter()
+            .find_map(|layer| Some(Fetch::of(layer, layer.take_absent()?)))
+    }
+
+    /// `true`: the piece was fetched before, and is here. It is written again: after a sync that failed, what the operating system
+    /// gives of a file need not be on the disk.
+    pub fn find_fetched(&self, fetch: &mut Fetch) -> Result<bool, ReadError> {
+        let found = self.noting_fetch_loss(fetch, fetch.layer.read_piece(&fetch.piece))?;
+        self.take_fetched(fetch, &found)
+    }
+
+    /// Takes what the archive gave. `false`: those are not the piece's bytes, and nothing has changed.
+    pub fn take_fetched(&self, fetch: &mut Fetch, bytes: &[u8]) -> Result<bool, ReadError> {
+        if !self.noting_fetch_loss(fetch, fetch.layer.is_piece(&fetch.piece, bytes))? {
+            return Ok(false);
+        }
+        let written = fetch.layer.write_piece(&fetch.piece, bytes);
+        // Its segments may have been removed meanwhile, and the write made their file again.
+        if !self.manifest.lock().names(fetch.layer.number) {
+            fetch.layer.make_obsolete();
+        }
+        written?;
+        fetch.is_here = true;
+        fetch.layer.note_here(fetch.number).map(|()| true)
+    }
+
+    /// A layer whose index or file is lost can never be filled: its segments are mended from their peers.
+    fn noting_fetch_loss<T>(&self, fetch: &Fetch, looked: Result<T, ReadError>) -> Result<T, ReadError> {
+        looked.inspect_err(|error| {
+            let namer = self.manifest.lock().namers(fetch.layer.number).next();
+            if let Some(segment) = namer.and_then(|namer| self.segment(namer).ok()) {
+                self.note_loss(&segment, std::slice::from_ref(&fetch.layer), error);
+            }
+        })
+    }
+}

@@ -1,0 +1,134 @@
+//! A restored cluster that answers before its data is back.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use system_tests::{Cluster, SOON, Session};
+
+use crate::backups::{Shelf, change, check, endpoint, with_table};
+
+/// Stands in the middle of a table whose pages fill several pieces on either side.
+const MARK: &str = "Qx7-Zk2_Wp9+Hm4=Tb6~Vc1!";
+const CHECKSUM: &str = "SELECT count(*), sum(hashtextextended(far::text, 0)::numeric) FROM far";
+
+/// The files by which storage nodes reach the stores of restores.
+pub fn ways(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+    let mut files = files(&cluster.directory().join("secrets"))?;
+    files.retain(|file| file.to_string_lossy().contains("secrets/restore-"));
+    Ok(files)
+}
+
+fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+    std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// The object that has the mark, and its bytes with one bit of that flipped.
+fn spoiled(folder: &Path) -> Result<(PathBuf, Vec<u8>)> {
+    for file in files(folder)? {
+        let mut bytes = std::fs::read(&file)?;
+        if let Some(at) = bytes.windows(MARK.len()).position(|found| found == MARK.as_bytes()) {
+            bytes[at] ^= 1;
+            return Ok((file, bytes));
+        }
+    }
+    anyhow::bail!("no object has the mark")
+}
+
+fn unfetched(cluster: &Cluster, name: &str) -> Result<Value> {
+    let status: Value = serde_json::from_str(&cluster.borealis(&["status", "--json", "--cluster", name])?)?;
+    Ok(status["unfetched"].clone())
+}
+
+fn wait_for_error(cluster: &Cluster, words: &str) -> Result<()> {
+    let is_told = |cluster: &Cluster| {
+        let unfetched = unfetched(cluster, "early")?;
+        // One piece on each of six nodes.
+        let is_the_rest = unfetched["bytes"].as_u64() < Some(7 << 20);
+        Ok(is_the_rest && unfetched["error"].as_str().is_some_and(|error| error.contains(words)))
+    };
+    cluster.wait_for(words, SOON, is_told).map(drop)
+}
+
+/// A query that needs the piece fails, and says why.
+fn check_refusal(cluster: &Cluster, url: &str, store: &str) -> Result<()> {
+    let output = cluster.client_output("psql", &["-X", "-v", "VERBOSITY=verbose", "-c", CHECKSUM, url])?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(said.contains("58030") && said.contains(store), "{said}");
+    Ok(())
+}
+
+#[test]
+fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it_can() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("unfetched", "0")?);
+    // What comes next begins a layer.
+    cluster.borealis(&["down"])?;
+    cluster.configure("instance-1", |config| {
+        config["limits"]["page_read_ms_max"] = json!(10_000)
+    })?;
+    cluster.start()?;
+    cluster.sql(&format!(
+        "CREATE TABLE far WITH (autovacuum_enabled = off) AS
+         SELECT n, CASE n WHEN 50000 THEN '{MARK}' ELSE encode(sha512(n::text::bytea), 'base64') END FROM generate_series(1, 100000) n"
+    ))?;
+    let (far, noted, url) = (cluster.sql(CHECKSUM)?, change(&cluster, 10)?, shelf.url("shop"));
+    cluster.borealis(&["backup", "to", &url])?;
+    cluster.borealis(&["snapshot", "create", "kept"])?;
+    let (object, changed) = spoiled(&shelf.path("shop/data"))?;
+    let sound = std::fs::read(&object)?;
+    std::fs::write(&object, changed)?;
+
+    let said = cluster.borealis(&["restore", "early", "--snapshot", "kept"])?;
+    ensure!(said.contains("are read from the store when needed"), "{said}");
+    let early = endpoint(&said)?;
+    check(early, &noted)?;
+    let name = object.file_name().context("a name")?.display().to_string();
+    wait_for_error(&cluster, &format!("{name} is damaged"))?;
+    check_refusal(&cluster, early, &url)?;
+    ensure!(
+        cluster
+            .borealis(&["status", "--cluster", "early"])?
+            .contains("of the data is here")
+    );
+    assert_eq!(unfetched(&cluster, "main")?, Value::Null);
+
+    // The original gives up the snapshot and its whole generation: the objects stay for as long as the restore lacks something.
+    cluster.borealis(&["snapshot", "remove", "kept"])?;
+    let given_up = change(&cluster, 10)?.at;
+    cluster.borealis(&["backup", "to", &url, "--keep", "1s", "--every", "1s"])?;
+    cluster.wait_for("the first generation to end", SOON, |cluster| {
+        change(cluster, 10)?;
+        let report: Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
+        let oldest = report["archive"]["spans"][0]["from"].as_str().unwrap_or("epoch");
+        Ok(cluster.sql(&format!("SELECT '{given_up}'::timestamptz < '{oldest}'"))? == "t")
+    })?;
+
+    // Without the store, and after the death of everything, what was fetched is there.
+    std::fs::rename(shelf.path("shop"), shelf.path("unmounted"))?;
+    cluster.kill_everything()?;
+    cluster.start()?;
+    wait_for_error(&cluster, "No such file")?;
+    let session = Session::open(early)?;
+    session.sql("SELECT bt_index_parent_check('t_pkey', true, true); UPDATE t SET filler = 'later' WHERE id < 100")?;
+    let cloned = cluster.borealis(&["clone", "twin", "--from", "early"])?;
+    check_refusal(&cluster, endpoint(&cloned)?, &url)?;
+
+    std::fs::write(shelf.path("unmounted/data").join(&name), sound)?;
+    std::fs::rename(shelf.path("unmounted"), shelf.path("shop"))?;
+    assert_eq!(session.sql(CHECKSUM)?, far);
+    cluster.wait_for("everything to be here", SOON, |cluster| Ok(ways(cluster)?.is_empty()))?;
+    assert_eq!(
+        [unfetched(&cluster, "early")?, unfetched(&cluster, "twin")?],
+        [Value::Null, Value::Null]
+    );
+    cluster.wait_for("the old objects to go", SOON, |cluster| {
+        change(cluster, 10).map(|_| !object.exists())
+    })?;
+    assert_eq!(Session::open(endpoint(&cloned)?)?.sql(CHECKSUM)?, far);
+    let scrubbed = cluster.borealis(&["storage", "scrub"])?;
+    ensure!(
+        !scrubbed.contains("damaged") && !cluster.borealis(&["status"])?.contains("damaged"),
+        "{scrubbed}"
+    );
+    Ok(())
+}
