@@ -55,6 +55,7 @@ fn round(number: u64, after: Position, through: Position) -> Round {
     };
     Round {
         number,
+        tier: 0,
         volume: VolumeId::from_bytes([1; 16]),
         shape: Shape {
             engine: EngineId::POSTGRESQL_15,

@@ -1,7 +1,8 @@
 //! Keeps an archive up to date, a small step at a time. Any step may fail, and is then taken again.
 //!
 //! Invariants:
-//! - The hold is at or below what the newest list, and a base under way, leave to be fetched.
+//! - The hold is at or below what the newest list, and the rounds under way beside, leave to be fetched.
+//! - No long round takes a step while an ordinary one is under way.
 //! - A list that may have reached the store is offered again, unchanged, until that is known.
 //! - A list's token is kept before the list is written.
 
@@ -11,13 +12,13 @@ use object_store::Store;
 use timeline::Path;
 use units::{Lsn, Position};
 
-use crate::catalog::{Catalog, is_beside};
+use crate::catalog::Catalog;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{List, ObjectName, Round, Snapshot};
 use crate::objects::{self, is_made};
 use crate::plan::Wanted;
-use crate::source::{Look, Source};
+use crate::source::Source;
 use crate::transfer::Transfer;
 use crate::{lists, snapshots, sweep};
 
@@ -31,8 +32,8 @@ const REMOVALS_AT_ONCE: usize = 16;
 pub enum Task {
     /// Adds what is new.
     Round,
-    /// Makes another base beside the rounds.
-    Base,
+    /// Makes long rounds and further bases beside those.
+    Beside,
     /// Removes what nothing names.
     Sweep,
 }
@@ -52,7 +53,8 @@ pub struct Archiver {
     /// `None`: the store has to be read.
     catalog: Option<Catalog>,
     round: Option<Transfer>,
-    base: Option<Transfer>,
+    /// In the order in which they began: their tiers fall.
+    beside: Vec<Transfer>,
     /// A list that may or may not be in the store.
     offered: Option<List>,
     /// It has written a list: none of an earlier process can arrive any more.
@@ -74,7 +76,7 @@ impl Archiver {
             keep_us,
             catalog: None,
             round: None,
-            base: None,
+            beside: Vec::new(),
             offered: None,
             has_written: false,
             wants_list: false,
@@ -96,7 +98,7 @@ impl Archiver {
 
     /// Bytes of a base that is under way, if one is.
     pub fn base_bytes(&self) -> Option<u64> {
-        let mut transfers = self.round.iter().chain(&self.base);
+        let mut transfers = self.round.iter().chain(&self.beside);
         transfers.find(|one| one.after == Position::ZERO).map(Transfer::bytes)
     }
 
@@ -109,12 +111,14 @@ impl Archiver {
     pub fn step(&mut self, task: Task, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
         let stepped = self.settle(store, source).and_then(|()| match task {
             Task::Round => self.step_round(store, source),
-            Task::Base => self.step_base(store, source),
+            Task::Beside => self.step_beside(store, source),
             Task::Sweep => self.step_sweep(store, source),
         });
         match (&stepped, task) {
             (Err(ArchiveError::Overtaken { .. }), Task::Round) => (self.round, self.garbage) = (None, None),
-            (Err(ArchiveError::Overtaken { .. }), _) => (self.base, self.garbage) = (None, None),
+            (Err(ArchiveError::Overtaken { through, .. }), _) => {
+                self.drop_beside(|transfer| transfer.through.position.lsn <= *through);
+            }
             (Err(ArchiveError::Source(_)), _) => self.drop_what_was_left(source),
             _ => {}
         }
@@ -125,13 +129,18 @@ impl Archiver {
     /// After a backtrack nobody gives the rest of what was under way. If the look fails, a later one tells.
     fn drop_what_was_left(&mut self, source: &mut dyn Source) {
         let Ok(look) = source.look() else { return };
-        for transfer in [&mut self.round, &mut self.base] {
-            if transfer
-                .take_if(|transfer| transfer.look.volume != look.volume)
-                .is_some()
-            {
-                self.garbage = None;
-            }
+        let is_left = |transfer: &Transfer| transfer.look.volume != look.volume;
+        if self.round.take_if(|transfer| is_left(transfer)).is_some() {
+            self.garbage = None;
+        }
+        self.drop_beside(is_left);
+    }
+
+    /// The next sweep removes what they have uploaded.
+    fn drop_beside(&mut self, is_lost: impl Fn(&Transfer) -> bool) {
+        if self.beside.iter().any(&is_lost) {
+            self.beside.retain(|transfer| !is_lost(transfer));
+            self.garbage = None;
         }
     }
 
@@ -170,7 +179,7 @@ impl Archiver {
         let catalog = self.known();
         let mut list = catalog.next_list(source.random()?, round.clone());
         // Only with a round that goes on, and counting it: after a backtrack the one under way may stand on any other.
-        if let Some(round) = round.filter(|round| !is_beside(round)) {
+        if let Some(round) = round.filter(|round| !round.is_beside()) {
             let mut then = catalog.clone();
             then.list.rounds.push(round);
             let needed = then.first_needed(source.now_us().saturating_sub(self.keep_us));
@@ -215,12 +224,10 @@ impl Archiver {
         self.settle(store, source).err().unwrap_or_else(late)
     }
 
-    /// Tells the floor to wait for what lies above `cut`, and for a base under way.
+    /// Tells the floor to wait for what lies above `cut`, and for the rounds under way beside.
     fn hold(&mut self, source: &mut dyn Source, path: &Path, cut: Position) -> Result<(), ArchiveError> {
-        let lowest = self
-            .base
-            .as_ref()
-            .map_or(cut.lsn, |base| base.through.position.lsn.min(cut.lsn));
+        let ends = self.beside.iter().map(|transfer| transfer.through.position.lsn);
+        let lowest = ends.fold(cut.lsn, Lsn::min);
         let hold = path.position_of(source.log_needed_from(lowest));
         if self.held != Some(hold) {
             source.hold(hold)?;
@@ -258,9 +265,7 @@ impl Archiver {
             self.hold(source, &look.path, look.path.position_of(look.durable))?;
         }
         let (seen_us, look) = (source.now_us(), source.look()?);
-        if self.base.take_if(|base| base.look.volume != look.volume).is_some() {
-            self.garbage = None;
-        }
+        self.drop_beside(|transfer| transfer.look.volume != look.volume);
         let after = self.known().reach(&look.path);
         if after != Position::ZERO {
             self.hold(source, &look.path, after)?;
@@ -309,42 +314,49 @@ impl Archiver {
         transfer.finish(store, source, number, (last, settings))
     }
 
-    /// A base beside the rounds ends where the last round does: the floor waits there, so the later ones stand on it.
-    fn step_base(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
-        let since_us = source.now_us().saturating_sub(self.keep_us);
-        if self.base.is_none()
-            && self.round.is_none()
-            && self.known().wants_base(since_us)
-            && let Some(last) = self.known().last()
-        {
-            let (look, cut) = (source.look()?, last.through);
-            if look.volume == last.volume {
-                let ends = source.ends(cut.position.lsn)?;
-                let look = Look {
-                    is_quiet: false,
-                    ..look
-                };
-                self.base = Some(Transfer::of(look, 0, Position::ZERO, cut, ends));
-            }
+    /// The shortest round goes first, so that chains stay short while a base takes hours.
+    fn step_beside(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        if self.round.is_none() {
+            self.begin_beside(source)?;
         }
-        let number = self.next_number();
-        let Some(transfer) = &mut self.base else {
+        let may_go_on = |transfer: &Transfer| self.round.is_none() || transfer.tier == Round::BASE_TIER;
+        let Some(place) = self.beside.iter().rposition(may_go_on) else {
             return Ok(Progress::Done);
         };
-        transfer.advance(store, source, number)?;
-        let Some(transfer) = self.base.as_ref().filter(|transfer| transfer.is_done()) else {
-            return Ok(Progress::GoesOn);
+        let number = self.next_number();
+        self.beside[place].advance(store, source, number)?;
+        if self.beside[place].is_done() {
+            let round = self.finish(&self.beside[place], store, source)?;
+            self.offer(source, Some(round), |_| ())?;
+            self.beside.remove(place);
+            self.commit(store, source)?;
+        }
+        Ok(Progress::GoesOn)
+    }
+
+    /// It ends where the last round does: the floor waits there, so the later ones can stand on it.
+    fn begin_beside(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        let (catalog, since_us) = (self.known(), source.now_us().saturating_sub(self.keep_us));
+        let under_way = self.beside.last().map(|last| (last.tier, last.through.position));
+        let Some((wanted, last)) = catalog.wanted_beside(since_us, under_way).zip(catalog.last()) else {
+            return Ok(());
         };
-        let round = self.finish(transfer, store, source)?;
-        self.offer(source, Some(round), |_| ())?;
-        self.base = None;
-        self.commit(store, source).map(|()| Progress::Done)
+        let look = source.look()?;
+        if look.volume == last.volume {
+            let transfer = Transfer::beside(source, look, wanted, last.through)?;
+            self.beside.push(transfer);
+        }
+        Ok(())
     }
 
     fn step_sweep(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
         // A list that an earlier process has offered may name objects that look like garbage.
         if self.garbage.is_none() && self.has_written {
-            let under_way = self.round.iter().chain(&self.base).flat_map(|transfer| &transfer.data);
+            let under_way = self
+                .round
+                .iter()
+                .chain(&self.beside)
+                .flat_map(|transfer| &transfer.data);
             self.garbage = sweep::garbage(store, self.known(), under_way, source.now_us())?;
             if self.garbage.is_none() {
                 return Err(self.begin_anew(store, source));
@@ -401,14 +413,15 @@ impl Archiver {
     /// Panics if an invariant does not hold.
     fn check(&self) {
         let Some(catalog) = &self.catalog else {
-            assert!(self.offered.is_none() && self.round.is_none() && self.base.is_none());
+            assert!(self.offered.is_none() && self.round.is_none() && self.beside.is_empty());
             return;
         };
         if let Some(list) = &self.offered {
             assert_eq!(list.number, catalog.list.number + 1, "lists have no holes");
         }
-        if let (Some(base), Some(held)) = (&self.base, self.held) {
-            assert!(held.lsn <= base.through.position.lsn, "the floor waits for a base");
+        assert!(self.beside.is_sorted_by(|one, next| next.tier < one.tier));
+        if let (Some(oldest), Some(held)) = (self.beside.first(), self.held) {
+            assert!(held.lsn <= oldest.through.position.lsn, "the floor waits for it");
         }
     }
 }

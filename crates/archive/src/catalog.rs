@@ -6,12 +6,13 @@ use timeline::Path;
 use units::{Lsn, Position};
 
 use crate::error::ArchiveError;
+use crate::footing::Footing;
 use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
 
-/// What a round weighs at least: a restore asks for its objects and makes a layer of it, however small it is.
-const ROUND_BYTES_MIN: u64 = 256 << 10;
+/// Rounds that a chain has for each tier. With one more, a round of the next tier spans them.
+pub(crate) const ROUNDS_PER_TIER: usize = if cfg!(test) { 2 } else { 15 };
 /// What the rounds on a base weigh at least before another base is worth it.
-const GENERATION_BYTES_MIN: u64 = if cfg!(test) { 2 << 20 } else { 256 << 20 };
+const GENERATION_BYTES_MIN: u64 = if cfg!(test) { 2 << 10 } else { 256 << 20 };
 
 /// The archive as of its newest list.
 #[derive(Clone, Default, Debug)]
@@ -29,21 +30,6 @@ pub struct Span {
     pub from_us: u64,
     /// The last.
     pub until_us: u64,
-}
-
-/// For each round that stands on a base, directly or not, the place of the round that it stands on; `None` for a base.
-pub(crate) struct Footing(BTreeMap<usize, Option<usize>>);
-
-impl Footing {
-    /// The places of the rounds that can be used, rising.
-    pub(crate) fn whole(&self) -> impl DoubleEndedIterator<Item = usize> {
-        self.0.keys().copied()
-    }
-
-    /// A round that can be used, and all that it stands on, down to the base.
-    pub(crate) fn chain(&self, top: usize) -> impl Iterator<Item = usize> {
-        std::iter::successors(Some(top), |place| self.0[place])
-    }
 }
 
 impl Catalog {
@@ -72,28 +58,9 @@ impl Catalog {
         bytes_of(objects.into_values())
     }
 
-    /// Which round stands on which. A base is preferred, so that earlier ones are not needed for ever.
+    /// Which round stands on which.
     pub(crate) fn footing(&self) -> Footing {
-        let rounds = self.rounds();
-        let mut places: Vec<usize> = (0..rounds.len()).collect();
-        // What a round stands on begins lower.
-        places.sort_by_key(|place| rounds[*place].after);
-        let (mut footing, mut ends) = (BTreeMap::new(), BTreeMap::new());
-        for place in places {
-            let after = rounds[place].after;
-            let inside = || {
-                footing
-                    .keys()
-                    .copied()
-                    .find(|below: &usize| rounds[*below].covers(after))
-            };
-            let below = ends.get(&after).copied().or_else(inside);
-            if below.is_some() || rounds[place].is_base() {
-                footing.insert(place, below);
-                ends.entry(rounds[place].through.position).or_insert(place);
-            }
-        }
-        Footing(footing)
+        Footing::of(self.rounds())
     }
 
     /// The catalog without these rounds, and without those that a plan would put on them.
@@ -102,7 +69,7 @@ impl Catalog {
         let mut places: Vec<usize> = footing.whole().collect();
         places.sort_by_key(|place| rounds[*place].after);
         for place in places {
-            if !is_lost(&rounds[place]) && footing.0[&place].is_none_or(|below| kept.contains(&below)) {
+            if !is_lost(&rounds[place]) && footing.below(place).is_none_or(|below| kept.contains(&below)) {
                 kept.insert(place);
             }
         }
@@ -111,19 +78,15 @@ impl Catalog {
         left
     }
 
-    /// The last round that went on with the history. A base that was made beside the rounds ends where an earlier one does.
+    /// The last round that went on with the history.
     pub fn last(&self) -> Option<&Round> {
-        self.rounds().iter().rfind(|round| !is_beside(round))
+        self.rounds().iter().rfind(|round| !round.is_beside())
     }
 
     /// The highest cut along this history that can be had: the next round begins there.
     pub(crate) fn reach(&self, path: &Path) -> Position {
-        let rounds = self
-            .footing()
-            .whole()
-            .map(|place| &self.rounds()[place])
-            .collect::<Vec<_>>();
-        let shared = rounds.into_iter().filter_map(|round| {
+        let footing = self.footing();
+        let shared = footing.whole().map(|place| &self.rounds()[place]).filter_map(|round| {
             let cut = path.position_of(shared_end(round, path));
             round.covers(cut).then_some(cut)
         });
@@ -133,14 +96,15 @@ impl Catalog {
     /// The times that can be had, in the order of the rounds. What lies between two spans is a gap.
     pub fn spans(&self) -> Vec<Span> {
         let (mut spans, mut before): (Vec<Span>, Option<&Round>) = (Vec::new(), None);
-        for round in self.footing().whole().map(|place| &self.rounds()[place]) {
+        let footing = self.footing();
+        let whole = footing.whole().map(|place| &self.rounds()[place]);
+        for round in whole.filter(|round| !round.is_beside()) {
             let follows = before.is_some_and(|before| before.through.position == round.after);
             match spans.last_mut() {
                 Some(span) if follows && round.begins_us.is_none() => {
                     span.from_us = span.from_us.min(round.earliest_us);
                     span.until_us = span.until_us.max(round.until_us);
                 }
-                _ if is_beside(round) => continue,
                 _ => spans.push(Span {
                     from_us: round.begins_us.unwrap_or(round.earliest_us),
                     until_us: round.until_us,
@@ -154,7 +118,7 @@ impl Catalog {
     /// The number of the oldest round that is needed to have every time from `since_us` on, and the newest cut.
     pub(crate) fn first_needed(&self, since_us: u64) -> Option<u64> {
         let (rounds, footing) = (self.rounds(), self.footing());
-        let going_on: Vec<usize> = footing.whole().filter(|place| !is_beside(&rounds[*place])).collect();
+        let going_on: Vec<usize> = footing.whole().filter(|place| !rounds[*place].is_beside()).collect();
         let recent = going_on.iter().position(|place| since_us <= rounds[*place].until_us);
         // The round before it has the cut of the times up to its first one.
         let oldest = recent.unwrap_or(going_on.len()).saturating_sub(1);
@@ -169,24 +133,23 @@ impl Catalog {
         needed.first().map(|place| rounds[*place].number)
     }
 
-    /// Whether another base is worth its bytes: the rounds on the last one outweigh it, or only it keeps those before
-    /// `since_us` from going.
-    pub(crate) fn wants_base(&self, since_us: u64) -> bool {
+    /// The tier and the beginning of a round that is worth making beside the others, up to the newest cut. `under_way` are the
+    /// tier and the end of the last one that is being made: only a lower one may begin, and above it.
+    pub(crate) fn wanted_beside(&self, since_us: u64, under_way: Option<(u32, Position)>) -> Option<(u32, Position)> {
         let (rounds, footing) = (self.rounds(), self.footing());
-        let Some(top) = footing.whole().rfind(|place| !is_beside(&rounds[*place])) else {
-            return false;
-        };
-        let end = rounds[top].through.position;
-        if rounds
-            .iter()
-            .any(|round| round.is_base() && round.through.position == end)
-        {
-            return false;
-        }
+        let top = footing.ending_at(self.last()?.through.position)?;
         let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
-        let Some(base) = chain.pop() else { return false };
-        let weight = |sum: u64, round: &&Round| sum.saturating_add(round.bytes().max(ROUND_BYTES_MIN));
-        base.bytes().max(GENERATION_BYTES_MIN) <= chain.iter().fold(0, weight) || base.until_us < since_us
+        let base = chain.pop()?;
+        if under_way.is_none() && wants_base(base, &chain, since_us) {
+            return Some((Round::BASE_TIER, Position::ZERO));
+        }
+        let (tier_limit, lowest) = under_way.unwrap_or((Round::BASE_TIER, Position::ZERO));
+        (1..tier_limit).rev().find_map(|tier| {
+            // It spans none of its own tier: so each tier has every part of the log once.
+            let is_spanned = |round: &&&Round| round.tier < tier && lowest <= round.after;
+            let count = chain.iter().take_while(is_spanned).count();
+            is_too_long(count, tier).then(|| (tier, chain[count - 1].after))
+        })
     }
 
     /// The list that follows, with the rounds that it stands for.
@@ -228,9 +191,17 @@ impl Catalog {
     }
 }
 
-/// Whether it is a base that adds no time of its own.
-pub(crate) fn is_beside(round: &Round) -> bool {
-    round.is_base() && round.begins_us.is_none()
+/// Whether so many rounds below a tier are too many for a chain.
+fn is_too_long(count: usize, tier: u32) -> bool {
+    tier as usize * ROUNDS_PER_TIER < count
+}
+
+/// Whether another base is worth its bytes: the chain on this one outweighs it or is too long, or only this one keeps the rounds
+/// before `since_us` from going.
+fn wants_base(base: &Round, chain: &[&Round], since_us: u64) -> bool {
+    let outweighs = base.bytes().max(GENERATION_BYTES_MIN) <= bytes_of(chain.iter().flat_map(|round| &round.data));
+    let is_old = base.until_us < since_us && !chain.is_empty();
+    outweighs || is_old || is_too_long(chain.len(), Round::BASE_TIER)
 }
 
 /// Up to where `path` has the history that leads to the round's end.

@@ -52,6 +52,9 @@ pub struct Shape {
 pub struct Round {
     /// The list that brought it.
     pub number: u64,
+    /// Zero: it goes on with the history. Others are made beside those, and add no time: a *long* round spans rounds of lower
+    /// tiers, and one of [`Round::BASE_TIER`] all of them.
+    pub tier: u32,
     /// The volume that it was read from.
     pub volume: VolumeId,
     /// What that was like.
@@ -178,6 +181,14 @@ impl ObjectName {
 }
 
 impl Round {
+    /// The tier of a base that is made beside the rounds.
+    pub const BASE_TIER: u32 = 4;
+
+    /// Whether it ends where an earlier round does, and has no other cut.
+    pub fn is_beside(&self) -> bool {
+        0 < self.tier
+    }
+
     /// Whether it stands on nothing.
     pub fn is_base(&self) -> bool {
         self.after == Position::ZERO
@@ -201,7 +212,8 @@ impl Round {
     fn is_sound(&self) -> bool {
         let (after, through) = (self.after, self.through.position);
         let rises = after <= through && after.lsn <= through.lsn && self.lowest <= through.lsn;
-        rises && through != Position::ZERO && self.path.sees(through) && (self.is_base() || self.path.sees(after))
+        let is_seen = self.path.sees(through) && (self.is_base() || self.path.sees(after));
+        rises && through != Position::ZERO && is_seen && self.tier <= Round::BASE_TIER
     }
 }
 
@@ -289,7 +301,8 @@ layout! { struct ObjectName { list, random, bytes, digest } }
 layout! { struct Shape { engine, group_blocks, stripe_blocks, has_tails, groups_count } if Shape::is_sound }
 layout! {
     struct Round {
-        number, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings, data
+        number, tier, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings,
+        data
     } if Round::is_sound
 }
 layout! { struct Snapshot { name, at_us, bytes, plan } }

@@ -13,6 +13,7 @@ mod archiver;
 mod catalog;
 mod envelope;
 mod error;
+mod footing;
 mod format;
 mod gathering;
 mod lists;

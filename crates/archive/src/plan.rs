@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use object_store::Store;
 use units::Lsn;
 
-use crate::catalog::{Catalog, Footing, is_beside};
+use crate::catalog::Catalog;
 use crate::error::ArchiveError;
+use crate::footing::Footing;
 use crate::format::{Cut, Cuts, Plan, Round};
 use crate::objects::read;
 
@@ -62,7 +63,7 @@ impl Catalog {
             epoch_max: cut.position.epoch,
             settings: rounds
                 .iter()
-                .filter(|round| !is_beside(round))
+                .filter(|round| !round.is_beside())
                 .rfind(is_then)
                 .unwrap_or(&rounds[top])
                 .settings

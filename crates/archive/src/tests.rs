@@ -1,5 +1,6 @@
 //! Seeded histories of a volume, its archiver and a store that fails, checked against a model that knows every version.
 
+mod chains;
 mod store;
 mod volume;
 
@@ -10,7 +11,7 @@ use store::{Dice, SimulatedStore};
 use volume::Volume;
 
 const KEEP_US: u64 = 40_000_000;
-const TASKS: [Task; 3] = [Task::Round, Task::Base, Task::Sweep];
+const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
 
 struct World {
     volume: Volume,
@@ -43,6 +44,14 @@ impl World {
         }
     }
 
+    /// Rounds, each with what it makes due beside.
+    fn write_tiers(&mut self, count: usize) {
+        for _ in 0..count {
+            self.write_rounds(1);
+            self.finish(Task::Beside).unwrap();
+        }
+    }
+
     fn catalog(&self) -> Catalog {
         Catalog::load(&self.store).unwrap()
     }
@@ -52,13 +61,26 @@ impl World {
         match catalog.plan(&self.store, &Wanted::Time(at_us)) {
             Ok(plan) => {
                 let seen = self.volume.flushes.iter().rfind(|flush| flush.cut.at_us <= at_us);
-                assert_eq!(Some(plan.cut), seen.map(|flush| flush.cut));
+                assert_eq!(Some(plan.cut), seen.map(|flush| flush.cut), "users saw another state");
                 self.volume.check(&self.store, &plan);
                 true
             }
             Err(ArchiveError::NotThen { .. }) => false,
             Err(error) => panic!("{error}"),
         }
+    }
+
+    /// The store has every object that its newest list names.
+    fn check_named(&self) {
+        let was_down = std::mem::take(&mut self.store.contents().is_down);
+        let (catalog, mut contents) = (self.catalog(), self.store.contents());
+        for name in catalog.rounds().iter().flat_map(Round::objects).map(ObjectName::text) {
+            assert!(
+                contents.objects.contains_key(&name),
+                "a list names {name}, which has gone"
+            );
+        }
+        contents.is_down = was_down;
     }
 
     /// What a new reader finds in the store is right.
@@ -85,6 +107,15 @@ impl World {
 
 /// `is_rough`: with backtracks and a backlog that is too small. Answers whether there was a gap.
 fn history(seed: u64, is_rough: bool) -> bool {
+    history_with(seed, is_rough, |archiver, task, store, volume| {
+        archiver.step(task, store, volume)
+    })
+}
+
+/// How a history has the archiver take a step.
+type Step = fn(&mut Archiver, Task, &SimulatedStore, &mut Volume) -> Result<Progress, ArchiveError>;
+
+fn history_with(seed: u64, is_rough: bool, step: Step) -> bool {
     let (mut world, mut dice) = (World::new(seed, KEEP_US), Dice(seed << 20));
     let (mut left, mut had_gap) = (world.volume.path.clone(), false);
     (world.store.contents().failing_percent, world.volume.failing_percent) = (15, 5);
@@ -117,7 +148,7 @@ fn history(seed: u64, is_rough: bool) -> bool {
                 }
                 Ok(())
             }
-            choice => archiver.step(TASKS[choice as usize % 3], store, volume).map(drop),
+            choice => step(archiver, TASKS[choice as usize % 3], store, volume).map(drop),
         };
         match done {
             Err(ArchiveError::Overtaken { .. }) => assert!(is_rough, "seed {seed}: the floor has passed the archive"),
@@ -125,6 +156,9 @@ fn history(seed: u64, is_rough: bool) -> bool {
                 panic!("seed {seed}: {error}")
             }
             _ => {}
+        }
+        if std::mem::take(&mut world.store.contents().has_removed) {
+            world.check_named();
         }
         if turn % 50 == 0 {
             world.check();
@@ -255,7 +289,7 @@ fn without_the_right_to_delete_rounds_go_on() {
     let mut world = World::new(6, 0);
     world.store.contents().refuses_removals = true;
     world.write_rounds(3);
-    world.finish(Task::Base).unwrap();
+    world.finish(Task::Beside).unwrap();
     world.write_rounds(3);
     assert!(matches!(world.finish(Task::Sweep), Err(ArchiveError::Store(_))));
     world.write_rounds(1);
@@ -265,13 +299,17 @@ fn without_the_right_to_delete_rounds_go_on() {
 #[test]
 fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_had() {
     let mut world = World::new(7, u64::MAX);
-    world.write_rounds(10);
-    world.finish(Task::Base).unwrap();
-    world.write_rounds(3);
+    world.write_tiers(3);
+    world.archiver = Archiver::new(0);
+    world.finish(Task::Beside).unwrap();
+    world.archiver = Archiver::new(u64::MAX);
+    world.write_tiers(3);
+    world.write_rounds(1);
+    let newest = world.catalog().list.number;
     let sound = world.store.contents().objects.clone();
     for (name, content) in sound
         .iter()
-        .filter(|(name, _)| **name != List::name(15) && **name != List::name(1))
+        .filter(|(name, _)| **name != List::name(newest) && **name != List::name(1))
     {
         let mut changed = content.to_vec();
         changed[content.len() / 2] ^= 1;

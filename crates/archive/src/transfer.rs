@@ -25,6 +25,7 @@ pub(crate) struct Transfer {
     pub(crate) look: Look,
     /// The clock before the look.
     seen_us: u64,
+    pub(crate) tier: u32,
     pub(crate) after: Position,
     pub(crate) through: Cut,
     cuts: Vec<(Lsn, u64)>,
@@ -95,6 +96,7 @@ impl Transfer {
         Transfer {
             look,
             seen_us,
+            tier: 0,
             after,
             through,
             cuts: Vec::new(),
@@ -104,6 +106,24 @@ impl Transfer {
             fetched: Parts::default(),
             data: Vec::new(),
         }
+    }
+
+    /// For a round beside the others, up to where one of them ends.
+    pub(crate) fn beside(
+        source: &mut dyn Source,
+        look: Look,
+        (tier, after): (u32, Position),
+        through: Cut,
+    ) -> Result<Transfer, ArchiveError> {
+        let ends = source.ends(through.position.lsn)?;
+        let look = Look {
+            is_quiet: false,
+            ..look
+        };
+        Ok(Transfer {
+            tier,
+            ..Transfer::of(look, 0, after, through, ends)
+        })
     }
 
     fn note_floor(&mut self, source: &dyn Source, floor: Lsn) -> Result<(), ArchiveError> {
@@ -182,7 +202,7 @@ impl Transfer {
             },
             end,
         ) = (self, self.through.position.lsn);
-        let is_exact = self.floor <= after.lsn && *after != Position::ZERO;
+        let is_exact = self.floor <= after.lsn && *after != Position::ZERO && self.tier == 0;
         let is_kept = |(cut, _): &(Lsn, u64)| match *after == Position::ZERO {
             true => *cut == end,
             false => is_exact || self.floor <= source.log_needed_from(*cut),
@@ -196,6 +216,7 @@ impl Transfer {
         let has_all = look.is_quiet && look.durable == end;
         let mut round = Round {
             number: list,
+            tier: self.tier,
             volume: look.volume,
             shape: look.shape.clone(),
             path: look.path.clone(),

@@ -32,6 +32,7 @@ pub(super) struct Contents {
     /// The last objects that were made: listings do not have them yet.
     unlisted: Vec<String>,
     pub(super) made_count: usize,
+    pub(super) has_removed: bool,
 }
 
 #[derive(Default)]
@@ -105,7 +106,7 @@ impl Store for SimulatedStore {
         if contents.refuses_removals {
             return Err(StoreError::new(Trouble::Denied, "no right to delete"));
         }
-        contents.objects.remove(name);
+        contents.has_removed |= contents.objects.remove(name).is_some();
         if contents.fails() { Err(away()) } else { Ok(()) }
     }
 }

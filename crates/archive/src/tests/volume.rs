@@ -137,7 +137,7 @@ impl Volume {
                 assert_eq!(
                     restored[counter].get(&cut.position),
                     Some(&(false, cut.at_us)),
-                    "{cut:?}"
+                    "users saw another state: the log lacks {cut:?}"
                 );
             }
         }
@@ -146,7 +146,12 @@ impl Volume {
         let sums = restored
             .iter()
             .map(|(counter, versions)| (*counter, versions.values().fold(0, add)));
-        assert_eq!(sums.collect::<BTreeMap<_, _>>(), expected, "as of {:?}", plan.cut);
+        assert_eq!(
+            sums.collect::<BTreeMap<_, _>>(),
+            expected,
+            "users saw another state as of {:?}",
+            plan.cut
+        );
     }
 }
 

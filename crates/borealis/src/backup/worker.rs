@@ -26,7 +26,7 @@ const ROUND_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// For how long rounds may fail before a person who waits for one hears of it: a writer may be starting.
 const JOB_PATIENCE: Duration = Duration::from_secs(5);
-const TASKS: [Task; 3] = [Task::Round, Task::Base, Task::Sweep];
+const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
 
 /// A question that takes work.
 pub(super) struct Job {
@@ -153,7 +153,7 @@ impl Worker {
             (Ok(Progress::Done), Task::Round) => {
                 self.due
                     .insert(task, self.round_began.take().unwrap_or(now) + self.every);
-                self.due.entry(Task::Base).or_insert(now);
+                self.due.entry(Task::Beside).or_insert(now);
                 self.due.entry(Task::Sweep).or_insert(now);
                 self.end_served_jobs();
             }
@@ -186,7 +186,7 @@ impl Worker {
     fn note(&mut self, task: Task, error: Option<&ArchiveError>) {
         let name = match task {
             Task::Round => "upload",
-            Task::Base => "new whole copy",
+            Task::Beside => "long upload or new whole copy",
             Task::Sweep => "removal of old objects",
         };
         match (error, self.troubles.remove(&task)) {
