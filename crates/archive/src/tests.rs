@@ -1,6 +1,7 @@
 //! Seeded histories of a volume, its archiver and a store that fails, checked against a model that knows every version.
 
 mod chains;
+mod mistakes;
 mod store;
 mod volume;
 
