@@ -29,7 +29,7 @@ Examples:
   borealis restore release --snapshot before-2.0
   borealis snapshot copy before-2.0 --to s3://vault/shop
   borealis snapshot share before-2.0 --for 24h > link
-  borealis snapshot export before-2.0 --to s3://lake/shop --table orders";
+  borealis snapshot export before-2.0 --to s3://lake/shop --table orders --format parquet";
 
 /// What `borealis snapshot` does.
 #[derive(Subcommand)]
@@ -74,7 +74,7 @@ pub enum SnapshotCommand {
         #[arg(value_parser = |text: &str| super::backup::seconds(text, LINK_SECONDS_MAX))]
         seconds: u64,
     },
-    /// Write a snapshot's tables into a store as CSV files, without any work of the writer.
+    /// Write a snapshot's tables into a store as CSV or Parquet files, without any work of the writer.
     Export(export::ExportArguments),
 }
 

@@ -1,11 +1,14 @@
-//! `borealis snapshot export`: a snapshot's tables as CSV files in a store. They are read from a cluster that is restored for it, and
-//! removed afterwards: the writer does nothing for them.
+//! `borealis snapshot export`: a snapshot's tables as CSV or Parquet files in a store. They are read from a cluster that is restored
+//! for it, and removed afterwards: the writer does nothing for them.
+
+mod columns;
+mod row_groups;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use object_store::{Location, Store};
 use units::ByteCount;
 
@@ -14,29 +17,34 @@ use crate::command::done;
 use crate::command::stores::AccessArguments;
 use crate::layout::Layout;
 use crate::surface::order::{Order, Verb};
+use columns::{Column, Kind};
 
-/// A file takes no further row once it has so many bytes.
+/// A file takes no further row once it has so many bytes, before any compression.
 const FILE_BYTES: usize = 64 << 20;
 /// The same rows in the same order each time, whatever the snapshot's settings say: an export that broke off can be said again.
 const SESSION: &str = "SET statement_timeout = 0; SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0; \
     SET client_encoding = 'UTF8'; SET DateStyle = 'ISO'; SET TimeZone = 'UTC'; SET extra_float_digits = 3; SET row_security = off";
 const DATABASES: &str = "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate ORDER BY 1";
-/// Of each table its schema, its name, and what it is selected from. A partition is a table of its own.
-const TABLES: &str = "SELECT nspname, relname, format('ONLY %I.%I', nspname, relname) \
+/// Of each table its number, its schema, its name, and what it is selected from. A partition is a table of its own.
+const TABLES: &str = "SELECT pg_class.oid, nspname, relname, format('ONLY %I.%I', nspname, relname) \
     FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace \
-    WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' AND nspname !~ '^(pg_|information_schema$)' ORDER BY 1, 2";
+    WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence = 'p' AND nspname !~ '^(pg_|information_schema$)' ORDER BY 2, 3";
+/// Of each column its name and its type; of a domain, the type that it is made of.
+const COLUMNS: &str = "SELECT attname, \
+    CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod) ELSE format_type(atttypid, atttypmod) END \
+    FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE 0 < attnum AND NOT attisdropped";
 
 /// Arguments of `borealis snapshot export`.
 #[derive(Args)]
 pub struct ExportArguments {
     /// Which snapshot.
     name: String,
-    /// Where the files go, as DATABASE/SCHEMA-TABLE-NUMBER.csv.
+    /// Where the files go, as DATABASE/SCHEMA-TABLE-NUMBER.FORMAT.
     #[arg(long, value_name = "URL")]
     to: Location,
     /// What they are.
-    #[arg(long, value_parser = ["csv"], default_value = "csv")]
-    format: String,
+    #[arg(long, value_enum, default_value = "csv")]
+    format: Format,
     /// Only this database; may be repeated [default: all]
     #[arg(long, value_name = "NAME")]
     database: Vec<String>,
@@ -47,8 +55,24 @@ pub struct ExportArguments {
     access: AccessArguments,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Format {
+    Csv,
+    Parquet,
+}
+
+impl Format {
+    fn extension(self) -> &'static str {
+        match self {
+            Format::Csv => "csv",
+            Format::Parquet => "parquet",
+        }
+    }
+}
+
 struct Table {
     database: String,
+    oid: String,
     schema: String,
     name: String,
     /// As SQL names it behind FROM.
@@ -133,10 +157,11 @@ fn export(layout: &Layout, arguments: &ExportArguments, store: &dyn Store) -> Re
         .iter()
         .filter(|one| arguments.database.is_empty() || arguments.database.contains(one))
     {
-        for [schema, name, source] in fields(layout, database, TABLES)?.as_chunks().0.iter().cloned() {
+        for [oid, schema, name, source] in fields(layout, database, TABLES)?.as_chunks().0.iter().cloned() {
             let database = database.clone();
             tables.push(Table {
                 database,
+                oid,
                 schema,
                 name,
                 source,
@@ -151,7 +176,7 @@ fn export(layout: &Layout, arguments: &ExportArguments, store: &dyn Store) -> Re
     }
     tables.retain(|table| arguments.table.is_empty() || arguments.table.iter().any(|wanted| table.is_called(wanted)));
     for table in &tables {
-        let bytes = export_table(layout, table, store)?;
+        let bytes = export_table(layout, table, arguments.format, store)?;
         eprintln!(
             "{}: {}.{}, {}",
             table.database,
@@ -164,15 +189,64 @@ fn export(layout: &Layout, arguments: &ExportArguments, store: &dyn Store) -> Re
         "{} is in {} as {}; tables: {}",
         arguments.name,
         arguments.to,
-        arguments.format,
+        arguments.format.extension(),
         tables.len()
     );
     Ok(())
 }
 
+/// A table's columns in Parquet, and the statement that gives their values.
+fn parquet_columns(layout: &Layout, table: &Table) -> Result<(Vec<Column>, String)> {
+    let query = format!("{COLUMNS} AND attrelid = {} ORDER BY attnum", table.oid);
+    let column = |[name, type_name]: &[String; 2]| Column {
+        name: name.clone(),
+        kind: Kind::of(type_name),
+    };
+    let described = fields(layout, &table.database, &query)?;
+    let mut columns: Vec<Column> = described.as_chunks().0.iter().map(column).collect();
+    // Short names: a statement is one argument of psql, and has at most 128 KiB.
+    let aliases: Vec<String> = (0..columns.len()).map(|place| format!("c{place}")).collect();
+    let source = match aliases.is_empty() {
+        true => table.source.clone(),
+        false => format!("{} AS source({})", table.source, aliases.join(",")),
+    };
+    let doubt = |(place, alias): (usize, &String)| {
+        let misfit = columns[place].kind.misfit(alias)?;
+        Some((place, format!("count(*) FILTER (WHERE {misfit})")))
+    };
+    let (places, counts): (Vec<usize>, Vec<String>) = aliases.iter().enumerate().filter_map(doubt).unzip();
+    if !places.is_empty() {
+        let counts = fields(
+            layout,
+            &table.database,
+            &format!("SELECT {} FROM {source}", counts.join(",")),
+        )?;
+        for (place, count) in places.into_iter().zip(counts).filter(|(_, count)| count != "0") {
+            let name = format!("{}.{}.{}", table.schema, table.name, columns[place].name);
+            eprintln!("warning: {name} is written as text: its type in Parquet lacks {count} of its values");
+            columns[place].kind = Kind::Text;
+        }
+    }
+    let expression = |(column, alias): (&Column, &String)| column.kind.expression(alias);
+    let selected = columns
+        .iter()
+        .zip(&aliases)
+        .map(expression)
+        .collect::<Vec<_>>()
+        .join(",");
+    let statement = format!("COPY (SELECT {selected} FROM {source}) TO STDOUT (FORMAT binary)");
+    Ok((columns, statement))
+}
+
 /// The answer is the bytes of its files.
-fn export_table(layout: &Layout, table: &Table, store: &dyn Store) -> Result<u64> {
-    let statement = format!("COPY (SELECT * FROM {}) TO STDOUT (FORMAT csv, HEADER)", table.source);
+fn export_table(layout: &Layout, table: &Table, format: Format, store: &dyn Store) -> Result<u64> {
+    let (columns, statement) = match format {
+        Format::Csv => {
+            let statement = format!("COPY (SELECT * FROM {}) TO STDOUT (FORMAT csv, HEADER)", table.source);
+            (Vec::new(), statement)
+        }
+        Format::Parquet => parquet_columns(layout, table)?,
+    };
     let mut psql = psql(layout, &table.database, &statement)?
         .spawn()
         .context("start psql")?;
@@ -180,15 +254,19 @@ fn export_table(layout: &Layout, table: &Table, store: &dyn Store) -> Result<u64
     let mut put = |file: Vec<u8>| {
         (number, bytes) = (number + 1, bytes + file.len() as u64);
         let name = format!(
-            "{}/{}-{}-{number:05}.csv",
+            "{}/{}-{}-{number:05}.{}",
             plain(&table.database),
             plain(&table.schema),
-            plain(&table.name)
+            plain(&table.name),
+            format.extension()
         );
         put(store, &name, file)
     };
     let rows = BufReader::new(psql.stdout.take().context("psql's output")?);
-    let last = split(rows, FILE_BYTES, &mut put);
+    let last = match format {
+        Format::Csv => split(rows, FILE_BYTES, &mut put),
+        Format::Parquet => row_groups::split(rows, &columns, FILE_BYTES, &mut put),
+    };
     // Before the last file: it may end where psql broke off.
     let (status, last) = (psql.wait()?, last?);
     ensure!(
