@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use parquet::file::reader::SerializedFileReader;
+use parquet::record::Field;
 use serde_json::Value;
 use system_tests::exposition::scrape;
 use system_tests::{Cluster, SOON, Session, new_directory};
@@ -11,6 +13,16 @@ use units::Lsn;
 
 const GROUPS: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
 const CHECKSUM: &str = "SELECT count(*), sum(hashtextextended(t::text, 0)::numeric) FROM t";
+/// A table with every type that an export tells apart, and values that Parquet's types lack.
+const KINDS: &str = r"CREATE DOMAIN amount AS numeric(38, 2); CREATE TYPE pair AS (one int, other int);
+    CREATE TABLE kinds (gone int, yes bool, small int2, middle int4, large int8, single float4, double float8, day date,
+        local timestamp(3), instant timestamptz, bytes bytea, id uuid, price amount, free numeric, list int[], padded char(3),
+        nulls pair, endless date, beginless timestamptz, latest timestamp, unknown numeric(5, 1));
+    ALTER TABLE kinds DROP gone;
+    INSERT INTO kinds VALUES (true, -2, -3, -4, 1.5, '-infinity', '1969-12-31', '1970-01-01 00:00:01', '1970-01-01 01:00+01',
+        '\x00ff', '30313233-3435-3637-3839-616263646566', -0.05, 1.10, '{1,NULL}', 'ä', '(,)', 'infinity', '-infinity',
+        '294276-12-31', 'NaN');
+    INSERT INTO kinds DEFAULT VALUES";
 
 /// A folder that every user may write to, as long as this is there.
 pub struct Shelf(PathBuf);
@@ -207,6 +219,49 @@ fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<(
 }
 
 #[test]
+fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_folded_it() -> Result<()> {
+    const DATABASES: &str = "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database";
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("tiers", "0")?);
+    cluster.script("CREATE DATABASE dropped; CREATE TABLE gone AS SELECT * FROM t LIMIT 5000")?;
+    cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1h"])?;
+    cluster.borealis(&["backup", "now"])?;
+    let base = files(&shelf.path("shop/data"))?;
+    cluster.script("DROP DATABASE dropped; DROP TABLE gone; DELETE FROM t WHERE 30000 < id; VACUUM t")?;
+    let mut ordinary = Vec::new();
+    for count in 0..20 {
+        change(&cluster, 200)?;
+        cluster.borealis(&["backup", "now"])?;
+        if count == 10 {
+            let end = lsn(&cluster, "durable_lsn")?;
+            change(&cluster, 2_000)?;
+            cluster.borealis(&["backup", "now"])?;
+            cluster.wait_for("the floor", SOON, |cluster| Ok(end < lsn(cluster, "floor_lsn")?))?;
+            ordinary = files(&shelf.path("shop/data"))?;
+            // Storage nodes that end write their tables out, and fold what they may.
+            cluster.borealis(&["down"])?;
+            cluster.start()?;
+        }
+    }
+    let last = change(&cluster, 10)?;
+    cluster.borealis(&["backup", "now"])?;
+    cluster.borealis(&["backup", "off"])?;
+    // Only a restore through the long round does without these.
+    for object in ordinary.iter().filter(|object| !base.contains(object)) {
+        std::fs::remove_file(object)?;
+    }
+    let said = cluster.borealis(&["restore", "trial", "--from", &shelf.url("shop")])?;
+    let restored = Session::open(endpoint(&said)?)?;
+    for query in [
+        DATABASES,
+        "SELECT pg_relation_size('t')",
+        "SELECT to_regclass('gone') IS NULL",
+    ] {
+        assert_eq!(restored.sql(query)?, cluster.sql(query)?, "{query}");
+    }
+    check(endpoint(&said)?, &last)
+}
+
+#[test]
 fn the_floor_waits_for_a_store_that_is_away_and_beyond_the_backlog_a_gap_is_told() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("backlog", "0")?);
     cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1s", "--backlog", "8MiB"])?;
@@ -262,6 +317,7 @@ fn the_floor_waits_for_a_store_that_is_away_and_beyond_the_backlog_a_gap_is_told
 fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -> Result<()> {
     let (shelf, cluster) = (Shelf::new("shelf")?, with_table("undone", "1h")?);
     let url = shelf.url("shop");
+    cluster.sql(KINDS)?;
     cluster.borealis(&["backup", "to", &url])?;
     cluster.borealis(&["backup", "now"])?;
     let (before, undone) = (change(&cluster, 100)?, change(&cluster, 10_000)?);
@@ -305,6 +361,7 @@ fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -
         cluster.sql(&CHECKSUM.replace("FROM t", "FROM again.t"))?,
         undone.checksum
     );
+    check_parquet(&cluster, &shelf)?;
     ensure!(!cluster.borealis(&["cluster", "list"])?.contains("export"));
 
     // The largest of the oldest objects is the snapshot's alone.
@@ -324,6 +381,37 @@ fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -
     cluster.borealis(&["snapshot", "remove", "undone"])?;
     cluster.wait_for("its objects to go", SOON, |_| Ok(!object.exists()))?;
     cluster.borealis(&["backup", "verify"]).map(drop)
+}
+
+/// The snapshot `undone` as Parquet has the rows of `again.t`, and those of `kinds` in their types.
+fn check_parquet(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
+    let lake = shelf.url("lake");
+    cluster.borealis(&["snapshot", "export", "undone", "--to", &lake, "--format", "parquet"])?;
+    let rows = |table: &str| -> Result<Vec<Vec<Field>>> {
+        let file = std::fs::File::open(shelf.path(&format!("lake/postgres/public-{table}-00001.parquet")))?;
+        let rows = SerializedFileReader::new(file)?.into_iter();
+        rows.map(|row| Ok(row?.into_columns().into_iter().map(|(_, field)| field).collect()))
+            .collect()
+    };
+    let lines: Vec<String> = rows("t")?.iter().map(|row| format!("{}|{}", row[0], row[1])).collect();
+    let expected = cluster.sql("SELECT id, to_json(filler) FROM again.t")?;
+    let sorted = |mut lines: Vec<String>| {
+        lines.sort();
+        lines
+    };
+    ensure!(sorted(lines) == sorted(expected.lines().map(str::to_owned).collect()));
+
+    let price = parquet::data_type::Decimal::from_bytes((-5i128).to_be_bytes().to_vec().into(), 38, 2);
+    let mut values = vec![Field::Bool(true), Field::Short(-2), Field::Int(-3), Field::Long(-4)];
+    values.extend([Field::Float(1.5), Field::Double(f64::NEG_INFINITY), Field::Date(-1)]);
+    values.extend([1_000_000, 0].map(Field::TimestampMicros));
+    values.extend([&b"\x00\xff"[..], b"0123456789abcdef"].map(|bytes| Field::Bytes(bytes.to_vec().into())));
+    values.push(Field::Decimal(price));
+    let texts = "1.10|{1,NULL}|ä  |(,)|infinity|-infinity|294276-12-31 00:00:00|NaN";
+    values.extend(texts.split('|').map(|text| Field::Str(text.to_owned())));
+    let nulls = vec![Field::Null; values.len()];
+    assert_eq!(rows("kinds")?, [values, nulls]);
+    Ok(())
 }
 
 #[test]
