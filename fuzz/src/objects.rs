@@ -65,7 +65,7 @@ fn round(number: u64, after: Position, through: Position) -> Round {
     };
     Round {
         number,
-        tier: 0,
+        level: 0,
         volume: VolumeId::from_bytes([1; 16]),
         shape: Shape {
             engine: EngineId::POSTGRESQL_15,

@@ -53,7 +53,7 @@ pub struct Archiver {
     /// `None`: the store has to be read.
     catalog: Option<Catalog>,
     round: Option<Transfer>,
-    /// In the order in which they began: their tiers fall.
+    /// In the order in which they began: their levels fall.
     beside: Vec<Transfer>,
     /// A list that may or may not be in the store.
     offered: Option<List>,
@@ -319,7 +319,7 @@ impl Archiver {
         if self.round.is_none() {
             self.begin_beside(source)?;
         }
-        let may_go_on = |transfer: &Transfer| self.round.is_none() || transfer.tier == Round::BASE_TIER;
+        let may_go_on = |transfer: &Transfer| self.round.is_none() || transfer.level == Round::BASE_LEVEL;
         let Some(place) = self.beside.iter().rposition(may_go_on) else {
             return Ok(Progress::Done);
         };
@@ -337,7 +337,7 @@ impl Archiver {
     /// It ends where the last round does: the floor waits there, so the later ones can stand on it.
     fn begin_beside(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
         let (catalog, since_us) = (self.known(), source.now_us().saturating_sub(self.keep_us));
-        let under_way = self.beside.last().map(|last| (last.tier, last.through.position));
+        let under_way = self.beside.last().map(|last| (last.level, last.through.position));
         let Some((wanted, last)) = catalog.wanted_beside(since_us, under_way).zip(catalog.last()) else {
             return Ok(());
         };
@@ -419,7 +419,7 @@ impl Archiver {
         if let Some(list) = &self.offered {
             assert_eq!(list.number, catalog.list.number + 1, "lists have no holes");
         }
-        assert!(self.beside.is_sorted_by(|one, next| next.tier < one.tier));
+        assert!(self.beside.is_sorted_by(|one, next| next.level < one.level));
         if let (Some(oldest), Some(held)) = (self.beside.first(), self.held) {
             assert!(held.lsn <= oldest.through.position.lsn, "the floor waits for it");
         }

@@ -9,8 +9,8 @@ use crate::error::ArchiveError;
 use crate::footing::Footing;
 use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
 
-/// Rounds that a chain has for each tier. With one more, a round of the next tier spans them.
-pub(crate) const ROUNDS_PER_TIER: usize = if cfg!(test) { 2 } else { 15 };
+/// Rounds that a chain has for each level. With one more, a round of the next level spans them.
+pub(crate) const ROUNDS_PER_LEVEL: usize = if cfg!(test) { 2 } else { 15 };
 /// What the rounds on a base weigh at least before another base is worth it.
 const GENERATION_BYTES_MIN: u64 = if cfg!(test) { 2 << 10 } else { 256 << 20 };
 
@@ -133,22 +133,22 @@ impl Catalog {
         needed.first().map(|place| rounds[*place].number)
     }
 
-    /// The tier and the beginning of a round that is worth making beside the others, up to the newest cut. `under_way` are the
-    /// tier and the end of the last one that is being made: only a lower one may begin, and above it.
+    /// The level and the beginning of a round that is worth making beside the others, up to the newest cut. `under_way` are the
+    /// level and the end of the last one that is being made: only a lower one may begin, and above it.
     pub(crate) fn wanted_beside(&self, since_us: u64, under_way: Option<(u32, Position)>) -> Option<(u32, Position)> {
         let (rounds, footing) = (self.rounds(), self.footing());
         let top = footing.ending_at(self.last()?.through.position)?;
         let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
         let base = chain.pop()?;
         if under_way.is_none() && wants_base(base, &chain, since_us) {
-            return Some((Round::BASE_TIER, Position::ZERO));
+            return Some((Round::BASE_LEVEL, Position::ZERO));
         }
-        let (tier_limit, lowest) = under_way.unwrap_or((Round::BASE_TIER, Position::ZERO));
-        (1..tier_limit).rev().find_map(|tier| {
-            // It spans none of its own tier: so each tier has every part of the log once.
-            let is_spanned = |round: &&&Round| round.tier < tier && lowest <= round.after;
+        let (level_limit, lowest) = under_way.unwrap_or((Round::BASE_LEVEL, Position::ZERO));
+        (1..level_limit).rev().find_map(|level| {
+            // It spans none of its own level: so each level has every part of the log once.
+            let is_spanned = |round: &&&Round| round.level < level && lowest <= round.after;
             let count = chain.iter().take_while(is_spanned).count();
-            is_too_long(count, tier).then(|| (tier, chain[count - 1].after))
+            is_too_long(count, level).then(|| (level, chain[count - 1].after))
         })
     }
 
@@ -191,9 +191,9 @@ impl Catalog {
     }
 }
 
-/// Whether so many rounds below a tier are too many for a chain.
-fn is_too_long(count: usize, tier: u32) -> bool {
-    tier as usize * ROUNDS_PER_TIER < count
+/// Whether so many rounds below a level are too many for a chain.
+fn is_too_long(count: usize, level: u32) -> bool {
+    level as usize * ROUNDS_PER_LEVEL < count
 }
 
 /// Whether another base is worth its bytes: the chain on this one outweighs it or is too long, or only this one keeps the rounds
@@ -201,7 +201,7 @@ fn is_too_long(count: usize, tier: u32) -> bool {
 fn wants_base(base: &Round, chain: &[&Round], since_us: u64) -> bool {
     let outweighs = base.bytes().max(GENERATION_BYTES_MIN) <= bytes_of(chain.iter().flat_map(|round| &round.data));
     let is_old = base.until_us < since_us && !chain.is_empty();
-    outweighs || is_old || is_too_long(chain.len(), Round::BASE_TIER)
+    outweighs || is_old || is_too_long(chain.len(), Round::BASE_LEVEL)
 }
 
 /// Up to where `path` has the history that leads to the round's end.

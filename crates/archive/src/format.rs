@@ -54,8 +54,8 @@ pub struct Round {
     /// The list that brought it.
     pub number: u64,
     /// Zero: it goes on with the history. Others are made beside those, and add no time: a *long* round spans rounds of lower
-    /// tiers, and one of [`Round::BASE_TIER`] all of them.
-    pub tier: u32,
+    /// levels, and one of [`Round::BASE_LEVEL`] all of them.
+    pub level: u32,
     /// The volume that it was read from.
     pub volume: VolumeId,
     /// What that was like.
@@ -165,12 +165,12 @@ impl ObjectName {
 }
 
 impl Round {
-    /// The tier of a base that is made beside the rounds.
-    pub const BASE_TIER: u32 = 4;
+    /// The level of a base that is made beside the rounds.
+    pub const BASE_LEVEL: u32 = 4;
 
     /// Whether it ends where an earlier round does, and has no other cut.
     pub fn is_beside(&self) -> bool {
-        0 < self.tier
+        0 < self.level
     }
 
     /// Whether it stands on nothing.
@@ -197,7 +197,7 @@ impl Round {
         let (after, through) = (self.after, self.through.position);
         let rises = after <= through && after.lsn <= through.lsn && self.lowest <= through.lsn;
         let is_seen = self.path.sees(through) && (self.is_base() || self.path.sees(after));
-        rises && through != Position::ZERO && is_seen && self.tier <= Round::BASE_TIER
+        rises && through != Position::ZERO && is_seen && self.level <= Round::BASE_LEVEL
     }
 }
 
@@ -265,7 +265,7 @@ layout! { struct ObjectName { list, random, bytes, digest, head } }
 layout! { struct Shape { engine, group_blocks, stripe_blocks, has_tails, groups_count } if Shape::is_sound }
 layout! {
     struct Round {
-        number, tier, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings,
+        number, level, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings,
         data
     } if Round::is_sound
 }

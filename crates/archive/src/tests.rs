@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Rounds, each with what it makes due beside.
-    fn write_tiers(&mut self, count: usize) {
+    fn write_levels(&mut self, count: usize) {
         for _ in 0..count {
             self.write_rounds(1);
             self.finish(Task::Beside).unwrap();
@@ -300,11 +300,11 @@ fn without_the_right_to_delete_rounds_go_on() {
 #[test]
 fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_had() {
     let mut world = World::new(7, u64::MAX);
-    world.write_tiers(3);
+    world.write_levels(3);
     world.archiver = Archiver::new(0);
     world.finish(Task::Beside).unwrap();
     world.archiver = Archiver::new(u64::MAX);
-    world.write_tiers(3);
+    world.write_levels(3);
     world.write_rounds(1);
     let newest = world.catalog().list.number;
     let sound = world.store.contents().objects.clone();

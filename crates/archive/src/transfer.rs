@@ -26,7 +26,7 @@ pub(crate) struct Transfer {
     pub(crate) look: Look,
     /// The clock before the look.
     seen_us: u64,
-    pub(crate) tier: u32,
+    pub(crate) level: u32,
     pub(crate) after: Position,
     pub(crate) through: Cut,
     cuts: Vec<(Lsn, u64)>,
@@ -97,7 +97,7 @@ impl Transfer {
         Transfer {
             look,
             seen_us,
-            tier: 0,
+            level: 0,
             after,
             through,
             cuts: Vec::new(),
@@ -113,7 +113,7 @@ impl Transfer {
     pub(crate) fn beside(
         source: &mut dyn Source,
         look: Look,
-        (tier, after): (u32, Position),
+        (level, after): (u32, Position),
         through: Cut,
     ) -> Result<Transfer, ArchiveError> {
         let ends = source.ends(through.position.lsn)?;
@@ -122,7 +122,7 @@ impl Transfer {
             ..look
         };
         Ok(Transfer {
-            tier,
+            level,
             ..Transfer::of(look, 0, after, through, ends)
         })
     }
@@ -203,7 +203,7 @@ impl Transfer {
             },
             end,
         ) = (self, self.through.position.lsn);
-        let is_exact = self.floor <= after.lsn && *after != Position::ZERO && self.tier == 0;
+        let is_exact = self.floor <= after.lsn && *after != Position::ZERO && self.level == 0;
         let is_kept = |(cut, _): &(Lsn, u64)| match *after == Position::ZERO {
             true => *cut == end,
             false => is_exact || self.floor <= source.log_needed_from(*cut),
@@ -217,7 +217,7 @@ impl Transfer {
         let has_all = look.is_quiet && look.durable == end;
         let mut round = Round {
             number: list,
-            tier: self.tier,
+            level: self.level,
             volume: look.volume,
             shape: look.shape.clone(),
             path: look.path.clone(),

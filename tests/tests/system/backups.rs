@@ -221,7 +221,7 @@ fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<(
 #[test]
 fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_folded_it() -> Result<()> {
     const DATABASES: &str = "SELECT string_agg(datname, ' ' ORDER BY datname) FROM pg_database";
-    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("tiers", "0")?);
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("levels", "0")?);
     cluster.script("CREATE DATABASE dropped; CREATE TABLE gone AS SELECT * FROM t LIMIT 5000")?;
     cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1h"])?;
     cluster.borealis(&["backup", "now"])?;

@@ -61,7 +61,9 @@ fn check_refusal(cluster: &Cluster, url: &str, store: &str) -> Result<()> {
 #[test]
 fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it_can() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("unfetched", "0")?);
-    cluster.configure("instance-1", |config| config["limits"]["page_read_ms_max"] = json!(10_000))?;
+    cluster.configure("instance-1", |config| {
+        config["limits"]["page_read_ms_max"] = json!(10_000)
+    })?;
     // What comes next begins a layer.
     cluster.borealis(&["down"])?;
     cluster.start()?;

@@ -6,19 +6,19 @@ use units::{Lsn, Position};
 
 use super::World;
 use super::store::Dice;
-use crate::catalog::ROUNDS_PER_TIER;
+use crate::catalog::ROUNDS_PER_LEVEL;
 use crate::*;
 
-/// The base, what each tier has, and the round that makes a longer one due.
-const CHAIN_MAX: usize = 1 + Round::BASE_TIER as usize * ROUNDS_PER_TIER + 1;
+/// The base, what each level has, and the round that makes a longer one due.
+const CHAIN_MAX: usize = 1 + Round::BASE_LEVEL as usize * ROUNDS_PER_LEVEL + 1;
 
 fn longest_chain(catalog: &Catalog) -> usize {
     let footing = catalog.footing();
     footing.whole().map(|top| footing.chain(top).count()).max().unwrap()
 }
 
-fn of_tier(catalog: &Catalog, tier: u32) -> impl Iterator<Item = &Round> {
-    catalog.rounds().iter().filter(move |round| round.tier == tier)
+fn of_level(catalog: &Catalog, level: u32) -> impl Iterator<Item = &Round> {
+    catalog.rounds().iter().filter(move |round| round.level == level)
 }
 
 #[test]
@@ -38,10 +38,10 @@ fn every_cut_is_right_and_on_a_short_chain_whatever_became_of_the_writer() {
                 }
                 _ => {}
             }
-            world.write_tiers(1);
+            world.write_levels(1);
         }
         let catalog = world.catalog();
-        assert!((1..=Round::BASE_TIER).all(|tier| of_tier(&catalog, tier).next().is_some()));
+        assert!((1..=Round::BASE_LEVEL).all(|level| of_level(&catalog, level).next().is_some()));
         assert!(longest_chain(&catalog) <= CHAIN_MAX, "seed {seed}");
         for flush in &world.volume.flushes[first_count..] {
             assert!(world.has(&catalog, flush.cut.at_us), "seed {seed}");
@@ -55,19 +55,19 @@ fn every_cut_is_right_and_on_a_short_chain_whatever_became_of_the_writer() {
 #[test]
 fn the_log_is_sent_four_times_at_most_beside_the_bases() {
     let mut world = World::new(1, u64::MAX);
-    world.write_tiers(300);
+    world.write_levels(300);
     let catalog = world.catalog();
-    let bytes = |tier| {
-        of_tier(&catalog, tier)
+    let bytes = |level| {
+        of_level(&catalog, level)
             .filter(|round| !round.is_base())
             .map(Round::bytes)
     };
-    for tier in 1..Round::BASE_TIER {
-        let spans: Vec<&Round> = of_tier(&catalog, tier).collect();
+    for level in 1..Round::BASE_LEVEL {
+        let spans: Vec<&Round> = of_level(&catalog, level).collect();
         assert!(1 < spans.len() && spans.is_sorted_by(|one, next| one.through.position <= next.after));
-        assert!(bytes(tier).sum::<u64>() <= bytes(0).sum());
+        assert!(bytes(level).sum::<u64>() <= bytes(0).sum());
     }
-    assert!(of_tier(&catalog, Round::BASE_TIER).count() <= 300 / 27);
+    assert!(of_level(&catalog, Round::BASE_LEVEL).count() <= 300 / 27);
     // Nothing was sent that the archive does not name.
     let named: BTreeSet<String> = catalog
         .rounds()
@@ -84,7 +84,7 @@ fn the_log_is_sent_four_times_at_most_beside_the_bases() {
 #[test]
 fn a_long_round_takes_no_step_while_an_ordinary_one_is_under_way() {
     let mut world = World::new(2, u64::MAX);
-    world.write_rounds(2 * ROUNDS_PER_TIER);
+    world.write_rounds(2 * ROUNDS_PER_LEVEL);
     let step = |world: &mut World, task| world.archiver.step(task, &world.store, &mut world.volume).unwrap();
     assert_eq!(step(&mut world, Task::Beside), Progress::GoesOn);
     (0..10).for_each(|_| world.volume.write());
@@ -93,9 +93,9 @@ fn a_long_round_takes_no_step_while_an_ordinary_one_is_under_way() {
     assert_eq!(step(&mut world, Task::Beside), Progress::Done);
     assert_eq!(world.store.contents().made_count, made_count);
     world.finish(Task::Round).unwrap();
-    assert_eq!(of_tier(&world.catalog(), 1).count(), 0);
+    assert_eq!(of_level(&world.catalog(), 1).count(), 0);
     world.finish(Task::Beside).unwrap();
-    assert_eq!(of_tier(&world.catalog(), 1).count(), 1);
+    assert_eq!(of_level(&world.catalog(), 1).count(), 1);
 }
 
 #[test]
@@ -110,8 +110,8 @@ fn long_rounds_are_made_while_a_base_is_under_way_and_then_stand_on_it() {
     };
     step(&mut world);
     let end = world.volume.end();
-    world.write_rounds(ROUNDS_PER_TIER + 1);
-    while of_tier(&world.catalog(), 1).next().is_none() {
+    world.write_rounds(ROUNDS_PER_LEVEL + 1);
+    while of_level(&world.catalog(), 1).next().is_none() {
         assert_eq!(step(&mut world), Progress::GoesOn);
     }
     assert!(world.archiver.base_bytes().is_some());
@@ -126,8 +126,8 @@ fn long_rounds_are_made_while_a_base_is_under_way_and_then_stand_on_it() {
         .map(|place| &catalog.rounds()[place])
         .collect();
     assert_eq!(
-        chain.iter().map(|round| round.tier).collect::<Vec<_>>(),
-        [0, 1, Round::BASE_TIER]
+        chain.iter().map(|round| round.level).collect::<Vec<_>>(),
+        [0, 1, Round::BASE_LEVEL]
     );
     assert_eq!(chain[2].through.position, end);
     assert!(world.has(&catalog, world.volume.now_us));
@@ -137,7 +137,7 @@ fn long_rounds_are_made_while_a_base_is_under_way_and_then_stand_on_it() {
 fn a_long_round_does_not_hide_the_times_of_lost_rounds_that_it_spans() {
     let mut world = World::new(4, u64::MAX);
     let before_us = world.volume.now_us;
-    world.write_tiers(ROUNDS_PER_TIER + 2);
+    world.write_levels(ROUNDS_PER_LEVEL + 2);
     world.store.contents().objects.remove(&List::name(3));
     let catalog = world.catalog();
     assert_eq!(catalog.spans().len(), 2);
