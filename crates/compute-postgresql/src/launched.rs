@@ -13,7 +13,7 @@ use compute::system::random_bytes;
 use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
-use units::Lsn;
+use units::{Lsn, VolumeId};
 use wal::{Marks, Parameters, WAL_PAGE_BYTES};
 
 use crate::cache::Cache;
@@ -38,6 +38,7 @@ pub(crate) struct Launch<'a> {
     pub(crate) topology: Rc<Topology>,
     pub(crate) catalog: Rc<RefCell<Catalog>>,
     pub(crate) source: Rc<PageSource>,
+    pub(crate) volume: VolumeId,
     /// As of the end of the data directory's log.
     pub(crate) marks: &'a Marks,
     pub(crate) wal_file_bytes: u64,
@@ -90,6 +91,7 @@ impl Launch<'_> {
             timeline: self.marks.state.timeline,
         };
         let facts = StartFacts {
+            volume: self.volume,
             start: self.marks.end,
             synchronous_name: &walsender.name,
             user_preload_libraries: self.user_preload_libraries,

@@ -78,6 +78,7 @@ impl Running {
             cache,
             catalog: catalog.clone(),
             source,
+            volume: restored.volume,
             marks: &restored.marks,
             wal_file_bytes: restored.wal_file_bytes,
             user_preload_libraries: &restored.settings.libraries,

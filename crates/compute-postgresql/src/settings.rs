@@ -8,12 +8,14 @@ use std::process::Command;
 use wal::Parameters;
 
 pub use owned_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
-use units::Lsn;
+use units::{Lsn, VolumeId};
 
 use crate::config::InstanceConfig;
 
 /// What only this start knows.
 pub struct StartFacts<'a> {
+    /// Another one after each backtrack.
+    pub volume: VolumeId,
     /// Where PostgreSQL's log of this reign begins: the end of the shutdown checkpoint that it starts from.
     pub start: Lsn,
     /// Name of the one synchronous standby, made at each start.
@@ -137,6 +139,7 @@ pub fn command(config: &InstanceConfig, facts: &StartFacts<'_>) -> Command {
                 .as_ref()
                 .map_or_else(String::new, |path| path.display().to_string()),
         ),
+        ("borealis.volume", facts.volume.to_string()),
         ("borealis.start_lsn", facts.start.to_string()),
         ("borealis.synchronous_name", facts.synchronous_name.to_owned()),
         ("borealis.instance_pid", std::process::id().to_string()),
@@ -171,6 +174,7 @@ mod tests {
         }));
         let config: InstanceConfig = config.expect("every field without a default is there");
         let facts = StartFacts {
+            volume: VolumeId::from_bytes([1; 16]),
             start: Lsn::ZERO,
             synchronous_name: "quorum",
             user_preload_libraries: "",

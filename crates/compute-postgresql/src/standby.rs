@@ -121,6 +121,7 @@ impl HotStandby {
             cache: Rc::new(RefCell::new(cache)),
             catalog: start.forks,
             source: start.source,
+            volume: start.volume,
             marks: &marks,
             wal_file_bytes: facts.wal_file_bytes,
             user_preload_libraries,

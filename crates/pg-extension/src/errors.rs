@@ -37,6 +37,13 @@ pub fn refuse_for_now(message: String) -> ! {
     unreachable!("FATAL does not return")
 }
 
+/// Ends a session for what an operator has ordered. Programs do not take this code for a reason to repeat a transaction.
+#[track_caller]
+pub fn end_session(message: String, hint: &str) -> ! {
+    report(PgLogLevel::FATAL, PgSqlErrorCode::ERRCODE_ADMIN_SHUTDOWN, message, hint);
+    unreachable!("FATAL does not return")
+}
+
 /// Ends the whole server: going on would spread something wrong.
 #[track_caller]
 pub fn panic_server(message: String) -> ! {

@@ -48,6 +48,9 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
     let left = board.left();
     transport::begin(board.socket());
     let mut slate = Slate::take_up(board, left);
+    if !left.has_begun() {
+        slate.note_volume(loan::volume());
+    }
     if let Some((secrets, [receiving, sending])) = encryption::take() {
         slate.encrypt(&secrets, receiving, sending);
         slate.note(Change::Set(Topic::Identity, CERTIFICATE, &encryption::certificate()));

@@ -8,10 +8,11 @@ use std::ptr;
 use owned_settings::library::{self, Range};
 use page_cache::Layout;
 use pgrx::pg_sys;
-use units::Lsn;
+use units::{Lsn, VolumeId};
 
 static mut BROKER_SOCKET: *mut c_char = ptr::null_mut();
 static mut SPILL_FILE: *mut c_char = ptr::null_mut();
+static mut VOLUME: *mut c_char = ptr::null_mut();
 static mut START_LSN: *mut c_char = ptr::null_mut();
 static mut SYNCHRONOUS_NAME: *mut c_char = ptr::null_mut();
 static mut ENDPOINT_SOCKET: *mut c_char = ptr::null_mut();
@@ -40,6 +41,11 @@ pub fn define() {
         c"borealis.spill_file",
         c"File for what the overlay has no memory for; empty: borealis.spill.",
         &raw mut SPILL_FILE,
+    );
+    text(
+        c"borealis.volume",
+        c"The volume that this server runs on: another one after each backtrack.",
+        &raw mut VOLUME,
     );
     text(
         c"borealis.start_lsn",
@@ -237,6 +243,12 @@ pub fn start_lsn_is_valid() -> bool {
     // SAFETY: see `broker_socket`.
     let text = text_of(unsafe { START_LSN });
     text.is_empty() || text.parse::<Lsn>().is_ok()
+}
+
+/// The volume that this server runs on; `None` without an instance process.
+pub fn volume() -> Option<VolumeId> {
+    // SAFETY: see `broker_socket`.
+    text_of(unsafe { VOLUME }).parse().ok()
 }
 
 /// The application name that only the instance process may use; empty: no name is protected.

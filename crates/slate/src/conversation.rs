@@ -139,7 +139,9 @@ pub struct Conversation {
     /// A bit for each [`Tie`].
     pub(crate) ties: u8,
     pub(crate) attempts: u8,
-    /// The session may have seen the log up to here. No reader that has less goes on with it.
+    /// The volume of its last backend. A backtrack gives the cluster another one.
+    pub(crate) volume: [u8; 16],
+    /// The session may have seen that volume's log up to here. No reader that has less goes on with it.
     pub seen: u64,
     /// Whether backends wait for the client's next request.
     pub patience: Patience,
@@ -192,6 +194,12 @@ impl Conversation {
     #[inline]
     pub fn is_between_transactions(&self) -> bool {
         self.request.is_none() && self.block == Block::None && self.unhanded == 0
+    }
+
+    /// Whether the client is in a transaction block, or waits for a request that cannot be repeated, of another volume than this.
+    pub fn is_undone_on(&self, volume: [u8; 16]) -> bool {
+        let has_executed = self.request.is_some_and(|request| request.repeatable_from.is_none());
+        self.volume != volume && (self.block != Block::None || has_executed)
     }
 
     /// Whether it would still be taken up after the backend at hand, and one more.

@@ -110,6 +110,13 @@ impl<B: Board> Slate<B> {
         self.conversation.set_tie(tie, holds);
     }
 
+    /// The backend runs on this volume. No reader of it has to reach what the session has seen of another one.
+    pub fn note_volume(&mut self, volume: [u8; 16]) {
+        if self.conversation.volume != volume {
+            (self.conversation.volume, self.conversation.seen) = (volume, 0);
+        }
+    }
+
     /// The session may have seen the log up to here.
     pub fn note_seen(&mut self, lsn: u64) {
         self.conversation.seen = self.conversation.seen.max(lsn);

@@ -4,12 +4,16 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use system_tests::wire::{Wire, query};
 use system_tests::{Cluster, SOON, Session, random_below};
 
 /// Everything in the tables of `pgbench`, and which relations there are.
 const CHECKSUMS: &str = "SELECT sum(hashtext(a::text)::bigint) FROM pgbench_accounts a; \
                          SELECT count(*), sum(hashtext(h::text)::bigint) FROM pgbench_history h; \
                          SELECT string_agg(relname, ',' ORDER BY relname) FROM pg_class WHERE relnamespace = 2200";
+
+/// What a client hears whose transaction a backtrack has undone.
+const UNDONE: &str = "E 57P01 borealis: the cluster was backtracked, and the transaction has ended with the history that it left, closed";
 
 /// A moment, and what the database had then.
 struct Stop {
@@ -30,6 +34,43 @@ fn volume(cluster: &Cluster) -> Result<String> {
     cluster.status_with("the volume", |status| {
         status["volume"]["id"].as_str().map(str::to_owned)
     })
+}
+
+/// The clients of one endpoint, whose server is about to be backtracked.
+struct Clients {
+    idle: Session,
+    in_transaction: Wire,
+    in_statement: Wire,
+}
+
+impl Clients {
+    /// They have seen the log up to its end.
+    fn of(cluster: &Cluster, url: &str) -> Result<Clients> {
+        let (idle, mut in_transaction, mut in_statement) = (Session::open(url)?, Wire::open(url)?, Wire::open(url)?);
+        idle.sql("SET work_mem = '7MB'")?;
+        assert_eq!(
+            in_transaction.sql("BEGIN; SELECT 1")?,
+            "C BEGIN, T, D 1, C SELECT 1, Z T"
+        );
+        in_statement.send(&query("SELECT pg_sleep(3600)"))?;
+        cluster.wait_for("the statement to be under way", SOON, |_| {
+            Ok(idle.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")? == "1")
+        })?;
+        Ok(Clients {
+            idle,
+            in_transaction,
+            in_statement,
+        })
+    }
+
+    /// Only the idle one goes on, with its settings.
+    fn check(mut self, stop: &Stop) -> Result<()> {
+        assert_eq!(self.in_statement.answer()?, UNDONE);
+        assert_eq!(self.in_transaction.sql("COMMIT")?, UNDONE);
+        assert_eq!(self.idle.sql("SHOW work_mem")?, "7MB");
+        assert_eq!(self.idle.sql(CHECKSUMS)?, stop.checksums);
+        Ok(())
+    }
 }
 
 #[test]
@@ -65,15 +106,12 @@ fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_
         "DROP TABLE big; DELETE FROM pgbench_accounts WHERE aid > 50000; VACUUM pgbench_accounts",
     )?;
 
-    let (idle, busy) = (Session::open(cluster.url())?, Session::open(cluster.url())?);
-    idle.sql("SET work_mem = '7MB'")?;
-    busy.sql("BEGIN; DELETE FROM pgbench_history")?;
+    for reader in cluster.readers()? {
+        cluster.caught_up(&reader)?;
+    }
+    let clients = [Clients::of(&cluster, cluster.url())?, Clients::of(&cluster, &readers)?];
     jump(&["--to", &first.at], &first)?;
-    ensure!(
-        busy.sql("COMMIT").is_err(),
-        "a transaction of the history that was left commits"
-    );
-    idle.sql("DO $$ BEGIN ASSERT current_setting('work_mem') = '7MB'; END $$")?;
+    clients.into_iter().try_for_each(|clients| clients.check(&first))?;
     jump(&["--undo"], &last)?;
     jump(&["--to", &first.at], &first)?;
     let other = work_and_note(

@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 const HELP: &str = "\
 Everything in the cluster is as it was then: all databases, roles and passwords. Unlogged tables are empty. Nothing is copied.
-Clients stay connected, and open transactions fail. What came after is kept for as long as `borealis retention` says. A time
+Idle clients stay connected, the others are closed. What came after is kept for as long as `borealis retention` says. A time
 means what users saw then, also if a backtrack has undone it since. To look before you leap: `borealis clone NAME --at TIME`.
 
 Examples:

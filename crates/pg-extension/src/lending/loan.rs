@@ -8,10 +8,12 @@ use std::time::Instant;
 
 use rustix::fs::{Mode, OFlags};
 use slate::{Completion, Resumption, Slate};
+use units::VolumeId;
 use wire_format::reign::{REIGN_FILE, Reign};
 
 use super::board::SharedBoard;
 use super::sequences::Known;
+use crate::settings;
 
 /// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
 const STATUS_LINE: usize = 8;
@@ -110,6 +112,11 @@ pub fn outlives_server() -> bool {
         Ok(text[..count].split(|byte| *byte == b'\n').nth(STATUS_LINE - 1) == Some(b"stopping"))
     };
     IS_WATCHED.load(Ordering::Relaxed) && is_stopping() == Ok(true)
+}
+
+/// That of this server, as a slate names it.
+pub(super) fn volume() -> [u8; 16] {
+    settings::volume().map(VolumeId::bytes).unwrap_or_default()
 }
 
 /// That of this server, if it is a writer.

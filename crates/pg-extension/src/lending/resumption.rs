@@ -2,13 +2,14 @@
 //!
 //! The client hears nothing of its greeting, or of the client before. The backend restores the session where any error ends the
 //! process: a session is whole, or its client is closed. A transaction block that the client is in is begun anew, and doomed: only
-//! its end gets no error, unless that is a commit.
+//! its end gets no error, unless that is a commit. A client whose transaction a backtrack has undone is closed instead, since it
+//! would repeat that on data that has gone back.
 
 use std::ffi::CStr;
 use std::time::Duration;
 
 use pgrx::pg_sys;
-use slate::{Block, Change, Commit, Completion, Resumption, Session, Topic, Verdict, message};
+use slate::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
 
 use super::loan::{self, Parameters};
 use super::sequences::Known;
@@ -47,7 +48,7 @@ pub(super) fn give_up() {
 
 /// Makes the client's session out of the `previous` one. What both have stays as it is, with its plans.
 pub(super) fn restore(previous: &Session<'_>) {
-    let conversation = loan::with(|loan| *loan.slate.conversation()).expect("there is a prologue");
+    let conversation = enter_volume();
     let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
     let journal = loan::with(|loan| {
         loan.prologue.as_mut()?.resumption = Some(loan.slate.resume(verdict));
@@ -122,6 +123,22 @@ pub(super) fn restore(previous: &Session<'_>) {
     });
     // SAFETY: as before each `ReadyForQuery`.
     unsafe { pg_sys::ReportChangedGUCOptions() };
+}
+
+/// How far the client is on this server's volume. Closes one that was amid a transaction on another.
+fn enter_volume() -> Conversation {
+    let volume = loan::volume();
+    if loan::with(|loan| loan.slate.conversation().is_undone_on(volume)) == Some(true) {
+        errors::end_session(
+            "the cluster was backtracked, and the transaction has ended with the history that it left".to_owned(),
+            "Connect again, and look at the data before you repeat anything.",
+        );
+    }
+    let entered = loan::with(|loan| {
+        loan.slate.note_volume(volume);
+        *loan.slate.conversation()
+    });
+    entered.expect("there is a prologue")
 }
 
 /// Only the reign that follows the commit's knows where that one's transaction ids ended.
