@@ -5,15 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use tokio_postgres::SimpleQueryRow;
 
-use crate::bank::{ACCOUNT_TABLES, ACCOUNTS_COUNT, Movement, OPENING_BALANCE, document};
-use crate::book::{Account, Book, Expected};
+use crate::account::{Account, Expected, Outcome};
+use crate::bank::{ACCOUNT_TABLES, ACCOUNTS_COUNT, Ending, Movement, OPENING_BALANCE, document, prepared_name};
 use crate::client::Session;
 
 /// Numbers that an error names.
 const NAMED_MAX: usize = 5;
 
-/// Compares everything. Nobody may be writing, and nothing may be unknown. How many transactions the database holds.
-pub async fn audit(url: &str, book: &Book) -> Result<usize> {
+/// Compares a database of an earlier moment with the accounts as of then, and rolls back what was prepared then.
+pub async fn audit_moment(url: &str, accounts: &[Account]) -> Result<Vec<BTreeSet<i64>>> {
+    let session = Session::connect(url, "bank audit").await?;
+    let mut prepared = BTreeSet::new();
+    for row in session.rows("SELECT gid FROM pg_prepared_xacts").await? {
+        let name = field(&row, 0)?;
+        session.rows(&format!("ROLLBACK PREPARED '{name}'")).await?;
+        prepared.insert(name.to_owned());
+    }
+    let there = audit(url, accounts).await?;
+    promises_of_prepared(accounts, &there, prepared)?;
+    Ok(there)
+}
+
+/// Compares everything. Nobody may be writing. The transactions of each client that the database holds.
+pub async fn audit(url: &str, accounts: &[Account]) -> Result<Vec<BTreeSet<i64>>> {
     let session = Session::connect(url, "bank audit").await?;
     let rows = session.rows("SELECT count(*) FROM pg_prepared_xacts").await?;
     ensure!(
@@ -40,17 +54,18 @@ pub async fn audit(url: &str, book: &Book) -> Result<usize> {
         of_client.entry(parsed(&row, 1)?).or_default().push(movement);
     }
     let mut balances: BTreeMap<(usize, u64), i64> = BTreeMap::new();
-    for client in 0..book.clients_count() {
-        let account = book.account(client).clone();
+    let mut held = Vec::new();
+    for (client, account) in accounts.iter().enumerate() {
         let there = there.remove(&client).unwrap_or_default();
-        promises(client, &account, &there)?;
-        let expected = Expected::of(&account, &there);
+        promises(client, account, &there)?;
+        let expected = Expected::of(account, &there);
         let found = entries.remove(&client).unwrap_or_default();
         same(&format!("entries of client {client}"), &expected.movements, &found)?;
         for movement in expected.movements.values().flatten() {
             *balances.entry((movement.table, movement.account)).or_default() += movement.delta;
         }
         of_client(&session, client, &there, &expected).await?;
+        held.push(there);
     }
     ensure!(
         there.is_empty() && entries.is_empty(),
@@ -72,8 +87,29 @@ pub async fn audit(url: &str, book: &Book) -> Result<usize> {
             );
         }
     }
-    let rows = session.rows("SELECT count(*) FROM journal").await?;
-    parsed(&rows[0], 0)
+    Ok(held)
+}
+
+/// What was acknowledged as prepared is still prepared, or has ended as it was told to. Nothing else is prepared.
+fn promises_of_prepared(accounts: &[Account], there: &[BTreeSet<i64>], mut prepared: BTreeSet<String>) -> Result<()> {
+    for (client, (account, there)) in accounts.iter().zip(there).enumerate() {
+        for (number, entry) in (1..).zip(&account.entries) {
+            let name = prepared_name(client, number);
+            let (outcome, is_prepared) = (entry.outcome(), prepared.remove(&name));
+            let must_be_prepared = match (outcome, entry.deed.ending) {
+                (Outcome::Preparing, _) => continue,
+                (Outcome::Prepared, _) => true,
+                (Outcome::Unknown, Ending::PrepareAndCommit) => !there.contains(&number),
+                _ => false,
+            };
+            ensure!(
+                is_prepared == must_be_prepared,
+                "{name} is {outcome:?} in the ledger; prepared in the database: {is_prepared}"
+            );
+        }
+    }
+    ensure!(prepared.is_empty(), "no client has prepared {prepared:?}");
+    Ok(())
 }
 
 /// Nothing acknowledged is missing, nothing shown has vanished, nothing without effect is there.
@@ -81,14 +117,13 @@ fn promises(client: usize, account: &Account, there: &BTreeSet<i64>) -> Result<(
     let (mut missing, mut unexpected) = (Vec::new(), Vec::new());
     for (index, entry) in account.entries.iter().enumerate() {
         let number = index as i64 + 1;
-        match entry.outcome.must_be_there() {
-            Some(true) if !there.contains(&number) => missing.push((number, entry.outcome)),
-            Some(false) if there.contains(&number) => unexpected.push((number, entry.outcome)),
+        match entry.outcome().must_be_there() {
+            Some(true) if !there.contains(&number) => missing.push((number, entry.outcome())),
+            Some(false) if there.contains(&number) => unexpected.push((number, entry.outcome())),
             _ => {}
         }
     }
-    let first =
-        |list: &[(i64, crate::book::Outcome)]| format!("{} ({:?}…)", list.len(), &list[..list.len().min(NAMED_MAX)]);
+    let first = |list: &[(i64, Outcome)]| format!("{} ({:?}…)", list.len(), &list[..list.len().min(NAMED_MAX)]);
     ensure!(
         missing.is_empty(),
         "of client {client} acknowledged transactions are missing: {}",
@@ -186,7 +221,7 @@ where
 mod tests {
     use super::*;
     use crate::bank::Deed;
-    use crate::book::Outcome;
+    use crate::book::Book;
     use crate::random::Random;
 
     fn ledger(outcomes: &[Outcome]) -> Account {
@@ -211,5 +246,27 @@ mod tests {
         }
         account.shown.insert(4);
         assert!(promises(0, &account, &BTreeSet::from([1, 2])).is_err());
+    }
+
+    #[test]
+    fn what_is_prepared_or_not_against_the_ledger_is_found() {
+        let mut account = ledger(&[Outcome::Preparing, Outcome::Prepared, Outcome::Unknown, Outcome::Absent]);
+        for entry in &mut account.entries {
+            entry.deed.ending = Ending::PrepareAndCommit;
+        }
+        let holds = |there: &[i64], prepared: &[i64]| {
+            let names = prepared.iter().map(|number| prepared_name(0, *number)).collect();
+            promises_of_prepared(
+                std::slice::from_ref(&account),
+                &[there.iter().copied().collect()],
+                names,
+            )
+            .is_ok()
+        };
+        assert!(holds(&[], &[1, 2, 3]) && holds(&[3], &[2]));
+        for prepared in [&[][..], &[2, 3], &[2, 4], &[2, 5]] {
+            assert!(!holds(&[3], prepared), "{prepared:?}");
+        }
+        assert!(!holds(&[], &[2]));
     }
 }

@@ -8,68 +8,13 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use jiff::Timestamp;
 
-use crate::bank::{Deed, Movement};
+use crate::account::{Account, Entry, Outcome};
+use crate::bank::Deed;
 
 /// Pauses without an acknowledgement that are remembered.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
-
-/// What is known of a transaction's end.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// Its client is at it, or lost the connection before anything of its end was sent: without effect then.
-    Open,
-    /// Asked to be prepared; whether it is, is unknown.
-    Preparing,
-    /// Acknowledged as prepared, and not finished yet as far as the client knows.
-    Prepared,
-    /// Its end was sent, and no answer came yet, or ever.
-    Unknown,
-    /// The database said that it is committed.
-    Acknowledged,
-    /// Looked up after it was unknown: it is there.
-    Found,
-    /// Looked up after it was unknown, rolled back, or refused: it must not be there, ever.
-    Absent,
-}
-
-impl Outcome {
-    /// Whether it has to be there: `None`, either is right.
-    pub fn must_be_there(self) -> Option<bool> {
-        match self {
-            Outcome::Acknowledged | Outcome::Found => Some(true),
-            Outcome::Open | Outcome::Absent => Some(false),
-            Outcome::Preparing | Outcome::Prepared | Outcome::Unknown => None,
-        }
-    }
-}
-
-/// One transaction.
-#[derive(Clone, Debug)]
-pub struct Entry {
-    /// What it does.
-    pub deed: Deed,
-    /// How it ended.
-    pub outcome: Outcome,
-}
-
-/// What one client wrote down. Its transactions are numbered from 1.
-#[derive(Clone, Default, Debug)]
-pub struct Account {
-    /// In the order of their numbers.
-    pub entries: Vec<Entry>,
-    /// The highest number that was acknowledged, or found.
-    pub floor: i64,
-    /// Numbers that readers saw in its counter.
-    pub shown: BTreeSet<i64>,
-}
-
-impl Account {
-    /// The entry of a number.
-    pub fn entry(&mut self, number: i64) -> &mut Entry {
-        &mut self.entries[usize::try_from(number - 1).expect("numbers begin at 1")]
-    }
-}
 
 /// A time without any acknowledgement, from the begin of the run.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +32,10 @@ impl Pause {
     }
 }
 
+/// The time from one backtrack to the next. What was acknowledged or shown in one says nothing of another.
+#[derive(Clone, Copy, Debug)]
+pub struct History(usize);
+
 struct Clock {
     last: Instant,
     acknowledged: usize,
@@ -103,6 +52,8 @@ pub struct Book {
     held: AtomicBool,
     stopped: AtomicBool,
     resting: AtomicUsize,
+    /// Counts the beginnings and the ends of backtracks: odd while the database and the accounts may differ.
+    history: AtomicUsize,
     /// Transactions whose connection broke when their end had been sent.
     unknown: AtomicUsize,
     /// Looks at the whole that readers took.
@@ -125,6 +76,7 @@ impl Book {
             held: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             resting: AtomicUsize::new(0),
+            history: AtomicUsize::new(0),
             unknown: AtomicUsize::new(0),
             readings: AtomicUsize::new(0),
         }
@@ -145,24 +97,21 @@ impl Book {
         self.accounts[client].lock().expect("nobody panics with an account")
     }
 
+    /// What all clients have written down so far.
+    pub fn accounts(&self) -> Vec<Account> {
+        (0..self.clients_count())
+            .map(|client| self.account(client).clone())
+            .collect()
+    }
+
     /// Writes a new transaction down, before anything of it is sent. Its number.
     pub fn open(&self, client: usize, deed: Deed) -> i64 {
-        let mut account = self.account(client);
-        account.entries.push(Entry {
-            deed,
-            outcome: Outcome::Open,
-        });
-        account.entries.len() as i64
+        self.account(client).open(deed)
     }
 
     /// What is known now.
     pub fn note(&self, client: usize, number: i64, outcome: Outcome) {
-        let mut account = self.account(client);
-        account.entry(number).outcome = outcome;
-        if outcome.must_be_there() == Some(true) {
-            account.floor = account.floor.max(number);
-        }
-        drop(account);
+        self.account(client).note(number, outcome, Timestamp::now());
         if outcome == Outcome::Acknowledged {
             self.acknowledge();
         }
@@ -175,7 +124,7 @@ impl Book {
 
     /// The outcome as it stands.
     pub fn outcome(&self, client: usize, number: i64) -> Outcome {
-        self.account(client).entry(number).outcome
+        self.account(client).entry(number).outcome()
     }
 
     fn acknowledge(&self) {
@@ -262,6 +211,27 @@ impl Book {
         self.resting.load(Ordering::SeqCst) == self.accounts.len()
     }
 
+    /// The present one.
+    pub fn history(&self) -> History {
+        History(self.history.load(Ordering::SeqCst))
+    }
+
+    /// Whether no backtrack was under way at any time since [`Book::history`] gave this.
+    pub fn is_still(&self, History(then): History) -> bool {
+        then.is_multiple_of(2) && self.history.load(Ordering::SeqCst) == then
+    }
+
+    /// Goes on with the transactions of each client that `backtrack` finds in the database. All clients rest meanwhile.
+    pub fn rewind(&self, backtrack: impl FnOnce() -> Result<Vec<BTreeSet<i64>>>) -> Result<()> {
+        assert!(self.all_rest());
+        self.history.fetch_add(1, Ordering::SeqCst);
+        for (client, there) in backtrack()?.iter().enumerate() {
+            self.account(client).go_on_with(there, Timestamp::now());
+        }
+        self.history.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+
     /// A reader has looked at everything.
     pub fn count_reading(&self) {
         self.readings.fetch_add(1, Ordering::Relaxed);
@@ -276,14 +246,14 @@ impl Book {
         };
         for client in 0..self.clients_count() {
             for entry in &self.account(client).entries {
-                match entry.outcome {
+                match entry.first_answer() {
                     Outcome::Acknowledged => totals.acknowledged += 1,
                     Outcome::Found => totals.found += 1,
                     Outcome::Absent => totals.absent += 1,
                     Outcome::Open => totals.given_up += 1,
                     Outcome::Preparing | Outcome::Prepared | Outcome::Unknown => {}
                 }
-                if entry.outcome == Outcome::Acknowledged {
+                if entry.first_answer() == Outcome::Acknowledged {
                     *totals.kinds.entry(entry.deed.kind).or_default() += 1;
                 }
             }
@@ -298,8 +268,8 @@ impl Book {
         for client in 0..self.clients_count() {
             let account = self.account(client);
             for (index, entry) in account.entries.iter().enumerate() {
-                let Entry { deed, outcome } = entry;
-                writeln!(out, "client {client} number {} {outcome:?} {deed:?}", index + 1)?;
+                let Entry { deed, notes } = entry;
+                writeln!(out, "client {client} number {} {notes:?} {deed:?}", index + 1)?;
             }
             writeln!(out, "client {client} shown {:?}", account.shown)?;
         }
@@ -327,78 +297,16 @@ pub struct Totals {
     pub readings: usize,
 }
 
-/// What a ledger says of a client's transactions that are there: everything that the database has to hold for it.
-#[derive(Default, Debug)]
-pub struct Expected {
-    /// Movements of each transaction.
-    pub movements: BTreeMap<i64, Vec<Movement>>,
-    /// Lines of each batch that is not deleted.
-    pub batches: BTreeMap<i64, u32>,
-    /// Of each document: the transaction that wrote it last, and its pieces.
-    pub documents: BTreeMap<u64, (i64, u64)>,
-}
-
-impl Expected {
-    /// From the transactions that are there.
-    pub fn of(account: &Account, there: &BTreeSet<i64>) -> Expected {
-        let mut expected = Expected::default();
-        for number in there {
-            let Some(entry) = account.entries.get((*number - 1) as usize) else {
-                continue;
-            };
-            let deed = &entry.deed;
-            expected.movements.insert(*number, deed.movements.clone());
-            if let Some(size) = deed.batch {
-                expected.batches.insert(*number, size);
-            }
-            if let Some((deleted, _)) = deed.deleted {
-                expected.batches.remove(&deleted);
-            }
-            if let Some((slot, pieces)) = deed.document {
-                expected.documents.insert(slot, (*number, pieces));
-            }
-        }
-        expected
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bank::Ending;
-
-    fn deed(batch: Option<u32>, deleted: Option<(i64, u32)>, document: Option<(u64, u64)>) -> Deed {
-        Deed {
-            kind: "test",
-            movements: Vec::new(),
-            with_savepoint: false,
-            batch,
-            deleted,
-            document,
-            ending: Ending::Commit,
-        }
-    }
-
-    #[test]
-    fn what_must_be_there_follows_from_the_transactions_that_are() {
-        let book = Book::new(1);
-        book.open(0, deed(Some(5), None, Some((1, 10))));
-        book.open(0, deed(Some(6), None, Some((1, 20))));
-        book.open(0, deed(None, Some((1, 5)), None));
-        let account = book.account(0);
-        let without_the_second = Expected::of(&account, &BTreeSet::from([1, 3]));
-        assert_eq!(without_the_second.batches, BTreeMap::new());
-        assert_eq!(without_the_second.documents, BTreeMap::from([(1, (1, 10))]));
-        let without_the_third = Expected::of(&account, &BTreeSet::from([1, 2]));
-        assert_eq!(without_the_third.batches, BTreeMap::from([(1, 5), (2, 6)]));
-        assert_eq!(without_the_third.documents, BTreeMap::from([(1, (2, 20))]));
-    }
+    use crate::random::Random;
 
     #[test]
     fn only_what_was_acknowledged_or_found_raises_the_floor() {
         let book = Book::new(1);
         for outcome in [Outcome::Acknowledged, Outcome::Unknown, Outcome::Found, Outcome::Absent] {
-            let number = book.open(0, deed(None, None, None));
+            let number = book.open(0, Deed::choose(&mut Random::new(0), &[]));
             book.note(0, number, outcome);
         }
         assert_eq!(book.account(0).floor, 3);

@@ -145,9 +145,9 @@ fn limit(directory: &Path, name: &str) -> u64 {
     }
 }
 
-/// Fails with the first line of a log that tells of a panic.
-pub fn no_panic(cluster: &Cluster) -> Result<()> {
-    let folder = cluster.directory().join("log");
+/// Fails with the first line of a log in a cluster's directory that tells of a panic.
+pub fn no_panic(directory: &Path) -> Result<()> {
+    let folder = directory.join("log");
     for entry in fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
         let path = entry?.path();
         let Ok(file) = fs::File::open(&path) else {

@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
+use crate::account::{Expected, Outcome};
 use crate::bank::{Deed, Ending, prepared_name};
-use crate::book::{Book, Outcome};
+use crate::book::{Book, History};
 use crate::random::Random;
 
 /// How long one step may take before the client gives the connection up: longer than any fault, so that a commit that waits for
@@ -76,6 +77,7 @@ async fn in_time<T>(step: impl Future<Output = Result<T, tokio_postgres::Error>>
 pub async fn run(url: Arc<str>, book: Arc<Book>, client: usize, mut random: Random) {
     let mut teller = Teller {
         url,
+        history: book.history(),
         book,
         client,
         open: None,
@@ -100,6 +102,8 @@ struct Teller {
     open: Option<i64>,
     /// Own batches that are there for sure, and that nothing of unknown outcome deletes.
     batches: Vec<(i64, u32)>,
+    /// That of the batches.
+    history: History,
 }
 
 impl Teller {
@@ -123,6 +127,7 @@ impl Teller {
                 tokio::time::sleep(POLL).await;
                 continue;
             }
+            self.follow_backtracks();
             let deed = Deed::choose(random, &self.batches);
             let number = self.book.open(self.client, deed.clone());
             self.open = Some(number);
@@ -132,11 +137,20 @@ impl Teller {
         Ok(())
     }
 
+    /// A backtrack has taken batches away, and has brought deleted ones back.
+    fn follow_backtracks(&mut self) {
+        if !self.book.is_still(self.history) {
+            let account = self.book.account(self.client);
+            self.batches = Expected::of(&account, &account.there()).batches.into_iter().collect();
+            self.history = self.book.history();
+        }
+    }
+
     /// The outcome is final.
     fn finished(&mut self, number: i64) {
         self.open = None;
         let entry = self.book.account(self.client).entry(number).clone();
-        if entry.outcome.must_be_there() == Some(true) {
+        if entry.outcome().must_be_there() == Some(true) {
             let deleted = entry.deed.deleted.map(|(deleted, _)| deleted);
             self.batches.retain(|(batch, _)| Some(*batch) != deleted);
             self.batches.extend(entry.deed.batch.map(|size| (number, size)));

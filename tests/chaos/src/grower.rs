@@ -1,12 +1,12 @@
 //! What makes the volume grow: one session that adds rows to a table of its own, batch after batch. Every batch that was
-//! acknowledged has to be there whole, whenever somebody looks.
+//! acknowledged has to be there whole, whenever somebody looks, until a backtrack.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::book::Book;
+use crate::book::{Book, History};
 use crate::client::Session;
 
 /// Rows of a batch; of the table about half a megabyte.
@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(400);
 
 /// Runs until the book is closed.
 pub async fn run(url: Arc<str>, book: Arc<Book>) {
-    let (mut acknowledged, mut next) = (0, 1);
+    let (mut acknowledged, mut next) = ((0, book.history()), 1);
     while !book.is_stopped() {
         if let Err(error) = session(&url, &book, &mut acknowledged, &mut next).await
             && std::env::var_os("BOREALIS_TEST_VERBOSE").is_some()
@@ -28,8 +28,8 @@ pub async fn run(url: Arc<str>, book: Arc<Book>) {
     }
 }
 
-/// `acknowledged`: the last batch that is there for sure. `next`: no batch had this number yet.
-async fn session(url: &str, book: &Book, acknowledged: &mut u64, next: &mut u64) -> Result<()> {
+/// `acknowledged`: the last batch that is there for sure, and in which history. `next`: no batch had this number yet.
+async fn session(url: &str, book: &Book, acknowledged: &mut (u64, History), next: &mut u64) -> Result<()> {
     let session = Session::connect(url, "bank grower").await?;
     session
         .rows(
@@ -45,10 +45,10 @@ async fn session(url: &str, book: &Book, acknowledged: &mut u64, next: &mut u64)
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        let batch = *next;
+        let (batch, history) = (*next, book.history());
         *next += 1;
         if batch.is_multiple_of(BATCHES_MAX) {
-            *acknowledged = batch;
+            *acknowledged = (batch, history);
             session.rows("TRUNCATE growth").await?;
         }
         let filler =
@@ -58,21 +58,21 @@ async fn session(url: &str, book: &Book, acknowledged: &mut u64, next: &mut u64)
                 "INSERT INTO growth SELECT {batch}, line, {filler} FROM generate_series(1, {BATCH_ROWS}) line"
             ))
             .await?;
-        *acknowledged = batch;
-        check(&session, book, batch).await?;
+        *acknowledged = (batch, history);
+        check(&session, book, *acknowledged).await?;
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())
 }
 
 /// The last batch that was acknowledged is there, whole. A table that was just emptied may have nothing.
-async fn check(session: &Session, book: &Book, acknowledged: u64) -> Result<()> {
+async fn check(session: &Session, book: &Book, (acknowledged, history): (u64, History)) -> Result<()> {
     let rows = number(
         session,
         &format!("SELECT count(*) FROM growth WHERE batch = {acknowledged}"),
     )
     .await?;
-    if rows != BATCH_ROWS && !acknowledged.is_multiple_of(BATCHES_MAX) {
+    if rows != BATCH_ROWS && !acknowledged.is_multiple_of(BATCHES_MAX) && book.is_still(history) {
         book.violation(format!(
             "batch {acknowledged} of growth was acknowledged, and has {rows} rows"
         ));

@@ -2,8 +2,10 @@
 //!
 //! One seed is one plan of faults ([`Plan`]); what the processes make of it is theirs. Clients write down each transaction before
 //! they send it and when it is acknowledged ([`book`]), and at every quiet point the database has to hold exactly that, to the
-//! last row ([`audit`]). `make chaos MINUTES=… SEED=…` runs it long, `make test` for less than a minute.
+//! last row ([`audit`]). So do clones, restores and backtracks of earlier moments ([`rewinds`]). `make chaos MINUTES=… SEED=…` runs it
+//! long, `make test` for less than a minute and without rewinds.
 
+pub mod account;
 pub mod audit;
 pub mod bank;
 pub mod book;
@@ -15,6 +17,7 @@ pub mod machine;
 pub mod onlooker;
 pub mod plan;
 pub mod random;
+pub mod rewinds;
 pub mod rot;
 pub mod run;
 pub mod strike;

@@ -33,19 +33,24 @@ impl Machine {
         }
     }
 
-    /// Says what the faults of disks are on this machine.
-    pub fn announce(&self) {
+    /// Says what the faults of disks are on this machine. With `rewinds` no node gets a small disk: the retention window would give
+    /// way to it, and a restore would be refused.
+    pub fn announce(&self, rewinds: bool) {
         let say = |what: &str, how: &Result<(), String>, yes: &str, no: &str| match how {
             Ok(()) => println!("  {what}: {yes}"),
             Err(why) => println!("  {what}: {no}\n    NOT AS IT SHOULD BE ON THIS MACHINE: {why}"),
         };
         println!("faults of disks on this machine:");
-        say(
-            "disk full, one node",
-            &self.mounts,
-            "a small tmpfs, filled to the last byte",
-            "as for the other nodes",
-        );
+        if rewinds {
+            println!("  disk full, one node: as for the other nodes; a small tmpfs only with --no-rewinds");
+        } else {
+            say(
+                "disk full, one node",
+                &self.mounts,
+                "a small tmpfs, filled to the last byte",
+                "as for the other nodes",
+            );
+        }
         say(
             "disk full, other nodes",
             &self.traces,

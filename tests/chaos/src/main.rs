@@ -18,6 +18,9 @@ struct Arguments {
     /// Readers of the cluster: they are looked at and audited, too, and take over from writers.
     #[arg(long, default_value_t = 0)]
     readers: usize,
+    /// No clones, restores and backtracks, no backup and no retention window: versions are folded at once, and a disk really fills.
+    #[arg(long)]
+    no_rewinds: bool,
     /// Keeps the cluster's files also if nothing is wrong.
     #[arg(long)]
     keep: bool,
@@ -33,6 +36,7 @@ fn main() -> Result<()> {
         length: chaos::length_of(arguments.minutes)?,
         tails: arguments.tails,
         readers: arguments.readers,
+        rewinds: !arguments.no_rewinds,
         keep: arguments.keep,
     };
     if arguments.plan {

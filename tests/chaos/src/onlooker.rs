@@ -63,8 +63,9 @@ async fn whole(session: &Session, book: &Book) -> Result<()> {
     Ok(())
 }
 
-/// What was acknowledged, or shown to anybody, before the question was asked has to be in the answer.
+/// What was acknowledged, or shown to anybody, before the question was asked has to be in the answer, unless a backtrack came between.
 async fn counters(session: &Session, book: &Book) -> Result<()> {
+    let history = book.history();
     let floors: Vec<i64> = (0..book.clients_count())
         .map(|client| {
             let account = book.account(client);
@@ -79,13 +80,18 @@ async fn counters(session: &Session, book: &Book) -> Result<()> {
     }
     for (client, (row, floor)) in rows.iter().zip(floors).enumerate() {
         let value: i64 = row.get(1).context("a counter has a value")?.parse()?;
+        // Locked first, so that no backtrack rewrites the account between the look at the history and the note.
+        let mut account = book.account(client);
+        if !book.is_still(history) {
+            return Ok(());
+        }
         if value < floor {
             book.violation(format!(
                 "the counter of client {client} shows {value} after {floor} was acknowledged or shown"
             ));
         }
         if 0 < value {
-            book.account(client).shown.insert(value);
+            account.shown.insert(value);
         }
     }
     book.count_reading();

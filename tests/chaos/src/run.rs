@@ -1,9 +1,11 @@
 //! One run: a cluster, the bank's clients and onlookers, the plan's faults, and what has to hold when they are over.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use jiff::Timestamp;
 use system_tests::Cluster;
 use tokio::runtime::Runtime;
 
@@ -14,6 +16,7 @@ use crate::fault::{Fault, Node, seconds};
 use crate::machine::Machine;
 use crate::plan::{Plan, Round, WRITES_GO_ON_WITHOUT};
 use crate::random::Random;
+use crate::rewinds::{self, Compared, Rewinds, Scene};
 use crate::strike::{Hand, Mended, Strike};
 use crate::summary::Summary;
 use crate::{bank, client, grower, onlooker};
@@ -61,6 +64,8 @@ pub struct Options {
     pub tails: bool,
     /// Readers of the cluster.
     pub readers: usize,
+    /// Clones, restores and backtracks of earlier moments at each quiet point.
+    pub rewinds: bool,
     /// Keeps the cluster's files also if nothing is wrong.
     pub keep: bool,
 }
@@ -70,24 +75,26 @@ pub fn run(options: Options) -> Result<Summary> {
     let plan = Plan::new(options.seed, options.length);
     let minutes = options.length.as_secs_f64() / 60.0;
     println!(
-        "seed {}, {minutes:.2} minutes; again with: make chaos SEED={} MINUTES={minutes} ARGUMENTS='--readers {}{}'",
+        "seed {}, {minutes:.2} minutes; again with: make chaos SEED={} MINUTES={minutes} ARGUMENTS='--readers {}{}{}'",
         options.seed,
         options.seed,
         options.readers,
-        if options.tails { " --tails" } else { "" }
+        if options.tails { " --tails" } else { "" },
+        if options.rewinds { "" } else { " --no-rewinds" }
     );
     let machine = Machine::look();
-    machine.announce();
+    machine.announce(options.rewinds);
     println!("the plan:\n{plan}");
     let cache = CACHES[(options.seed % CACHES.len() as u64) as usize];
     let mut cluster = Cluster::prepare("chaos", &[&SETTINGS[..], &[cache]].concat())?;
     let kinds = ["--segments", if options.tails { "full-and-tail" } else { "full" }];
     // Without a window, versions are folded while the faults strike.
-    let others = ["--retention", "0", "--readers", &options.readers.to_string()];
+    let window = if options.rewinds { rewinds::WINDOW } else { "0" };
+    let others = ["--retention", window, "--readers", &options.readers.to_string()];
     cluster.start_with(&[&GROUPS[..], &kinds, &others].concat())?;
     let book = Arc::new(Book::new(CLIENTS_COUNT));
     let mut strikes = Vec::new();
-    let outcome = course(&mut cluster, &book, &machine, &plan, options.tails, &mut strikes);
+    let outcome = course(&mut cluster, &book, &machine, &plan, options, &mut strikes);
     if options.keep {
         cluster.keep();
         println!("kept: {}", cluster.directory().display());
@@ -132,10 +139,12 @@ struct Course<'a> {
     tails: bool,
     /// Since when too few nodes are up for a write, and how many were acknowledged a moment later.
     lost: Option<(Instant, Option<usize>)>,
+    rewinds: Option<Rewinds>,
 }
 
 /// What a course leaves to tell.
 struct Traces {
+    compared: Option<Compared>,
     memory: Memory,
     whole_after: Duration,
     down_took: Duration,
@@ -147,17 +156,18 @@ fn course(
     book: &Arc<Book>,
     machine: &Machine,
     plan: &Plan,
-    tails: bool,
+    options: Options,
     strikes: &mut Vec<Strike>,
 ) -> Result<Summary> {
     cluster.sql(&bank::schema(CLIENTS_COUNT))?;
-    let traces = Course::run(cluster, book, machine, plan, tails, strikes)?;
+    let traces = Course::run(cluster, book, machine, plan, options, strikes)?;
     cluster.start()?;
     again(cluster, book)?;
     Ok(Summary::new(
         plan,
         book,
         strikes,
+        traces.compared,
         &traces.memory,
         traces.whole_after,
         traces.down_took,
@@ -171,7 +181,7 @@ impl Course<'_> {
         book: &Arc<Book>,
         machine: &Machine,
         plan: &Plan,
-        tails: bool,
+        options: Options,
         strikes: &mut Vec<Strike>,
     ) -> Result<Traces> {
         let mut course = Course {
@@ -185,8 +195,12 @@ impl Course<'_> {
                 .enable_all()
                 .build()?,
             whole_after: Duration::ZERO,
-            tails,
+            tails: options.tails,
             lost: None,
+            rewinds: options
+                .rewinds
+                .then(|| Rewinds::begin(cluster, plan.seed))
+                .transpose()?,
         };
         let outcome = course.go(cluster.url().into(), book, plan, machine);
         book.stop();
@@ -196,6 +210,7 @@ impl Course<'_> {
         // A small disk goes with this run, its files stay with the others'.
         let taken = cluster.kill_everything().and_then(|()| course.hand.take_small_disk());
         let traces = Traces {
+            compared: course.rewinds.map(|rewinds| rewinds.compared),
             memory: course.memory,
             whole_after: course.whole_after,
             down_took: down?,
@@ -209,7 +224,7 @@ impl Course<'_> {
             Fault::DiskFull(node) => Some(node),
             _ => None,
         });
-        if let Some(node) = full.take(1).find(|_| machine.mounts.is_ok()) {
+        if let Some(node) = full.take(1).find(|_| machine.mounts.is_ok() && self.rewinds.is_none()) {
             self.small_disk(node, plan)?;
         }
         for client in 0..CLIENTS_COUNT {
@@ -234,8 +249,20 @@ impl Course<'_> {
         let groups = groups(self.cluster)?;
         for round in &plan.rounds {
             self.book.release();
+            let began = Timestamp::now();
             self.round(round)?;
+            let times = began..Timestamp::now();
             self.quiet_point(&url)?;
+            if let Some(rewinds) = &mut self.rewinds {
+                let scene = Scene {
+                    cluster: self.cluster,
+                    book,
+                    hand: &self.hand,
+                    runtime: &self.runtime,
+                };
+                rewinds.after_round(&scene, times)?;
+                self.quiet_point(&url)?;
+            }
         }
         let grown = self::groups(self.cluster)?;
         println!(
@@ -352,15 +379,17 @@ impl Course<'_> {
         let rest_after = started.elapsed();
         let whole_after = wait_until_whole(self.cluster)?;
         self.whole_after = self.whole_after.max(whole_after);
-        let transactions = self.runtime.block_on(audit(url, self.book)).context("audit")?;
+        let accounts = self.book.accounts();
+        let there = self.runtime.block_on(audit(url, &accounts)).context("audit")?;
+        let transactions: usize = there.iter().map(BTreeSet::len).sum();
         for reader in self.cluster.readers()? {
             self.cluster.caught_up(&reader)?;
             let url = self.cluster.endpoint(&format!("instances/{reader}"))?;
             self.runtime
-                .block_on(audit(&url, self.book))
+                .block_on(audit(&url, &accounts))
                 .with_context(|| format!("audit of {reader}"))?;
         }
-        no_panic(self.cluster)?;
+        no_panic(self.cluster.directory())?;
         self.memory.look(self.cluster)?;
         println!(
             "{:>8}  at rest after {}, whole after {} more; {transactions} transactions, all as the ledger says",
@@ -412,7 +441,7 @@ fn end(cluster: &Cluster) -> Result<Duration> {
     ensure!(took < DOWN_LIMIT, "`down` took {took:?}");
     let left = cluster.processes();
     ensure!(left.is_empty(), "`down` left processes behind: {left:?}");
-    no_panic(cluster)?;
+    no_panic(cluster.directory())?;
     Ok(took)
 }
 
@@ -421,9 +450,9 @@ fn again(cluster: &Cluster, book: &Book) -> Result<()> {
     wait_until_whole(cluster)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime
-        .block_on(audit(cluster.url(), book))
+        .block_on(audit(cluster.url(), &book.accounts()))
         .context("audit after `down` and `up`")?;
-    no_panic(cluster)
+    no_panic(cluster.directory())
 }
 
 /// The strikes that a pause may come from.
@@ -435,7 +464,7 @@ pub(crate) fn during(pause: Pause, strikes: &[Strike], aftermath: Duration) -> V
 }
 
 fn away_at_most(strikes: &[&Strike]) -> usize {
-    let nodes: std::collections::BTreeSet<Node> = strikes.iter().flat_map(|strike| strike.fault.nodes()).collect();
+    let nodes: BTreeSet<Node> = strikes.iter().flat_map(|strike| strike.fault.nodes()).collect();
     nodes.len()
 }
 

@@ -8,6 +8,7 @@ use crate::book::{Book, Pause, Totals};
 use crate::checks::Memory;
 use crate::fault::seconds;
 use crate::plan::Plan;
+use crate::rewinds::Compared;
 use crate::run::{during, names};
 use crate::strike::Strike;
 
@@ -30,6 +31,8 @@ pub struct Summary {
     pub unfelt: usize,
     /// The longest time without an acknowledgement, and the faults that it may come from.
     pub longest_pause: Option<(Pause, String)>,
+    /// Earlier moments; `None` in a run without rewinds.
+    pub compared: Option<Compared>,
     memory: String,
     whole_after: Duration,
     down_took: Duration,
@@ -40,6 +43,7 @@ impl Summary {
         plan: &Plan,
         book: &Book,
         strikes: &[Strike],
+        compared: Option<Compared>,
         memory: &Memory,
         whole_after: Duration,
         down_took: Duration,
@@ -58,6 +62,7 @@ impl Summary {
             missed,
             unfelt: strikes.iter().filter(|strike| strike.unfelt).count(),
             longest_pause: longest.map(|pause| (pause, names(&during(pause, strikes, JUST_BEFORE)))),
+            compared,
             memory: memory.summary(),
             whole_after,
             down_took,
@@ -91,6 +96,16 @@ impl fmt::Display for Summary {
             totals.unknown, totals.found, totals.absent
         )?;
         writeln!(f, "looks of readers: {}", totals.readings)?;
+        if let Some(compared) = &self.compared {
+            writeln!(
+                f,
+                "moments as the ledger says: {} ({}); undone before: {}, with transactions in flight: {}",
+                compared.kinds.values().sum::<usize>(),
+                counts(&compared.kinds),
+                compared.undone,
+                compared.in_flight
+            )?;
+        }
         writeln!(
             f,
             "faults: {} ({})",

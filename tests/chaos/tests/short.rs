@@ -17,6 +17,7 @@ fn nothing_acknowledged_is_lost_while_everything_fails_and_returns() -> Result<(
         length: LENGTH,
         tails: seed.is_multiple_of(2),
         readers: (seed % 3) as usize,
+        rewinds: false,
         keep: false,
     })?;
     println!("{summary}");

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::Pid;
 use serde_json::Value;
 use system_tests::end_of;
@@ -13,12 +13,21 @@ use super::{Done, Hand, POLL, VICTIM_LIMIT};
 
 /// How long an order may take.
 const ORDER_LIMIT: Duration = Duration::from_secs(60);
+/// The same at a quiet point: a restore fetches all that the run has written.
+const PEACE_LIMIT: Duration = Duration::from_secs(600);
 /// How long an order that must succeed is given again: the agent, or the control process, may be away itself.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long `failover` is waited for while the new writer may have no quorum to open the volume with.
 const NAMING_LIMIT: Duration = Duration::from_secs(3);
 
 impl Hand<'_> {
+    /// An order at a quiet point, where nothing excuses a refusal. What the program said.
+    pub fn order_in_peace(&self, words: &[&str]) -> Result<String> {
+        assert!(self.undo.is_empty(), "it may wait for the end of a fault");
+        let said = self.order_within(words, PEACE_LIMIT);
+        said.map_err(|said| anyhow!("borealis {}: {said}", words.join(" ")))
+    }
+
     /// The command ends when the new writer writes. Where that may wait for the end of a fault, it is enough that it is named.
     pub(super) fn fail_over(&self) -> Result<()> {
         if !self.may_lack_quorum() {
