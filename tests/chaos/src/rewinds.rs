@@ -23,7 +23,7 @@ use crate::fault::seconds;
 use crate::random::Random;
 use crate::strike::Hand;
 
-/// Much longer than [`ROUNDS_IN_WINDOW`] with their quiet points, and short enough that a long run folds versions, too.
+/// Much longer than the rounds that clones and backtracks go to, and short enough that a long run folds versions, too.
 pub const WINDOW: &str = "20m";
 /// Clones and backtracks go to so many of the latest rounds, restores to all. Nobody repairs a history that was left, and it is
 /// promised to outlive only the one damaged node of the next round.

@@ -261,6 +261,7 @@ impl Course<'_> {
                     runtime: &self.runtime,
                 };
                 rewinds.after_round(&scene, times)?;
+                // Nodes and readers have to follow the backtracks, too.
                 self.quiet_point(&url)?;
             }
         }

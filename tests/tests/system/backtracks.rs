@@ -106,9 +106,14 @@ fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_
         "DROP TABLE big; DELETE FROM pgbench_accounts WHERE aid > 50000; VACUUM pgbench_accounts",
     )?;
 
-    for reader in cluster.readers()? {
-        cluster.caught_up(&reader)?;
-    }
+    cluster.wait_for(
+        "the reader endpoint to show the last stop on a reader",
+        SOON,
+        |cluster| {
+            let question = format!("SELECT pg_is_in_recovery(); {CHECKSUMS}");
+            Ok(cluster.sql_at(&readers, &question)? == format!("t\n{}", last.checksums))
+        },
+    )?;
     let clients = [Clients::of(&cluster, cluster.url())?, Clients::of(&cluster, &readers)?];
     jump(&["--to", &first.at], &first)?;
     clients.into_iter().try_for_each(|clients| clients.check(&first))?;
