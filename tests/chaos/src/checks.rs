@@ -135,7 +135,8 @@ fn peak(pid_file: &Path, directory: &Path) -> Option<u64> {
 
 fn limit(directory: &Path, name: &str) -> u64 {
     match name.split('-').next() {
-        Some("instance") => INSTANCE_MEMORY_BYTES,
+        // A reader keeps its name when it becomes the writer.
+        Some("instance" | "reader") => INSTANCE_MEMORY_BYTES,
         Some("storage") => {
             let config = fs::read(directory.join("config").join(format!("{name}.json"))).unwrap_or_default();
             let config: Value = serde_json::from_slice(&config).unwrap_or_default();
