@@ -135,7 +135,8 @@ fn peak(pid_file: &Path, directory: &Path) -> Option<u64> {
 
 fn limit(directory: &Path, name: &str) -> u64 {
     match name.split('-').next() {
-        Some("instance") => INSTANCE_MEMORY_BYTES,
+        // A reader keeps its name when it becomes the writer.
+        Some("instance" | "reader") => INSTANCE_MEMORY_BYTES,
         Some("storage") => {
             let config = fs::read(directory.join("config").join(format!("{name}.json"))).unwrap_or_default();
             let config: Value = serde_json::from_slice(&config).unwrap_or_default();
@@ -145,9 +146,9 @@ fn limit(directory: &Path, name: &str) -> u64 {
     }
 }
 
-/// Fails with the first line of a log that tells of a panic.
-pub fn no_panic(cluster: &Cluster) -> Result<()> {
-    let folder = cluster.directory().join("log");
+/// Fails with the first line of a log in a cluster's directory that tells of a panic.
+pub fn no_panic(directory: &Path) -> Result<()> {
+    let folder = directory.join("log");
     for entry in fs::read_dir(&folder).with_context(|| format!("list {}", folder.display()))? {
         let path = entry?.path();
         let Ok(file) = fs::File::open(&path) else {
