@@ -236,6 +236,11 @@ impl Cluster {
         (1..=6).try_for_each(|number| self.configure(&format!("storage-{number}"), &change))
     }
 
+    /// Before its start: it gets ports for a hundred further clusters.
+    pub fn take_more_ports(&mut self) {
+        self.ports = Ports::take_blocks(4);
+    }
+
     /// Its files stay when it is dropped.
     pub fn keep(&self) {
         self.kept.store(true, Ordering::Relaxed);

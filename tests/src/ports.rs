@@ -19,18 +19,25 @@ const BLOCKS: u16 = 138;
 pub struct Ports {
     first: u16,
     /// Who listens on the first port of a block has all of it.
-    _owner: TcpListener,
+    owners: Vec<TcpListener>,
 }
 
 impl Ports {
     /// One of the blocks that nobody has.
     pub fn take() -> Ports {
-        let start = random() % u64::from(BLOCKS);
-        let blocks = (0..BLOCKS).map(|step| (start as u16 + step) % BLOCKS);
+        Ports::take_blocks(1)
+    }
+
+    /// So many blocks that follow each other.
+    pub fn take_blocks(count: u16) -> Ports {
+        let starts_count = BLOCKS - count + 1;
+        let start = random() % u64::from(starts_count);
+        let blocks = (0..starts_count).map(|step| (start as u16 + step) % starts_count);
         let mut free = blocks.filter_map(|block| {
             let first = FIRST + block * BLOCK_PORTS;
-            let owner = TcpListener::bind(("127.0.0.1", first)).ok()?;
-            Some(Ports { first, _owner: owner })
+            let own = |number| TcpListener::bind(("127.0.0.1", first + number * BLOCK_PORTS)).ok();
+            let owners = (0..count).map(own).collect::<Option<_>>()?;
+            Some(Ports { first, owners })
         });
         free.next()
             .expect("loopback has ports for more clusters than a machine can run")
@@ -50,6 +57,7 @@ impl Ports {
 
     /// What `borealis up --ports` takes.
     pub fn of_daemons(&self) -> String {
-        format!("{}-{}", self.first + 2, self.first + BLOCK_PORTS - 1)
+        let count = self.owners.len() as u16 * BLOCK_PORTS;
+        format!("{}-{}", self.first + 2, self.first + count - 1)
     }
 }

@@ -17,7 +17,7 @@ const DELAY: Duration = Duration::from_millis(30);
 /// Of `pgbench` with a backup and without, in turn; each is as long as the time between two uploads.
 const TURNS: usize = 3;
 const TURN_SECONDS: &str = "30";
-/// Pages that are read as soon as a restored cluster answers, spread over its largest table.
+/// Pages that are read as soon as a restored cluster answers, spread over a table.
 const PAGES_COUNT: u64 = 21;
 const FETCH_LIMIT: Duration = Duration::from_secs(1800);
 
@@ -26,12 +26,20 @@ pub(super) fn run(scale: u32) -> Result<String> {
     let server = Server::start(&folder)?;
     let url = Relay::with_delay(DELAY).start(&server)?;
     let mut restores =
-        "| restore, 30 ms a request | first query, s | a page just then, median, ms | `pgbench` meanwhile, a second | \
+        "| restore, 30 ms a request | first query, s | a page that is not here, median, ms | `pgbench` meanwhile, a second | \
                         all is here, s |\n|---|---|---|---|---|\n"
             .to_owned();
     let mut costs = String::new();
     for (scale, measures_cost) in [(scale.div_ceil(10), false), (scale, true)] {
-        let (cluster, bucket) = (loaded("backup", scale)?, format!("s3://backups/scale-{scale}"));
+        let (cluster, bucket) = (
+            loaded("backup", scale - scale / 3)?,
+            format!("s3://backups/scale-{scale}"),
+        );
+        // The tables of `pgbench` shrink to a twelfth, and would be back before anybody asks: a third of the data does not shrink.
+        cluster.script(&format!(
+            "CREATE EXTENSION pgcrypto; CREATE TABLE noise AS SELECT gen_random_bytes(1000) FROM generate_series(1, {}); VACUUM noise",
+            scale * 4500
+        ))?;
         server.wait_until_ready(&cluster)?;
         let back_up = || {
             let output = command(&cluster, &["backup", "to", &bucket], (&url, SECRET)).output()?;
@@ -42,7 +50,8 @@ pub(super) fn run(scale: u32) -> Result<String> {
         if measures_cost {
             costs = cost(&cluster, &back_up)?;
         }
-        writeln!(restores, "| `pgbench` scale {scale} | {} |", restore(&cluster)?)?;
+        let size = cluster.sql("SELECT pg_size_pretty(pg_database_size('postgres'))")?;
+        writeln!(restores, "| {size} | {} |", restore(&cluster)?)?;
     }
     drop(server);
     std::fs::remove_dir_all(folder)?;
@@ -83,18 +92,18 @@ fn cost(cluster: &Cluster, back_up: &dyn Fn() -> Result<()>) -> Result<String> {
 
 /// The cells of one row.
 fn restore(cluster: &Cluster) -> Result<String> {
-    let pages: u64 = cluster
-        .sql("SELECT pg_relation_size('pgbench_accounts') / 8192")?
-        .parse()?;
+    let pages: u64 = cluster.sql("SELECT pg_relation_size('noise') / 8192")?.parse()?;
     let began = Instant::now();
     let said = cluster.borealis(&["restore", "back"])?;
     let (url, session) = (endpoint(&said)?, Session::open(endpoint(&said)?)?);
     ensure!(session.sql(BALANCED)? == "t", "half a transaction");
     let answered = began.elapsed().as_secs_f64();
-    // From the end: the storage nodes begin with the lowest.
-    let blocks = (0..PAGES_COUNT).rev().map(|number| pages * number / PAGES_COUNT);
-    let times = blocks.map(|block| page_milliseconds(&session, "pgbench_accounts", block));
-    let page = median(&times.collect::<Result<Vec<f64>>>()?);
+    let blocks = (0..PAGES_COUNT).map(|number| pages * number / PAGES_COUNT);
+    let times = blocks.map(|block| page_milliseconds(&session, "noise", block));
+    let mut times = times.collect::<Result<Vec<f64>>>()?;
+    // A page that came faster was here already.
+    times.retain(|time| DELAY.as_secs_f64() * 1e3 <= *time);
+    let (page, count) = (median(&times), times.len());
     let unfetched = || {
         let status: Value = serde_json::from_str(&cluster.borealis(&["status", "--json", "--cluster", "back"])?)?;
         let unfetched = &status["unfetched"];
@@ -106,7 +115,7 @@ fn restore(cluster: &Cluster) -> Result<String> {
     let whole = began.elapsed().as_secs_f64();
     remove(cluster, "back")?;
     Ok(format!(
-        "{answered:.1} | {page:.0}, with {lacking:.0} % still in the store | {rate:.0} | {whole:.0}"
+        "{answered:.1} | {page:.0} ({count} of {PAGES_COUNT} pages; {lacking:.0} % of all was not here after them) | {rate:.0} | {whole:.0}"
     ))
 }
 
