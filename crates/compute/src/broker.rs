@@ -316,7 +316,7 @@ impl Broker {
         tokio::task::spawn_local(async move {
             // What the pages will be good for: a copy that has less log would answer with older ones.
             let complete = broker.source().durable();
-            let read = broker.source().read(keys[0], keys.len() as u32, complete).await;
+            let read = broker.source().read_ahead(keys[0], keys.len() as u32, complete).await;
             let pages = read.unwrap_or_else(|error| {
                 // Nobody was promised these pages; a backend that asks for one gets the error of its own read.
                 tracing::debug!(%error, "page.read_ahead");

@@ -7,20 +7,19 @@ use std::time::Duration;
 use control_plane::message::Leaving;
 use control_plane::{Client, ControlError};
 use node_link::{Caller, NodeLink};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use units::{Epoch, Position, VolumeId};
 use volume::VolumeDescriptor;
 use volume::fleet::Identities;
 use volume::fork::{Fork, ForkError, Question, Step};
-use wire_format::{Member, Request, Response};
+use wire_format::{Member, Response};
 
 use crate::system::random_bytes;
 
 /// How long a step goes on without any progress while too few have answered,
 const SILENCE_LIMIT: Duration = Duration::from_secs(10);
-/// and how long the last nodes are waited for after that: one that is left out has to copy its peers.
+/// and how long the last nodes are waited for after that, or as long as the others took: one that is left out has to copy its peers.
 const LAST_NODES_LIMIT: Duration = Duration::from_secs(1);
 /// Before a question is asked again.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -46,8 +45,6 @@ pub enum ForkingError {
 struct Node {
     link: NodeLink,
     since: Instant,
-    /// One segment shares its layers at a time, so that the node's other reading thread is free for pages.
-    sharing: Rc<Semaphore>,
 }
 
 /// Makes one fork for the holder of `epoch`, which is the fork's first.
@@ -120,7 +117,6 @@ impl<'a> Forking<'a> {
         let connect = || Node {
             link: NodeLink::start(self.caller, &member.node, &member.address, Rc::default(), |_| ()),
             since: Instant::now(),
-            sharing: Rc::new(Semaphore::new(1)),
         };
         self.nodes.entry(member.node.clone()).or_insert_with(connect).clone()
     }
@@ -141,12 +137,14 @@ impl<'a> Forking<'a> {
                 is_awaited |= node.link.is_connected() || node.since.elapsed() < CONNECT_LIMIT;
                 if node.link.is_connected() && !asked.contains(&member.segment) {
                     asked.push(member.segment);
-                    asking.spawn_local(async move { (member.segment, node.ask(&request).await, request) });
+                    asking.spawn_local(
+                        async move { (member.segment, node.link.call(request.clone()).await.ok(), request) },
+                    );
                 }
             }
             let (enough, silence) = (fork.is_enough(step), progressed_at.elapsed());
             match enough {
-                Ok(()) if !is_awaited || LAST_NODES_LIMIT < silence => break,
+                Ok(()) if !is_awaited || LAST_NODES_LIMIT.max(progressed_at - began) < silence => break,
                 Err(error @ ForkError::Folded { .. }) if LAST_NODES_LIMIT < silence => return Err(error),
                 Err(error) if SILENCE_LIMIT < silence => return Err(error),
                 _ => {}
@@ -165,17 +163,6 @@ impl<'a> Forking<'a> {
         }
         tracing::info!(?step, unanswered = open_count, took = ?began.elapsed(), "fork.step");
         Ok(())
-    }
-}
-
-impl Node {
-    /// `None`: the connection broke.
-    async fn ask(&self, request: &Request) -> Option<Response> {
-        let _turn = match request {
-            Request::ShareLayers { .. } => self.sharing.acquire().await.ok(),
-            _ => None,
-        };
-        self.link.call(request.clone()).await.ok()
     }
 }
 

@@ -3,12 +3,11 @@
 //! Invariant: no read waits for one copy, or for two. A copy that takes long is listened to while further ones are asked, and
 //! when all were asked, all are asked again, until one answers or the read's limit is over.
 
+mod asked;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::poll_fn;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::Poll;
 use std::time::Duration;
 
 use node_link::NodeLink;
@@ -22,6 +21,7 @@ use crate::config::Limits;
 use crate::groups::Groups;
 use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_HEDGED, READS_UNDER_WAY};
 use crate::replay::Replay;
+use asked::Asked;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
@@ -32,6 +32,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long the copies that were asked may take before one more is asked, once two were. Doubles with every round, up to a
 /// quarter of the read's limit: where all are slow, asking more often would make them slower.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// A read ahead has this part of a read's limit.
+const READ_AHEAD_SHARE: u32 = 8;
 
 /// Why pages could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -198,17 +200,34 @@ impl PageSource {
     /// `count` pages from `first` on, from a copy that has all log up to `needed`. They may be newer, but only that much is
     /// promised: the copy may lack what is between `needed` and the read point.
     pub async fn read(&self, first: PageKey, count: u32, needed: Lsn) -> Result<Vec<SentPage>, ReadPagesError> {
+        let read = self.read_within(self.read_limit, first, count, needed).await;
+        read.inspect_err(count_failure)
+    }
+
+    /// The same, for pages that nobody has asked for yet. It gives up early: a backend may wait for one of them that can be had.
+    pub(crate) async fn read_ahead(
+        &self,
+        first: PageKey,
+        count: u32,
+        needed: Lsn,
+    ) -> Result<Vec<SentPage>, ReadPagesError> {
+        self.read_within(self.read_limit / READ_AHEAD_SHARE, first, count, needed)
+            .await
+    }
+
+    async fn read_within(
+        &self,
+        limit: Duration,
+        first: PageKey,
+        count: u32,
+        needed: Lsn,
+    ) -> Result<Vec<SentPage>, ReadPagesError> {
         let _counted = READS_UNDER_WAY.hold();
         let began = Instant::now();
-        let read = self.read_until(began + self.read_limit, first, count, needed).await;
-        match &read {
-            Ok(pages) => {
-                PAGE_READ_SECONDS.observe_duration(began.elapsed());
-                PAGES_READ.add(pages.len() as u64);
-            }
-            Err(error) => count_failure(error),
-        }
-        read
+        let pages = self.read_until(began + limit, first, count, needed).await?;
+        PAGE_READ_SECONDS.observe_duration(began.elapsed());
+        PAGES_READ.add(pages.len() as u64);
+        Ok(pages)
     }
 
     async fn read_until(
@@ -434,49 +453,6 @@ impl Drop for UnderWay<'_> {
                 points.remove(&self.read_point);
             }
         }
-    }
-}
-
-/// Copies that were asked and have not answered.
-struct Asked<F> {
-    waiting: Vec<(Rc<ReadCopy>, Pin<Box<F>>)>,
-}
-
-impl<F> Default for Asked<F> {
-    fn default() -> Asked<F> {
-        Asked { waiting: Vec::new() }
-    }
-}
-
-impl<F: Future> Asked<F> {
-    fn add(&mut self, copy: Rc<ReadCopy>, answer: F) {
-        self.waiting.push((copy, Box::pin(answer)));
-    }
-
-    fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
-    fn nodes(&self) -> Vec<&str> {
-        self.waiting.iter().map(|(copy, _)| copy.node.as_str()).collect()
-    }
-
-    /// The next answer of any of them; never, if there are none. Cancel-safe.
-    async fn answer(&mut self) -> (Rc<ReadCopy>, F::Output) {
-        poll_fn(|context| {
-            let polled = self.waiting.iter_mut().enumerate();
-            let ready = polled
-                .filter_map(|(at, (_, answer))| match answer.as_mut().poll(context) {
-                    Poll::Ready(answer) => Some((at, answer)),
-                    Poll::Pending => None,
-                })
-                .next();
-            match ready {
-                Some((at, answer)) => Poll::Ready((self.waiting.swap_remove(at).0, answer)),
-                None => Poll::Pending,
-            }
-        })
-        .await
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariants:
 //! - A page is kept with the LSN up to which the copy that it came from was complete, and given only to a backend that needs no more, or
 //!   together with that LSN.
+//! - A page that could not be read ahead is not read ahead again: a scan would wait for the same failure at each page before it.
 //! - Bounded: the oldest page goes first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,7 +21,9 @@ pub(crate) struct ReadAhead {
     /// Pages that backends got lately, and keep in the page cache. The workers of a parallel scan read ahead into each other's
     /// blocks: without this memory each page would come twice.
     given: BTreeSet<PageKey>,
-    /// Of both, oldest first; some may be gone already.
+    /// Pages of runs that failed, until a backend asks for them one by one.
+    failed: BTreeSet<PageKey>,
+    /// Of all these, oldest first; some may be gone already.
     order: VecDeque<PageKey>,
     pages_max: usize,
     on_the_way: BTreeSet<PageKey>,
@@ -32,6 +35,7 @@ impl ReadAhead {
         ReadAhead {
             pages: BTreeMap::new(),
             given: BTreeSet::new(),
+            failed: BTreeSet::new(),
             order: VecDeque::new(),
             pages_max,
             on_the_way: BTreeSet::new(),
@@ -54,6 +58,7 @@ impl ReadAhead {
     /// A backend waits for a page that is not here, and expects to read `count` from it on. If the page was given before, the
     /// page cache has lost it, and most likely those behind it.
     pub(crate) fn note_miss(&mut self, key: PageKey, count: u16) {
+        self.failed.remove(&key);
         if self.given.insert(key) {
             return self.note_newest(key);
         }
@@ -98,7 +103,8 @@ impl ReadAhead {
         self.begin_runs(wanted.filter(|key| !self.is_known(key)).collect())
     }
 
-    fn begin_runs(&mut self, keys: Vec<PageKey>) -> Vec<Vec<PageKey>> {
+    fn begin_runs(&mut self, mut keys: Vec<PageKey>) -> Vec<Vec<PageKey>> {
+        keys.retain(|key| !self.failed.contains(key));
         self.on_the_way.extend(&keys);
         let runs = keys.chunk_by(|one, next| one.block + 1 == next.block);
         runs.map(<[PageKey]>::to_vec).collect()
@@ -109,6 +115,9 @@ impl ReadAhead {
     pub(crate) fn arrived(&mut self, keys: &[PageKey], complete: Lsn, pages: Vec<SentPage>) {
         for key in keys {
             self.on_the_way.remove(key);
+            if pages.is_empty() && self.failed.insert(*key) {
+                self.note_newest(*key);
+            }
         }
         for (key, page) in keys.iter().zip(pages) {
             self.put(*key, complete, page);
@@ -127,6 +136,7 @@ impl ReadAhead {
             let Some(oldest) = self.order.pop_front() else { break };
             self.pages.remove(&oldest);
             self.given.remove(&oldest);
+            self.failed.remove(&oldest);
         }
     }
 }
@@ -189,6 +199,19 @@ mod tests {
             blocks(ahead.begin(FORK.page(10), u16::MAX, 1000)).len(),
             usize::from(BATCH_PAGES_MAX) - 1
         );
+    }
+
+    #[test]
+    fn a_run_that_failed_is_read_page_by_page_and_the_scan_reads_ahead_behind_it() {
+        let mut ahead = ReadAhead::new(100);
+        let keys = ahead.begin(FORK.page(0), 8, 100).concat();
+        ahead.arrived(&keys, Lsn::ZERO, Vec::new());
+        ahead.note_miss(FORK.page(1), 8);
+        assert_eq!(blocks(ahead.begin(FORK.page(1), 8, 100)), [8]);
+        assert_eq!(blocks(ahead.begin_wanted(FORK.page(1), 4, 100)), [1]);
+        let many: Vec<PageKey> = (1000..2000).map(|block| FORK.page(block)).collect();
+        ahead.arrived(&many, Lsn::ZERO, Vec::new());
+        assert_eq!(ahead.failed.len(), 200, "bounded");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use page_store::{PageStore, PassPart, ReadError};
 use segment::{PartId, Read, Taken};
-use units::{Epoch, Position, SegmentId};
+use units::{Epoch, Lsn, Position, SegmentId};
 use wire_format::message::{Refusal, Request, Response, VersionCursor, Versions};
 
 /// Bytes of batches in one answer, whatever was asked for: with one long batch more it still fits into a frame.
@@ -53,9 +53,7 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
         }
         Read::Versions(asked) => Response::Versions(store.versions(id, &asked)?),
         Read::Log(asked) => Response::Log(store.log(id, &asked)?),
-        Read::Layers { heir, floor } => Response::LayersShared {
-            floor: floor.max(store.share_layers(id, heir)?),
-        },
+        Read::Layers { heir, floor } => share_layers(store, &[(id, heir, floor)]).remove(0)?,
         Read::Flushes(asked) => Response::Flushes(store.flushes(id, &asked)?),
         Read::Fill(from, versions) => store
             .take_archived(id, &from, &versions)
@@ -66,6 +64,18 @@ pub fn carry_out(store: &PageStore, id: SegmentId, read: Read) -> Result<Respons
             Response::Batches(store.read_batches(id, &positions, bytes_max as usize)?)
         }
     })
+}
+
+/// Carries out several [`Read::Layers`] at once, each given as its segment, its heir and its floor.
+pub fn share_layers(store: &PageStore, shares: &[(SegmentId, SegmentId, Lsn)]) -> Vec<Result<Response, ReadError>> {
+    let pairs: Vec<_> = shares.iter().map(|(source, heir, _)| (*source, *heir)).collect();
+    let folded = store.share_layers(&pairs).into_iter().zip(shares);
+    let answers = folded.map(|(folded, (.., floor))| {
+        Ok(Response::LayersShared {
+            floor: folded?.max(*floor),
+        })
+    });
+    answers.collect()
 }
 
 /// What a read that failed is answered with, in the reign of `epoch`.

@@ -34,6 +34,7 @@ mod journal_files;
 mod journal_scan;
 mod key;
 mod layer;
+mod layer_change;
 mod lock;
 mod log;
 mod log_index;

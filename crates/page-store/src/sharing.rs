@@ -4,6 +4,7 @@
 //! - A file goes when the manifest no longer names it for any segment.
 //! - What is lost of a layer is lost to every segment that names it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -16,40 +17,62 @@ use crate::manifest::Manifest;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
+/// A source and its heir.
+type Pair = (Arc<SegmentStore>, Arc<SegmentStore>);
+
 impl PageStore {
-    /// Lets `heir` name layers with everything that `source` has synced, durably. They may lack versions that only reads below the
-    /// answer need.
-    pub fn share_layers(&self, source: SegmentId, heir: SegmentId) -> Result<Lsn, ReadError> {
-        let (source, heir) = (self.indexed_segment(source)?, self.segment(heir)?);
-        {
-            let _alone = self.writing.lock();
-            // The first may be one that a full disk has left frozen.
-            for _ in 0..2 {
-                if source.table_bytes() != 0 {
-                    self.write_table(&source, &|| ())?;
+    /// For each source and heir: lets the heir name layers with everything that the source has synced, durably. They may lack versions
+    /// that only reads below its answer need. The manifest is written as often for all as for one.
+    pub fn share_layers(&self, pairs: &[(SegmentId, SegmentId)]) -> Vec<Result<Lsn, ReadError>> {
+        let find = |(source, heir): &(SegmentId, SegmentId)| Ok((self.indexed_segment(*source)?, self.segment(*heir)?));
+        let mut pairs: Vec<Result<Pair, ReadError>> = pairs.iter().map(find).collect();
+        let shared = self.write_sources(&pairs).and_then(|()| self.name_layers(&mut pairs));
+        // After the layers were taken: they were folded under this one or an earlier one.
+        let fold_point =
+            |(source, _): Pair| source.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::fold_point));
+        let answer = |pair: Result<Pair, ReadError>| shared.clone().and(pair).map(fold_point);
+        pairs.into_iter().map(answer).collect()
+    }
+
+    fn write_sources(&self, pairs: &[Result<Pair, ReadError>]) -> Result<(), ReadError> {
+        let sources = pairs.iter().flatten().map(|(source, _)| (source.id, &**source));
+        let mut sources: Vec<&SegmentStore> = BTreeMap::from_iter(sources).into_values().collect();
+        let _alone = self.writing.lock();
+        // The first may be one that a full disk has left frozen.
+        for _ in 0..2 {
+            sources.retain(|source| source.table_bytes() != 0);
+            self.write_tables_of(&sources, &|| ())?;
+        }
+        Ok(())
+    }
+
+    /// A pair that cannot share becomes the error that says why.
+    fn name_layers(&self, pairs: &mut [Result<Pair, ReadError>]) -> Result<(), ReadError> {
+        let mut manifest = self.manifest.lock();
+        let (mut next, mut inherited) = (manifest.clone(), Vec::new());
+        for pair in pairs {
+            let Ok((source, heir)) = pair.clone() else { continue };
+            match inheritance(&source, &heir) {
+                Ok(layers) => {
+                    next.segments.entry(heir.id).or_default().layers =
+                        layers.iter().map(|layer| layer.number).collect();
+                    inherited.push((heir, layers));
                 }
+                Err(error) => *pair = Err(error),
             }
         }
-        let mut manifest = self.manifest.lock();
-        if let Some(removed) = [&source, &heir].into_iter().find(|segment| segment.is_removed()) {
-            return Err(ReadError::UnknownSegment(removed.id));
+        if inherited.is_empty() {
+            return Ok(());
         }
-        let (shared, mut layers) = (source.layers(), heir.layers().to_vec());
-        if source.is_damaged() || shared.iter().any(|layer| layer.is_rotten()) {
-            return Err(ReadError::Lost(source.id));
-        }
-        layers.retain(|own| !shared.iter().any(|layer| layer.number == own.number));
-        layers.extend(shared.iter().cloned());
-        let mut next = manifest.clone();
-        next.segments.entry(heir.id).or_default().layers = layers.iter().map(|layer| layer.number).collect();
         let io = |error| ReadError::io(Manifest::FILE, &error);
         next.save(&*self.disk).map_err(io)?;
         *manifest = next;
         self.damage_saved.store(true, Ordering::Release);
-        heir.set_layers(layers);
-        heir.note_late();
-        // After the layers were taken: they were folded under this one or an earlier one.
-        Ok(source.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::fold_point)))
+        for (heir, layers) in inherited {
+            heir.set_layers(layers);
+            heir.note_late();
+        }
+        Ok(())
     }
 
     /// The segments beside `segment` that name a layer.
@@ -58,4 +81,18 @@ impl PageStore {
         let others = manifest.namers(layer.number).filter(|namer| *namer != segment);
         others.filter_map(|namer| self.segment(namer).ok()).collect()
     }
+}
+
+/// The layers that the heir is to have.
+fn inheritance(source: &SegmentStore, heir: &SegmentStore) -> Result<Vec<Arc<Layer>>, ReadError> {
+    if let Some(removed) = [source, heir].into_iter().find(|segment| segment.is_removed()) {
+        return Err(ReadError::UnknownSegment(removed.id));
+    }
+    let (shared, mut layers) = (source.layers(), heir.layers().to_vec());
+    if source.is_damaged() || shared.iter().any(|layer| layer.is_rotten()) {
+        return Err(ReadError::Lost(source.id));
+    }
+    layers.retain(|own| !shared.iter().any(|layer| layer.number == own.number));
+    layers.extend(shared.iter().cloned());
+    Ok(layers)
 }

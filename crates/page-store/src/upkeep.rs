@@ -7,7 +7,6 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io as std_io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,7 +16,8 @@ use crate::error::ReadError;
 use crate::fold::Folder;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
-use crate::layer::{self, Layer};
+use crate::layer;
+use crate::layer_change::LayerChange;
 use crate::manifest::Manifest;
 use crate::merge;
 use crate::read::Reading;
@@ -231,10 +231,38 @@ impl PageStore {
     }
 
     pub(crate) fn write_table(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
+        self.write_tables_of(&[segment], pace)
+    }
+
+    /// A layer for each table, and one change of the manifest for all. `false`: none had anything to write.
+    pub(crate) fn write_tables_of(&self, segments: &[&SegmentStore], pace: &dyn Fn()) -> Result<bool, ReadError> {
+        let mut changes = Vec::new();
+        for segment in segments {
+            match self.table_as_layer(segment, pace) {
+                Ok(change) => changes.extend(change),
+                Err(error) => {
+                    changes.iter().for_each(LayerChange::give_up);
+                    return Err(error);
+                }
+            }
+        }
+        self.commit_layers(&changes)?;
+        for change in &changes {
+            self.counters.table_written(change.new.as_deref());
+            change.segment.thaw();
+        }
+        Ok(!changes.is_empty())
+    }
+
+    fn table_as_layer<'a>(
+        &self,
+        segment: &'a SegmentStore,
+        pace: &dyn Fn(),
+    ) -> Result<Option<LayerChange<'a>>, ReadError> {
         let horizon = self.indexed_horizon(segment);
         let layered_through = self.manifest.lock().through_offset(segment.id);
         let Some(table) = segment.freeze(layered_through) else {
-            return Ok(false);
+            return Ok(None);
         };
         let folds = horizon.as_ref().filter(|_| !segment.is_damaged());
         let mut folder = folds.map(|horizon| self.folder(segment, horizon));
@@ -244,10 +272,12 @@ impl PageStore {
             .iter_mut()
             .zip(folds)
             .for_each(|(layer, horizon)| horizon.mark_history(layer));
-        let written = self.change_layers(segment, &[], layer, table.through_offset)?;
-        self.counters.table_written(written.as_deref());
-        segment.thaw();
-        Ok(true)
+        Ok(Some(LayerChange {
+            segment,
+            old: &[],
+            new: layer.map(Arc::new),
+            through_offset: table.through_offset,
+        }))
     }
 
     fn merge_layers(
@@ -292,47 +322,6 @@ impl PageStore {
         let old = chosen.iter().map(|layer| &**layer);
         self.counters.merged(old, merged.as_deref(), passed_on);
         Ok(true)
-    }
-
-    /// Durable in the manifest first, then for readers. Answers with the new layer.
-    pub(crate) fn change_layers(
-        &self,
-        segment: &SegmentStore,
-        old: &[Arc<Layer>],
-        new: Option<Layer>,
-        through_offset: u64,
-    ) -> Result<Option<Arc<Layer>>, ReadError> {
-        // A table is written and layers are merged at the same time: what one adds, the other must not leave out.
-        let mut manifest = self.manifest.lock();
-        let new = new.map(Arc::new);
-        if segment.is_removed() {
-            new.iter().for_each(|layer| layer.make_obsolete());
-            return Ok(None);
-        }
-        let is_old = |layer: &Arc<Layer>| old.iter().any(|one| one.number == layer.number);
-        let mut layers: Vec<Arc<Layer>> = segment
-            .layers()
-            .iter()
-            .filter(|layer| !is_old(layer))
-            .cloned()
-            .collect();
-        layers.extend(new.clone());
-        let mut next = manifest.clone();
-        let known = next.segments.entry(segment.id).or_default();
-        known.layers = layers.iter().map(|layer| layer.number).collect();
-        known.through_offset = known.through_offset.max(through_offset);
-        let io = |error: std_io::Error| ReadError::io("manifest", &error);
-        if let Err(error) = next.prepare(&*self.disk) {
-            new.iter().for_each(|layer| layer.make_obsolete());
-            return Err(io(error));
-        }
-        Manifest::replace(&*self.disk).map_err(io)?;
-        *manifest = next;
-        self.damage_saved.store(true, Ordering::Release);
-        segment.set_layers(layers);
-        let unnamed = old.iter().filter(|layer| !manifest.names(layer.number));
-        unnamed.for_each(|layer| layer.make_obsolete());
-        Ok(new)
     }
 
     /// Gives up every file of the journal that nobody needs.

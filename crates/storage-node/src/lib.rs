@@ -97,6 +97,7 @@ pub async fn run(
     let (work, work_queue) = mpsc::channel(turns::QUEUE_MAX);
     let (reads, read_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (copies, copy_queue) = mpsc::channel(reads::QUEUE_MAX);
+    let (shares, share_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (versions, version_queue) = mpsc::channel(copies::QUEUE_MAX);
     let (questions, question_queue) = mpsc::channel(peers::QUEUE_MAX);
     let (logs, log_connections) = mpsc::channel(config.connections_max);
@@ -105,6 +106,7 @@ pub async fn run(
         work: work.clone(),
         reads,
         copies,
+        shares,
     };
     let named = |name: &str| thread::Builder::new().name(name.to_owned());
     let (closed, journal_closed) = oneshot::channel();
@@ -127,6 +129,12 @@ pub async fn run(
         let (node, read_queue) = (node.clone(), read_queue.clone());
         named("read")
             .spawn(move || reads::run(&node, &read_queue))
+            .map_err(StorageError::Thread)?;
+    }
+    {
+        let node = node.clone();
+        named("share")
+            .spawn(move || reads::share(&node, share_queue))
             .map_err(StorageError::Thread)?;
     }
     {

@@ -34,6 +34,8 @@ pub(crate) struct Served {
     pub(crate) reads: mpsc::Sender<ReadWork>,
     /// Peers that take whole segments.
     pub(crate) copies: mpsc::Sender<ReadWork>,
+    /// Requests to share layers with a fork.
+    pub(crate) shares: mpsc::Sender<ReadWork>,
 }
 
 /// A caller that was welcome, and its first request.
@@ -246,6 +248,7 @@ async fn answer_all(
                 | Request::ReadFlushes { .. }
                 | Request::FillSegment { .. }
                 | Request::OutlineSegment { .. }) => served.copies.send(ReadWork { reply, request }).await.is_ok(),
+                request @ Request::ShareLayers { .. } => served.shares.send(ReadWork { reply, request }).await.is_ok(),
                 request if is_read(&request) => match reads::answer_at_once(&served.node, &request) {
                     Some(response) => {
                         reply.send(&response);

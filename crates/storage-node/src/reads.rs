@@ -21,6 +21,8 @@ pub(crate) const QUEUE_MAX: usize = 256;
 pub(crate) const THREADS: usize = 2;
 /// More pages take long enough to be worth a thread of their own: others ask on the same connection.
 const PAGES_AT_ONCE_MAX: u32 = 4;
+/// Segments that share their layers together: the fork's maker hears of progress in between.
+const SHARES_AT_ONCE_MAX: usize = 64;
 
 /// One read to do.
 pub(crate) struct ReadWork {
@@ -42,6 +44,31 @@ pub(crate) fn run(node: &Node, queue: &SharedQueue) {
             return;
         };
         if let Some((work, response)) = answer(node, work) {
+            work.reply.send(&counted(&work.request, response));
+        }
+    }
+}
+
+/// Shares layers with forks until nobody can ask any more: all that wait at once, as the journal takes log.
+pub(crate) fn share(node: &Node, mut queue: mpsc::Receiver<ReadWork>) {
+    let mut waiting = Vec::new();
+    while 0 < queue.blocking_recv_many(&mut waiting, SHARES_AT_ONCE_MAX) {
+        let (mut shares, mut permitted) = (Vec::new(), Vec::new());
+        for work in waiting.drain(..) {
+            match permit(node, &work.request) {
+                Ok((id, Read::Layers { heir, floor }, epoch)) => {
+                    shares.push((id, heir, floor));
+                    permitted.push((work, epoch));
+                }
+                Ok(_) => unreachable!("only requests to share layers are queued here"),
+                Err(refusal) => work.reply.send(&counted(&work.request, Response::Refused(refusal))),
+            }
+        }
+        for (shared, (work, epoch)) in node_core::reads::share_layers(&node.store, &shares)
+            .into_iter()
+            .zip(permitted)
+        {
+            let response = shared.unwrap_or_else(|error| Failure::Read(error, epoch).into_response());
             work.reply.send(&counted(&work.request, response));
         }
     }

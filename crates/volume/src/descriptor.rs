@@ -177,6 +177,16 @@ pub struct GroupDescriptor {
 }
 
 impl GroupDescriptor {
+    /// The end of its last durable batch at or below some cut, if those that `tell` of theirs are a read quorum: one of them has it.
+    pub fn last_batch(&self, mut tell: impl FnMut(&MemberDescriptor) -> Option<Lsn>) -> Option<Lsn> {
+        let told = self
+            .all_members()
+            .into_iter()
+            .filter_map(|copy| Some((copy.segment, tell(&copy)?)));
+        let (copies, ends): (_, Vec<Lsn>) = told.unzip();
+        ends.into_iter().max().filter(|_| self.membership().fenced(&copies))
+    }
+
     /// Which copies count: both lists while a member is replaced.
     pub fn membership(&self) -> Membership {
         let segments = |list: &[MemberDescriptor]| list.iter().map(|member| member.segment).collect();

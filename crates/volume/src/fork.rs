@@ -369,13 +369,10 @@ impl Source {
         self.descriptor.group(GroupId::from_raw(of_fork.group))
     }
 
-    /// Up to where a copy has to be complete, once a read quorum has told: one of it has every durable batch.
+    /// Up to where a copy has to be complete, once a read quorum has told.
     fn needed(&self, group: &GroupDescriptor) -> Option<Lsn> {
-        let group = self.group(group)?;
-        let copies = group.all_members().into_iter().map(|copy| copy.segment);
-        let told: BTreeSet<SegmentId> = copies.filter(|copy| self.reaches.contains_key(copy)).collect();
-        let last = told.iter().map(|copy| self.reaches[copy].1).max();
-        last.filter(|_| group.membership().fenced(&told))
+        self.group(group)?
+            .last_batch(|copy| Some(self.reaches.get(&copy.segment)?.1))
     }
 
     /// The full copy on the heir's node, if it has everything.

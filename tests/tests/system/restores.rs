@@ -125,10 +125,6 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
         change(cluster, 10).map(|_| !object.exists())
     })?;
     assert_eq!(Session::open(endpoint(&cloned)?)?.sql(CHECKSUM)?, far);
-    let scrubbed = cluster.borealis(&["storage", "scrub"])?;
-    ensure!(
-        !scrubbed.contains("damaged") && !cluster.borealis(&["status"])?.contains("damaged"),
-        "{scrubbed}"
-    );
-    Ok(())
+    // It fails if anything is damaged.
+    cluster.borealis(&["storage", "scrub", "--all", "--wait"]).map(drop)
 }

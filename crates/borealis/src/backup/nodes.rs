@@ -1,7 +1,7 @@
 //! The cluster as an archiver's source: its storage nodes, its control process and its directory. Every question has a connection of
 //! its own, since they are rare or large.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -97,10 +97,10 @@ impl Nodes {
 
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.
     fn statuses(&mut self) -> Result<Vec<SegmentStatus>> {
-        let mut statuses = Vec::new();
+        let (mut statuses, volume) = (Vec::new(), self.read_descriptor()?.volume);
         let asked = self.answering.clone().into_iter().map(|(name, port)| {
             let credentials = self.credentials.clone();
-            let ask = async move { ask_node(&credentials, port, &Request::Status).await };
+            let ask = async move { ask_node(&credentials, port, &Request::VolumeStatus { volume }).await };
             (name, self.runtime.spawn(ask))
         });
         for (name, answer) in asked.collect::<Vec<_>>() {
@@ -199,21 +199,18 @@ impl Nodes {
         let (descriptor, mut ends) = (self.known()?.clone(), BTreeMap::new());
         let path = descriptor.path()?;
         for group in &descriptor.groups {
-            let (id, mut told, mut end) = (GroupId::from_raw(group.group), BTreeSet::new(), Lsn::ZERO);
-            for copy in group.all_members() {
+            let end = group.last_batch(|copy| {
                 let (segment, path) = (copy.segment, path.clone());
-                if let Some(Response::Reach { last, .. }) =
-                    self.call(&copy.node, Request::TellReach { segment, path, cut })
-                {
-                    told.insert(segment);
-                    end = end.max(last);
+                match self.call(&copy.node, Request::TellReach { segment, path, cut })? {
+                    Response::Reach { last, .. } => Some(last),
+                    _ => None,
                 }
-            }
-            ensure!(
-                group.membership().fenced(&told),
-                "too few copies of group {id} tell where it ends"
+            });
+            let id = GroupId::from_raw(group.group);
+            ends.insert(
+                id,
+                end.with_context(|| format!("too few copies of group {id} tell where it ends"))?,
             );
-            ends.insert(id, end);
         }
         // A copy that has gone on in a later reign may tell too little of this one.
         ensure!(

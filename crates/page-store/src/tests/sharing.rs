@@ -7,7 +7,7 @@ use units::{Epoch, Lsn, Position, SegmentId};
 
 use super::toy::*;
 use super::world::{World, appended};
-use crate::{Horizon, JournalEntry, layer};
+use crate::{Horizon, JournalEntry, ReadError, layer};
 
 const HEIR: SegmentId = SegmentId::from_bytes([8; 16]);
 
@@ -27,7 +27,11 @@ fn forked() -> (World, Path) {
     let bytes = Bytes::from_static(b"heir");
     journal(&world, JournalEntry::State { segment: HEIR, bytes });
     let cut = Position::new(world.last.epoch, Lsn::from_raw(world.last.lsn.raw() - 1000));
-    let floor = world.store.share_layers(SEGMENT, HEIR).expect("a sound source");
+    let floor = world
+        .store
+        .share_layers(&[(SEGMENT, HEIR)])
+        .remove(0)
+        .expect("a sound source");
     assert!(Lsn::ZERO < floor && floor <= cut.lsn, "{floor}");
     let branch = Branch {
         epoch: Epoch::from_raw(9),
@@ -112,5 +116,30 @@ fn rot_in_a_shared_layer_costs_both_their_votes_and_is_not_passed_on() {
     world.disk.flip_bit(&file, 9);
     assert_eq!(world.store.scrub(&|_| true).expect("the disk answers").damaged, 1);
     assert_eq!(world.store.damaged(), [SEGMENT, HEIR]);
-    assert!(world.store.share_layers(SEGMENT, HEIR).is_err());
+    assert!(world.store.share_layers(&[(SEGMENT, HEIR)])[0].is_err());
+}
+
+#[test]
+fn many_heirs_cost_the_disk_as_much_as_one_and_none_fails_for_another() {
+    let (mut world, _) = forked();
+    let heirs: Vec<SegmentId> = (20..30).map(|number| SegmentId::from_bytes([number; 16])).collect();
+    for segment in heirs.iter().copied() {
+        let bytes = Bytes::from_static(b"heir");
+        journal(&world, JournalEntry::State { segment, bytes });
+    }
+    let (unknown, before) = (SegmentId::from_bytes([99; 16]), world.disk.changes());
+    world.store.share_layers(&[(SEGMENT, HEIR)])[0]
+        .as_ref()
+        .expect("a sound source");
+    let for_one = world.disk.changes() - before;
+    let mut pairs = vec![(unknown, HEIR)];
+    pairs.extend(heirs.iter().map(|heir| (SEGMENT, *heir)));
+    let shared = world.store.share_layers(&pairs);
+    assert_eq!(world.disk.changes() - before, 2 * for_one);
+    assert_eq!(shared[0], Err(ReadError::UnknownSegment(unknown)));
+    assert!(shared[1..].iter().all(Result::is_ok));
+    world.restart(Some(0));
+    for heir in heirs {
+        assert_eq!(world.store.layer_bytes(heir), world.store.layer_bytes(SEGMENT));
+    }
 }
