@@ -12,9 +12,9 @@ use wire_format::message::{Response, VersionCursor, Versions};
 
 use crate::metrics::{REPAIR_BYTES, REPAIR_FAILED, REPAIR_SERVED_BYTES};
 use crate::node::Node;
-use crate::reads::{self, ReadWork};
+use crate::reads;
 use crate::upkeep;
-use crate::work::Work;
+use crate::work::{ReadWork, Work};
 
 /// Answers with versions that wait to be written. There are no more questions than a few of each segment that may ask.
 pub(crate) const QUEUE_MAX: usize = 16;

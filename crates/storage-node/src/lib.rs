@@ -18,12 +18,14 @@
 //! | `network` | connections of instances and peers |
 //! | `peers` | questions to other nodes |
 //! | `copies` | the threads that give and take the versions of whole segments |
+//! | `archives` | the way to archives, and the reads that wait for them |
 //! | `fetching` | the threads that fetch what a restore has left in an archive |
 //! | `upkeep` | the background thread |
 //! | `scrub` | the thread that reads everything at rest again |
 //! | `mend` | the thread that takes what was lost at rest from peers |
 //! | [`metrics`] | what it tells in numbers |
 
+mod archives;
 pub mod config;
 mod contained;
 mod copies;
@@ -58,11 +60,11 @@ use node_link::Caller;
 use page_store::PageStore;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub use archives::Archives;
 pub use config::StorageConfig;
 use contained::Contained;
 pub use error::StorageError;
 pub use error::{FORMAT_VERSION, IdentityError};
-pub use fetching::Archives;
 use last_pass::LastPass;
 use metrics::STORAGE;
 pub use network::GREETING_LIMIT;

@@ -15,9 +15,9 @@ use wire_format::message::Response;
 use crate::error::StorageError;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
-use crate::reads::{self, ReadWork};
+use crate::reads;
 use crate::strangers::Strangers;
-use crate::work::{Answers, ReplyTo, Work};
+use crate::work::{Answers, ReadWork, ReplyTo, Work};
 
 /// Answers waiting to be written to one connection; a caller that does not read them is cut off.
 const ANSWERS_MAX: usize = 4096;

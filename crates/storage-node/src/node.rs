@@ -12,8 +12,8 @@ use units::SegmentId;
 use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, SegmentStatus};
 
 use crate::StorageConfig;
+use crate::archives::{Archives, Fetching};
 use crate::error::StorageError;
-use crate::fetching::{Archives, Fetching};
 use crate::passes::Passes;
 
 /// Links of batches held in memory, at most, by all segments together; beyond it the oldest durable ones are forgotten.

@@ -13,7 +13,7 @@ use wire_format::message::{Refusal, Request, Response};
 
 use crate::metrics::{self, CATCH_UP_SERVED_BYTES, PAGE_READ_SECONDS};
 use crate::node::Node;
-use crate::work::ReplyTo;
+use crate::work::ReadWork;
 
 /// Reads waiting for a thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 256;
@@ -23,12 +23,6 @@ pub(crate) const THREADS: usize = 2;
 const PAGES_AT_ONCE_MAX: u32 = 4;
 /// Segments that share their layers together: the fork's maker hears of progress in between.
 const SHARES_AT_ONCE_MAX: usize = 64;
-
-/// One read to do.
-pub(crate) struct ReadWork {
-    pub(crate) reply: ReplyTo,
-    pub(crate) request: Request,
-}
 
 pub(crate) type SharedQueue = Arc<Mutex<mpsc::Receiver<ReadWork>>>;
 

@@ -123,7 +123,7 @@ impl Running {
             runtime.block_on(crate::run(
                 config,
                 vec![its_engine, Arc::new(redo::PostgreSql)],
-                Box::new(crate::fetching::tests::NoArchives),
+                Box::new(crate::archives::tests::NoArchives),
                 None,
                 stopping,
             ))

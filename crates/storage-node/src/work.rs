@@ -1,4 +1,4 @@
-//! What waits for the journal thread, and the way back for answers.
+//! What waits for the node's threads, and the way back for answers.
 
 use std::sync::Arc;
 
@@ -40,6 +40,12 @@ impl ReplyTo {
             self.answers.stuck.notify_one();
         }
     }
+}
+
+/// One read to do.
+pub(crate) struct ReadWork {
+    pub(crate) reply: ReplyTo,
+    pub(crate) request: Request,
 }
 
 /// What the journal thread is asked.
