@@ -103,6 +103,10 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
         Ok(cluster.sql(&format!("SELECT '{given_up}'::timestamptz < '{oldest}'"))? == "t")
     })?;
 
+    // A sweep has its turn after each round.
+    (0..3).try_for_each(|_| cluster.borealis(&["backup", "now"]).map(drop))?;
+    ensure!(object.exists() && cluster.log("backup")?.contains("old objects stay"));
+
     // Without the store, and after the death of everything, what was fetched is there.
     std::fs::rename(shelf.path("shop"), shelf.path("unmounted"))?;
     cluster.kill_everything()?;

@@ -26,6 +26,8 @@ const ROUND_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// For how long rounds may fail before a person who waits for one hears of it: a writer may be starting.
 const JOB_PATIENCE: Duration = Duration::from_secs(5);
+/// How often it looks whether restores still need the old objects.
+const SPARING_PAUSE: Duration = Duration::from_secs(2);
 const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
 
 /// A question that takes work.
@@ -85,6 +87,8 @@ pub(super) struct Worker {
     troubles: BTreeMap<Task, Trouble>,
     /// The number of the list that was told of last.
     told_list: Option<u64>,
+    /// The last sweep was put off for a restore.
+    is_sparing: bool,
     tell: watch::Sender<Told>,
 }
 
@@ -111,6 +115,7 @@ impl Worker {
             jobs: Vec::new(),
             troubles: BTreeMap::new(),
             told_list: None,
+            is_sparing: false,
             tell,
         };
         tracing::info!(url = %settings.location, "backup.start");
@@ -138,9 +143,8 @@ impl Worker {
     }
 
     fn take_turn(&mut self, task: Task) {
-        // The next round asks again.
-        if task == Task::Sweep && self.nodes.is_restored_from() {
-            self.due.remove(&task);
+        if task == Task::Sweep && self.spares_objects() {
+            self.due.insert(task, Instant::now() + SPARING_PAUSE);
             return;
         }
         if task == Task::Round && self.round_began.is_none() {
@@ -170,6 +174,15 @@ impl Worker {
             }
             (Err(_), _) => drop(self.due.insert(task, now + RETRY_PAUSE)),
         }
+    }
+
+    /// Whether a restore may still read what a sweep would remove. The log tells when that begins.
+    fn spares_objects(&mut self) -> bool {
+        let was_sparing = std::mem::replace(&mut self.is_sparing, self.nodes.is_restored_from());
+        if self.is_sparing && !was_sparing {
+            tracing::info!("backup.sweep: old objects stay until every storage node has fetched what restores need");
+        }
+        self.is_sparing
     }
 
     fn end_served_jobs(&mut self) {
