@@ -16,11 +16,13 @@ use crate::catalog::Catalog;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{List, ObjectName, Round, Snapshot};
+use crate::leases::Leased;
 use crate::objects::{self, is_made};
 use crate::plan::Wanted;
 use crate::source::Source;
+use crate::sweep::{self, Found};
 use crate::transfer::Transfer;
-use crate::{lists, snapshots, sweep};
+use crate::{lists, snapshots};
 
 /// While nothing is written, a list says so this often.
 const IDLE_US_MAX: u64 = 300_000_000;
@@ -65,6 +67,8 @@ pub struct Archiver {
     held: Option<Position>,
     /// `None`: it has to be looked for.
     garbage: Option<Vec<String>>,
+    /// What has put the last sweep off.
+    leased: Option<Leased>,
     /// The last time at which the archive was seen to have everything.
     quiet_us: u64,
 }
@@ -82,6 +86,7 @@ impl Archiver {
             wants_list: false,
             held: None,
             garbage: None,
+            leased: None,
             quiet_us: 0,
         }
     }
@@ -94,6 +99,11 @@ impl Archiver {
     /// The last time at which the archive was seen to have everything.
     pub fn quiet_us(&self) -> u64 {
         self.quiet_us
+    }
+
+    /// The lease that has put the last sweep off, if one has.
+    pub fn leased(&self) -> Option<&Leased> {
+        self.leased.as_ref()
     }
 
     /// Bytes of a base that is under way, if one is.
@@ -357,10 +367,11 @@ impl Archiver {
                 .iter()
                 .chain(&self.beside)
                 .flat_map(|transfer| &transfer.data);
-            self.garbage = sweep::garbage(store, self.known(), under_way, source.now_us())?;
-            if self.garbage.is_none() {
-                return Err(self.begin_anew(store, source));
-            }
+            (self.garbage, self.leased) = match sweep::look(store, self.known(), under_way, source.now_us())? {
+                Found::Garbage(garbage) => (Some(garbage), None),
+                Found::Lease(leased) => (None, Some(leased)),
+                Found::LaterList => return Err(self.begin_anew(store, source)),
+            };
         }
         let Some(garbage) = &mut self.garbage else {
             return Ok(Progress::Done);

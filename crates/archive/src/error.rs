@@ -62,6 +62,12 @@ pub enum ArchiveError {
     /// The archive does not have that place of the log.
     #[error("the backup does not have the volume as of {0}")]
     NotThere(Lsn),
+    /// A lease was written, but a sweep would not find it.
+    #[error("the store does not list {0} yet")]
+    Unlisted(String),
+    /// A plan has left the archive since it was made.
+    #[error("the backup has given that state up just now")]
+    GivenUp,
     /// No snapshot has that name.
     #[error("there is no snapshot {0}")]
     NoSnapshot(String),
@@ -90,9 +96,10 @@ impl ArchiveError {
             ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
             ArchiveError::Overtaken { .. } => "it begins anew; a larger --backlog gives it more time",
             ArchiveError::Empty => "check the URL; `borealis backup` shows how far the first copy is",
-            ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) => {
+            ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => {
                 "name one that it has, or leave --at away for the newest"
             }
+            ArchiveError::Unlisted(_) => "try again, or restore with --fetch-first",
             ArchiveError::NoSnapshot(_) => "`borealis snapshot list` shows them",
             ArchiveError::SnapshotExists(_) => "choose another name",
             ArchiveError::TooManySnapshots(_) => "`borealis snapshot remove NAME` removes one",

@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! - A list names only objects that are there. It is made only if its number is free, and never changed.
-//! - An object goes only after a list that does without it is there.
+//! - An object goes only after a list that does without it is there, and while no restore has a [`Lease`].
 //! - What the archive has is decided by paths and positions alone, never by a volume's identity.
 //! - No clock, socket, file or random number but those of the store and the [`Source`].
 
@@ -13,9 +13,11 @@ mod archiver;
 mod catalog;
 mod envelope;
 mod error;
+mod expiring;
 mod footing;
 mod format;
 mod gathering;
+mod leases;
 mod lists;
 mod objects;
 mod parts;
@@ -32,6 +34,7 @@ pub use envelope::{FORMAT_VERSION, Object};
 pub use error::ArchiveError;
 pub use format::{Cut, Cuts, List, ObjectName, Plan, Round, Settings, Shape, Share, Snapshot};
 pub use gathering::Gathering;
+pub use leases::{LEASE_DAYS, Lease, Leased, require_kept};
 pub use objects::{changed, is_made, read, read_each, read_outlines, read_range};
 pub use parts::{Head, Part, Parts};
 pub use plan::Wanted;

@@ -8,13 +8,12 @@ use object_store::{Links, Patient, Store};
 use crate::catalog::Catalog;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
+use crate::expiring::{self, SHARES};
 use crate::format::{List, ObjectName, Plan, Share, Snapshot};
 use crate::objects::{self, damaged, decode, is_made, present, read_each};
 
 /// Snapshots of one archive: every list names all of them.
 pub const SNAPSHOTS_MAX: usize = 256;
-/// The folder of the objects that links lead to.
-pub(crate) const SHARES: &str = "shares";
 
 /// Refuses a name that a further snapshot cannot have.
 pub(crate) fn require_room(catalog: &Catalog, name: &str) -> Result<(), ArchiveError> {
@@ -86,7 +85,7 @@ pub fn share_snapshot(
     (now_seconds, seconds): (u64, u64),
     random: u64,
 ) -> Result<String, ArchiveError> {
-    let name = format!("{SHARES}/{:012}-{random:016x}", now_seconds + seconds);
+    let name = expiring::name(SHARES, now_seconds + seconds, random);
     let link = store.link(&name, seconds).ok_or(ArchiveError::NoLinks)?;
     let plan: Plan = objects::read(store, &snapshot.plan)?;
     let links: Option<Vec<String>> = plan.objects().map(|name| store.link(&name.text(), seconds)).collect();

@@ -3,9 +3,11 @@
 pub mod config;
 pub mod daemon;
 pub mod filling;
+mod leases;
 pub mod metrics;
 mod nodes;
 pub mod questions;
+mod restore_files;
 pub mod ways;
 mod worker;
 

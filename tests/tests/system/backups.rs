@@ -122,7 +122,8 @@ fn lsn(cluster: &Cluster, name: &str) -> Result<Lsn> {
     cluster.status_with(name, |status| status["volume"][name].as_str()?.parse().ok())
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// What a folder has, in the order of the names.
+pub fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
     let mut files = files.collect::<Result<Vec<_>>>()?;
     files.sort();

@@ -1,26 +1,25 @@
 //! A restored cluster that answers before its data is back.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use system_tests::{Cluster, SOON, Session};
 
-use crate::backups::{Shelf, change, check, endpoint, with_table};
+use crate::backups::{Shelf, change, check, endpoint, files, with_table};
 
 /// Stands in the middle of a table whose pages fill several pieces on either side.
 const MARK: &str = "Qx7-Zk2_Wp9+Hm4=Tb6~Vc1!";
 const CHECKSUM: &str = "SELECT count(*), sum(hashtextextended(far::text, 0)::numeric) FROM far";
 
-/// The files by which storage nodes reach the stores of restores.
+/// The files by which storage nodes reach the stores of restores, and give up their leases.
 pub fn ways(cluster: &Cluster) -> Result<Vec<PathBuf>> {
     let mut files = files(&cluster.directory().join("secrets"))?;
-    files.retain(|file| file.to_string_lossy().contains("secrets/restore-"));
+    let is_way = |name: &str| name.contains("secrets/restore-") || name.contains("secrets/lease-");
+    files.retain(|file| is_way(&file.to_string_lossy()));
     Ok(files)
-}
-
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
 }
 
 /// The object that has the mark, and its bytes with one bit of that flipped.
@@ -58,20 +57,91 @@ fn check_refusal(cluster: &Cluster, url: &str, store: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it_can() -> Result<()> {
-    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("unfetched", "0")?);
-    cluster.configure("instance-1", |config| {
-        config["limits"]["page_read_ms_max"] = json!(10_000)
-    })?;
-    // What comes next begins a layer.
+/// Makes the table that has the mark, in a layer of its own.
+fn add_far(cluster: &mut Cluster) -> Result<String> {
     cluster.borealis(&["down"])?;
     cluster.start()?;
     cluster.sql(&format!(
         "CREATE TABLE far WITH (autovacuum_enabled = off) AS
          SELECT n, CASE n WHEN 50000 THEN '{MARK}' ELSE encode(sha512(n::text::bytea), 'base64') END FROM generate_series(1, 100000) n"
     ))?;
-    let (far, noted, url) = (cluster.sql(CHECKSUM)?, change(&cluster, 10)?, shelf.url("shop"));
+    cluster.sql(CHECKSUM)
+}
+
+/// The archive names neither the snapshot nor its generation any more, and sweeps have had their turns.
+fn give_up_everything(cluster: &Cluster, url: &str) -> Result<()> {
+    cluster.borealis(&["snapshot", "remove", "kept"])?;
+    let given_up = change(cluster, 10)?.at;
+    cluster.borealis(&["backup", "to", url, "--keep", "1s", "--every", "1s"])?;
+    cluster.wait_for("the first generation to end", SOON, |cluster| {
+        change(cluster, 10)?;
+        let report: Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
+        let oldest = report["archive"]["spans"][0]["from"].as_str().unwrap_or("epoch");
+        Ok(cluster.sql(&format!("SELECT '{given_up}'::timestamptz < '{oldest}'"))? == "t")
+    })?;
+    // A sweep has its turn after each round.
+    (0..3).try_for_each(|_| cluster.borealis(&["backup", "now"]).map(drop))
+}
+
+fn wait_for_backup_to_say(cluster: &Cluster, words: &str) -> Result<()> {
+    let says = |cluster: &Cluster| Ok(cluster.borealis(&["backup"])?.contains(words));
+    cluster.wait_for(words, SOON, says).map(drop)
+}
+
+#[test]
+fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first() -> Result<()> {
+    let (shelf, mut original) = (Shelf::new("shelf")?, with_table("lessor", "0")?);
+    let (far, url, leases) = (add_far(&mut original)?, shelf.url("shop"), shelf.path("shop/leases"));
+    original.borealis(&["backup", "to", &url])?;
+    original.borealis(&["snapshot", "create", "kept"])?;
+    let (object, changed) = spoiled(&shelf.path("shop/data"))?;
+    let sound = std::fs::read(&object)?;
+    // The restore cannot finish while one piece is spoiled.
+    std::fs::write(&object, changed)?;
+    let mut restored = Cluster::prepare("lessee", &[])?;
+    restored.start_with(&["--restore", &url, "--snapshot", "kept"])?;
+    ensure!(!files(&leases)?.is_empty());
+
+    // Storage nodes renew the lease when they start. Nothing of the restore runs while the original gives its objects up.
+    restored.kill_everything()?;
+    files(&leases)?.iter().try_for_each(std::fs::remove_file)?;
+    restored.start()?;
+    restored.wait_for("the renewal", SOON, |_| Ok(!files(&leases)?.is_empty()))?;
+    restored.borealis(&["down"])?;
+    give_up_everything(&original, &url)?;
+    ensure!(object.exists(), "the backup has removed what the restore lacks");
+    wait_for_backup_to_say(&original, "old objects stay: a restore has a lease")?;
+
+    std::fs::write(&object, sound)?;
+    restored.start()?;
+    assert_eq!(restored.sql(CHECKSUM)?, far);
+    restored.wait_for("everything to be here", SOON, |cluster| Ok(ways(cluster)?.is_empty()))?;
+    assert_eq!(files(&leases)?, [] as [PathBuf; 0]);
+    original.wait_for("the old objects to go", SOON, |_| Ok(!object.exists()))?;
+    ensure!(!original.borealis(&["backup"])?.contains("old objects stay"));
+
+    original.borealis(&["backup", "off"])?;
+    std::fs::set_permissions(&leases, Permissions::from_mode(0o500))?;
+    let output = restored.borealis_output(&["restore", "cautious", "--from", &url]);
+    std::fs::set_permissions(&leases, Permissions::from_mode(0o700))?;
+    let (said, warned) = output.map(|output| (output.stdout, output.stderr))?;
+    let (said, warned) = (String::from_utf8(said)?, String::from_utf8(warned)?);
+    ensure!(
+        warned.contains("fetched first") && warned.contains("no lease"),
+        "{warned}"
+    );
+    std::fs::rename(shelf.path("shop"), shelf.path("unmounted"))?;
+    assert_eq!(Session::open(endpoint(&said)?)?.sql(CHECKSUM)?, far);
+    Ok(())
+}
+
+#[test]
+fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it_can() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, with_table("unfetched", "0")?);
+    cluster.configure("instance-1", |config| {
+        config["limits"]["page_read_ms_max"] = json!(10_000)
+    })?;
+    let (far, noted, url) = (add_far(&mut cluster)?, change(&cluster, 10)?, shelf.url("shop"));
     cluster.borealis(&["backup", "to", &url])?;
     cluster.borealis(&["snapshot", "create", "kept"])?;
     let (object, changed) = spoiled(&shelf.path("shop/data"))?;
@@ -93,19 +163,12 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
     assert_eq!(unfetched(&cluster, "main")?, Value::Null);
 
     // The original gives up the snapshot and its whole generation: the objects stay for as long as the restore lacks something.
-    cluster.borealis(&["snapshot", "remove", "kept"])?;
-    let given_up = change(&cluster, 10)?.at;
-    cluster.borealis(&["backup", "to", &url, "--keep", "1s", "--every", "1s"])?;
-    cluster.wait_for("the first generation to end", SOON, |cluster| {
-        change(cluster, 10)?;
-        let report: Value = serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?;
-        let oldest = report["archive"]["spans"][0]["from"].as_str().unwrap_or("epoch");
-        Ok(cluster.sql(&format!("SELECT '{given_up}'::timestamptz < '{oldest}'"))? == "t")
-    })?;
-
-    // A sweep has its turn after each round.
-    (0..3).try_for_each(|_| cluster.borealis(&["backup", "now"]).map(drop))?;
+    give_up_everything(&cluster, &url)?;
     ensure!(object.exists() && cluster.log("backup")?.contains("old objects stay"));
+    wait_for_backup_to_say(&cluster, "a restore in this directory still reads")?;
+    cluster.borealis(&["stop", "storage-6"])?;
+    wait_for_backup_to_say(&cluster, "there is no answer from storage-6")?;
+    cluster.borealis(&["start", "storage-6"])?;
 
     // Without the store, and after the death of everything, what was fetched is there.
     std::fs::rename(shelf.path("shop"), shelf.path("unmounted"))?;

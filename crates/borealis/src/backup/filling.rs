@@ -26,7 +26,7 @@ use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
 use wire_format::versions::{Outline, Run};
 use wire_format::{Member, Request, Response};
 
-use super::explain;
+use super::{explain, ways};
 use crate::layout::{Cluster, Layout};
 
 /// How long a node may take to write one part.
@@ -101,6 +101,9 @@ impl Filling {
         archive: Option<u64>,
         tell: &mut dyn FnMut(u64),
     ) -> Result<u64> {
+        if let Some(archive) = archive {
+            ways::require_kept(&layout.home(), archive, &*self.store, &self.plan)?;
+        }
         let cut = self.plan.cut.position;
         let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
         let mut copies: BTreeMap<GroupId, Vec<Member>> = BTreeMap::new();

@@ -77,6 +77,17 @@ impl Nodes {
         })
     }
 
+    /// The storage nodes that the control process does not hear of; none if that does not answer itself.
+    pub(super) fn silent(&self) -> Vec<String> {
+        let roster = self.runtime.block_on(self.layout.control().storage());
+        let (Ok(roster), Ok(cluster)) = (roster, Cluster::load(&self.layout.home())) else {
+            return Vec::new();
+        };
+        let is_alive = |name: &String| roster.nodes.iter().any(|node| node.name == *name && node.is_alive);
+        let names = cluster.storage.into_iter().map(|node| node.name);
+        names.filter(|name| !is_alive(name)).collect()
+    }
+
     fn read_descriptor(&self) -> Result<VolumeDescriptor> {
         let read = self.runtime.block_on(descriptor(&self.layout.control()))?;
         read.context("there is no volume yet")

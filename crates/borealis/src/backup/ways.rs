@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result};
-use archive::ArchiveError;
+use archive::{ArchiveError, Plan};
 use bytes::Bytes;
 use object_store::{Location, Store};
 use units::ByteCount;
@@ -15,50 +15,37 @@ use volume::placement::DISK_FREE_BYTES_MIN;
 use wire_format::versions::Origin;
 
 use super::config::{read_secret, write_durably};
+use super::restore_files::RestoreFile;
+use super::{explain, leases};
+use crate::files::remove_file;
 use crate::layout::Layout;
 use crate::surface::backup::{ArchiveWay, Way};
 
-const FILE_PREFIX: &str = "restore-";
-
-impl Way {
-    /// The store that it leads to. A link is followed at once.
-    pub fn open(&self) -> Result<Box<dyn Store>, ArchiveError> {
-        match self {
-            Way::Store { location, access } => Ok(location.open(access)?),
-            Way::Link { link, authorities } => Ok(archive::open_share(link, authorities.as_deref())?.1),
+/// Keeps a way, if it leads this user to the object that it names, and the store takes a lease. A link's share stands for one.
+pub fn keep(home: &Layout, ArchiveWay { archive, way, object }: &ArchiveWay) -> Result<()> {
+    let (store, file) = (way.open()?, RestoreFile::Way.path(home, *archive));
+    let found = store.get_range(object, 0..1)?;
+    found.ok_or_else(|| ArchiveError::Missing(object.clone()))?;
+    write_durably(&file, way)?;
+    match way {
+        Way::Store { .. } => {
+            leases::take(home, *archive, way, &*store).or_else(|error| remove_file(&file).and(Err(error)))
         }
-    }
-
-    /// Without any secret.
-    fn name(&self) -> String {
-        match self {
-            Way::Store { location, .. } => location.to_string(),
-            Way::Link { .. } => "the store of a shared snapshot".to_owned(),
-        }
+        Way::Link { .. } => Ok(()),
     }
 }
 
-fn file(home: &Layout, archive: u64) -> PathBuf {
-    home.secret_file(&format!("{FILE_PREFIX}{archive:016x}.json"))
-}
-
-/// Keeps a way, if it leads this user to the object that it names.
-pub fn keep(home: &Layout, way: &ArchiveWay) -> Result<()> {
-    let found = way.way.open()?.get_range(&way.object, 0..1)?;
-    found.ok_or_else(|| ArchiveError::Missing(way.object.clone()))?;
-    write_durably(&file(home, way.archive), &way.way)
+/// Refuses a plan that the archive has given up before its way was kept. From then on no sweep removes an object of it.
+pub(super) fn require_kept(home: &Layout, archive: u64, store: &dyn Store, plan: &Plan) -> Result<()> {
+    match read_secret(&RestoreFile::Way.path(home, archive))? {
+        Some(Way::Link { .. }) => Ok(()),
+        _ => archive::require_kept(store, plan).map_err(explain),
+    }
 }
 
 /// The files of all ways.
 pub fn files(home: &Layout) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(home.secret_file(""))? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(FILE_PREFIX) {
-            files.push(entry.path());
-        }
-    }
-    Ok(files)
+    RestoreFile::Way.paths(home)
 }
 
 /// Whether a restore may still read from this store. A link may lead anywhere.
@@ -83,9 +70,10 @@ pub struct NodeArchives {
 }
 
 impl NodeArchives {
-    /// For the node whose files are in `directory`.
+    /// For the node whose files are in `directory`. From now on a thread of this process tends the leases of restores.
     pub fn new(home: Layout, directory: PathBuf) -> NodeArchives {
-        let stores = Mutex::default();
+        let (stores, tended) = (Mutex::default(), home.clone());
+        std::thread::spawn(move || leases::tend(&tended));
         NodeArchives {
             home,
             directory,
@@ -98,7 +86,7 @@ impl NodeArchives {
     }
 
     fn way(&self, archive: u64) -> Result<Way> {
-        let file = file(&self.home, archive);
+        let file = RestoreFile::Way.path(&self.home, archive);
         read_secret(&file)?.with_context(|| format!("{} is missing", file.display()))
     }
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use archive::{ArchiveError, Archiver, Progress, Task};
+use archive::{ArchiveError, Archiver, Leased, Progress, Task};
 use jiff::Timestamp;
 use object_store::Store;
 use tokio::sync::{oneshot, watch};
@@ -15,7 +15,7 @@ use super::config::Config;
 use super::nodes::Nodes;
 use super::{explain, metrics};
 use crate::layout::Layout;
-use crate::surface::backup::{Question, Report, Time, Trouble};
+use crate::surface::backup::{Question, Report, Sparing, Time, Trouble};
 
 /// Log that begins a round before its time.
 pub const ROUND_LOG_BYTES: u64 = 64 << 20;
@@ -87,8 +87,6 @@ pub(super) struct Worker {
     troubles: BTreeMap<Task, Trouble>,
     /// The number of the list that was told of last.
     told_list: Option<u64>,
-    /// The last sweep was put off for a restore.
-    is_sparing: bool,
     tell: watch::Sender<Told>,
 }
 
@@ -115,7 +113,6 @@ impl Worker {
             jobs: Vec::new(),
             troubles: BTreeMap::new(),
             told_list: None,
-            is_sparing: false,
             tell,
         };
         tracing::info!(url = %settings.location, "backup.start");
@@ -143,7 +140,8 @@ impl Worker {
     }
 
     fn take_turn(&mut self, task: Task) {
-        if task == Task::Sweep && self.spares_objects() {
+        if task == Task::Sweep && self.nodes.is_restored_from() {
+            self.note_sparing(Some(for_own_restore(&self.nodes.silent())));
             self.due.insert(task, Instant::now() + SPARING_PAUSE);
             return;
         }
@@ -156,6 +154,9 @@ impl Worker {
         }
         let stepped = self.archiver.step(task, &*self.store, &mut self.nodes);
         self.note(task, stepped.as_ref().err());
+        if task == Task::Sweep {
+            self.note_sparing(self.archiver.leased().map(for_lease));
+        }
         let now = Instant::now();
         match (stepped, task) {
             (Ok(Progress::GoesOn), _) => drop(self.due.insert(task, now)),
@@ -176,13 +177,14 @@ impl Worker {
         }
     }
 
-    /// Whether a restore may still read what a sweep would remove. The log tells when that begins.
-    fn spares_objects(&mut self) -> bool {
-        let was_sparing = std::mem::replace(&mut self.is_sparing, self.nodes.is_restored_from());
-        if self.is_sparing && !was_sparing {
-            tracing::info!("backup.sweep: old objects stay until every storage node has fetched what restores need");
-        }
-        self.is_sparing
+    /// The log has each reason once.
+    fn note_sparing(&self, sparing: Option<Sparing>) {
+        self.tell.send_modify(|Told { report, .. }| {
+            if let Some(Sparing { why, .. }) = sparing.as_ref().filter(|_| sparing != report.sparing) {
+                tracing::info!("backup.sweep: old objects stay: {why}");
+            }
+            report.sparing = sparing;
+        });
     }
 
     fn end_served_jobs(&mut self) {
@@ -246,6 +248,32 @@ impl Worker {
             report.base_bytes = self.archiver.base_bytes();
             report.troubles = self.troubles.values().cloned().collect();
         });
+    }
+}
+
+/// A restore in this directory is over only when every storage node has said so, the `silent` ones too.
+fn for_own_restore(silent: &[String]) -> Sparing {
+    let (why, hint) = match silent.join(", ") {
+        names if names.is_empty() => (
+            "a restore in this directory still reads from the store".to_owned(),
+            "`borealis status --cluster NAME` shows how far it is, `borealis cluster list` whether one is unfinished",
+        ),
+        names => (
+            format!("a restore in this directory may still need them, and there is no answer from {names}"),
+            "`borealis start NODE` starts it; if it is lost, `borealis storage replace NODE`, then `storage remove NODE`",
+        ),
+    };
+    let hint = hint.to_owned();
+    Sparing { why, hint }
+}
+
+fn for_lease(Leased { name, until_us }: &Leased) -> Sparing {
+    let until = Time::of_micros(*until_us).0.strftime("%F %R UTC");
+    Sparing {
+        why: format!("a restore has a lease on them, until {until} unless it is renewed"),
+        hint: format!(
+            "it gives the lease up when it has everything; if its directory is gone, delete {name} in the store"
+        ),
     }
 }
 

@@ -17,7 +17,7 @@ use super::{block_on, done, order, values};
 use crate::backup::questions::ask;
 use crate::backup::{NAME, config, explain};
 use crate::layout::{Cluster, Layout};
-use crate::surface::backup::{Backup, BackupSettings, Question, Report, Span};
+use crate::surface::backup::{Backup, BackupSettings, Question, Report, Span, Sparing};
 use crate::surface::order::{Order, Verb};
 
 /// For how long every second can be kept.
@@ -257,6 +257,9 @@ pub(super) fn lines(backup: Option<&Backup>) -> String {
             "  {task} fails since {since}: {}\n  hint:  {}\n",
             trouble.error, trouble.hint
         );
+    }
+    if let Some(Sparing { why, hint }) = &report.sparing {
+        out += &format!("  old objects stay: {why}\n  hint:  {hint}\n");
     }
     if let Some(lag) = report.lag_bytes.filter(|lag| backlog_bytes < lag) {
         let (lag, backlog) = (ByteCount(lag), ByteCount(*backlog_bytes));

@@ -50,6 +50,16 @@ pub struct Report {
     pub snapshots: usize,
     /// What fails just now.
     pub troubles: Vec<Trouble>,
+    /// Why no object is removed just now.
+    #[serde(default)]
+    pub sparing: Option<Sparing>,
+}
+
+/// A restore may still read what would be removed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Sparing {
+    pub why: String,
+    pub hint: String,
 }
 
 /// Times of which each can be restored.

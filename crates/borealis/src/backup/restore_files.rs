@@ -1,0 +1,71 @@
+//! The files that a restore has among the directory's secrets while it reads from its store. Each holds a [`Way`].
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use archive::ArchiveError;
+use object_store::Store;
+
+use crate::layout::Layout;
+use crate::surface::backup::Way;
+
+/// Each is named by the number by which layers know the archive.
+#[derive(Clone, Copy)]
+pub(super) enum RestoreFile {
+    /// For the storage nodes, until they have everything.
+    Way,
+    /// Until the lease is given up.
+    Lease,
+}
+
+impl RestoreFile {
+    fn prefix(self) -> &'static str {
+        match self {
+            RestoreFile::Way => "restore-",
+            RestoreFile::Lease => "lease-",
+        }
+    }
+
+    pub(super) fn path(self, home: &Layout, archive: u64) -> PathBuf {
+        home.secret_file(&format!("{}{archive:016x}.json", self.prefix()))
+    }
+
+    /// All that there are, with what a killed process has left half written.
+    pub(super) fn paths(self, home: &Layout) -> Result<Vec<PathBuf>> {
+        let mut paths = Vec::new();
+        for entry in std::fs::read_dir(home.secret_file(""))? {
+            let entry = entry?;
+            if entry.file_name().to_string_lossy().starts_with(self.prefix()) {
+                paths.push(entry.path());
+            }
+        }
+        Ok(paths)
+    }
+
+    /// The archives that have one.
+    pub(super) fn archives(self, home: &Layout) -> Result<Vec<u64>> {
+        let number = |path: &PathBuf| {
+            let name = path.file_name()?.to_str()?.strip_suffix(".json")?;
+            u64::from_str_radix(name.strip_prefix(self.prefix())?, 16).ok()
+        };
+        Ok(self.paths(home)?.iter().filter_map(number).collect())
+    }
+}
+
+impl Way {
+    /// The store that it leads to. A link is followed at once.
+    pub fn open(&self) -> Result<Box<dyn Store>, ArchiveError> {
+        match self {
+            Way::Store { location, access } => Ok(location.open(access)?),
+            Way::Link { link, authorities } => Ok(archive::open_share(link, authorities.as_deref())?.1),
+        }
+    }
+
+    /// Without any secret.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Way::Store { location, .. } => location.to_string(),
+            Way::Link { .. } => "the store of a shared snapshot".to_owned(),
+        }
+    }
+}
