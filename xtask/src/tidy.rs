@@ -41,6 +41,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "page-store",
             "node-core",
             "io",
+            "archive",
+            "object-store",
         ],
     ),
     // Nothing: a specification that shares code with what it specifies shares its errors.

@@ -17,6 +17,7 @@ use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{List, ObjectName, Round, Snapshot};
 use crate::leases::Leased;
+use crate::limits::Limits;
 use crate::objects::{self, is_made};
 use crate::plan::Wanted;
 use crate::source::Source;
@@ -52,6 +53,7 @@ pub enum Progress {
 /// The one writer of an archive.
 pub struct Archiver {
     keep_us: u64,
+    limits: Limits,
     /// `None`: the store has to be read.
     catalog: Option<Catalog>,
     round: Option<Transfer>,
@@ -76,8 +78,14 @@ pub struct Archiver {
 impl Archiver {
     /// One that keeps every time of the last `keep_us`.
     pub fn new(keep_us: u64) -> Archiver {
+        Archiver::with_limits(keep_us, Limits::default())
+    }
+
+    /// The same with other than the usual limits.
+    pub fn with_limits(keep_us: u64, limits: Limits) -> Archiver {
         Archiver {
             keep_us,
+            limits,
             catalog: None,
             round: None,
             beside: Vec::new(),
@@ -213,7 +221,7 @@ impl Archiver {
         let before = List::name(catalog.list.number);
         if 1 < list.number && store.get(&before)?.is_none() {
             // Somebody has emptied the store: rounds on what is gone would be good for nothing.
-            *self = Archiver::new(self.keep_us);
+            *self = Archiver::with_limits(self.keep_us, self.limits);
             return Err(ArchiveError::Missing(before));
         }
         if !is_made(store, &List::name(list.number), &list.encode())? {
@@ -229,7 +237,7 @@ impl Archiver {
 
     /// The store has a list that this archiver did not write. The answer says whose it is.
     fn begin_anew(&mut self, store: &dyn Store, source: &mut dyn Source) -> ArchiveError {
-        *self = Archiver::new(self.keep_us);
+        *self = Archiver::with_limits(self.keep_us, self.limits);
         let late = || ArchiveError::Source("a list of an earlier backup process has arrived late".to_owned());
         self.settle(store, source).err().unwrap_or_else(late)
     }
@@ -254,11 +262,11 @@ impl Archiver {
         let Some(transfer) = &mut self.round else {
             return Ok(Progress::Done);
         };
-        transfer.advance(store, source, number)?;
+        transfer.advance(store, source, number, &self.limits)?;
         let Some(transfer) = self.round.as_ref().filter(|transfer| transfer.is_done()) else {
             return Ok(Progress::GoesOn);
         };
-        let has_more = transfer.has_more();
+        let has_more = transfer.has_more(&self.limits);
         let round = self.finish(transfer, store, source)?;
         let (path, end) = (round.path.clone(), round.through.position);
         self.offer(source, Some(round), |_| ())?;
@@ -296,7 +304,7 @@ impl Archiver {
         } else {
             Lsn::ZERO
         };
-        if let Some(transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond)? {
+        if let Some(transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond, &self.limits)? {
             return Ok(Some(transfer));
         }
         let Some(last) = last.filter(|last| last.through.position == after) else {
@@ -334,7 +342,7 @@ impl Archiver {
             return Ok(Progress::Done);
         };
         let number = self.next_number();
-        self.beside[place].advance(store, source, number)?;
+        self.beside[place].advance(store, source, number, &self.limits)?;
         if self.beside[place].is_done() {
             let round = self.finish(&self.beside[place], store, source)?;
             self.offer(source, Some(round), |_| ())?;
@@ -348,7 +356,10 @@ impl Archiver {
     fn begin_beside(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
         let (catalog, since_us) = (self.known(), source.now_us().saturating_sub(self.keep_us));
         let under_way = self.beside.last().map(|last| (last.level, last.through.position));
-        let Some((wanted, last)) = catalog.wanted_beside(since_us, under_way).zip(catalog.last()) else {
+        let Some((wanted, last)) = catalog
+            .wanted_beside(&self.limits, since_us, under_way)
+            .zip(catalog.last())
+        else {
             return Ok(());
         };
         let look = source.look()?;

@@ -8,11 +8,7 @@ use units::{Lsn, Position};
 use crate::error::ArchiveError;
 use crate::footing::Footing;
 use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
-
-/// Rounds that a chain has for each level. With one more, a round of the next level spans them.
-pub(crate) const ROUNDS_PER_LEVEL: usize = if cfg!(test) { 2 } else { 15 };
-/// What the rounds on a base weigh at least before another base is worth it.
-const GENERATION_BYTES_MIN: u64 = if cfg!(test) { 2 << 10 } else { 256 << 20 };
+use crate::limits::Limits;
 
 /// The archive as of its newest list.
 #[derive(Clone, Default, Debug)]
@@ -61,6 +57,13 @@ impl Catalog {
     /// Which round stands on which.
     pub(crate) fn footing(&self) -> Footing {
         Footing::of(self.rounds())
+    }
+
+    /// Each round that can be used, oldest first, with those that it stands on: a restore reads one such chain.
+    pub fn chains(&self) -> Vec<Vec<&Round>> {
+        let footing = self.footing();
+        let chain = |top| footing.chain(top).map(|place| &self.rounds()[place]).collect();
+        footing.whole().map(chain).collect()
     }
 
     /// The catalog without these rounds, and without those that a plan would put on them.
@@ -135,12 +138,17 @@ impl Catalog {
 
     /// The level and the beginning of a round that is worth making beside the others, up to the newest cut. `under_way` are the
     /// level and the end of the last one that is being made: only a lower one may begin, and above it.
-    pub(crate) fn wanted_beside(&self, since_us: u64, under_way: Option<(u32, Position)>) -> Option<(u32, Position)> {
+    pub(crate) fn wanted_beside(
+        &self,
+        limits: &Limits,
+        since_us: u64,
+        under_way: Option<(u32, Position)>,
+    ) -> Option<(u32, Position)> {
         let (rounds, footing) = (self.rounds(), self.footing());
         let top = footing.ending_at(self.last()?.through.position)?;
         let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
         let base = chain.pop()?;
-        if under_way.is_none() && wants_base(base, &chain, since_us) {
+        if under_way.is_none() && wants_base(limits, base, &chain, since_us) {
             return Some((Round::BASE_LEVEL, Position::ZERO));
         }
         let (level_limit, lowest) = under_way.unwrap_or((Round::BASE_LEVEL, Position::ZERO));
@@ -148,7 +156,9 @@ impl Catalog {
             // It spans none of its own level: so each level has every part of the log once.
             let is_spanned = |round: &&&Round| round.level < level && lowest <= round.after;
             let count = chain.iter().take_while(is_spanned).count();
-            is_too_long(count, level).then(|| (level, chain[count - 1].after))
+            limits
+                .is_too_long(count, level)
+                .then(|| (level, chain[count - 1].after))
         })
     }
 
@@ -191,17 +201,13 @@ impl Catalog {
     }
 }
 
-/// Whether so many rounds below a level are too many for a chain.
-fn is_too_long(count: usize, level: u32) -> bool {
-    level as usize * ROUNDS_PER_LEVEL < count
-}
-
 /// Whether another base is worth its bytes: the chain on this one outweighs it or is too long, or only this one keeps the rounds
 /// before `since_us` from going.
-fn wants_base(base: &Round, chain: &[&Round], since_us: u64) -> bool {
-    let outweighs = base.bytes().max(GENERATION_BYTES_MIN) <= bytes_of(chain.iter().flat_map(|round| &round.data));
+fn wants_base(limits: &Limits, base: &Round, chain: &[&Round], since_us: u64) -> bool {
+    let outweighs =
+        base.bytes().max(limits.generation_bytes_min) <= bytes_of(chain.iter().flat_map(|round| &round.data));
     let is_old = base.until_us < since_us && !chain.is_empty();
-    outweighs || is_old || is_too_long(chain.len(), Round::BASE_LEVEL)
+    outweighs || is_old || limits.is_too_long(chain.len(), Round::BASE_LEVEL)
 }
 
 /// Up to where `path` has the history that leads to the round's end.
@@ -211,4 +217,67 @@ fn shared_end(round: &Round, path: &Path) -> Lsn {
         Some(of_round.min(path.visible_end(branch.epoch)?))
     });
     shared.unwrap_or(Lsn::ZERO).min(round.through.position.lsn)
+}
+
+#[cfg(test)]
+mod tests {
+    use timeline::Branch;
+    use units::{EngineId, Epoch, VolumeId};
+
+    use super::*;
+    use crate::format::{Cut, Shape};
+
+    fn end(number: u64) -> Position {
+        match number {
+            0 => Position::ZERO,
+            _ => Position::new(Epoch::from_raw(1), Lsn::from_raw(number)),
+        }
+    }
+
+    fn round(path: &Path, number: u64) -> Round {
+        Round {
+            number,
+            level: 0,
+            volume: VolumeId::from_bytes([1; 16]),
+            shape: Shape {
+                engine: EngineId::POSTGRESQL_15,
+                group_blocks: 8,
+                stripe_blocks: 1,
+                has_tails: true,
+                groups_count: 1,
+            },
+            path: path.clone(),
+            after: end(number - 1),
+            through: Cut {
+                position: end(number),
+                at_us: number,
+            },
+            lowest: Lsn::ZERO,
+            earliest_us: number,
+            begins_us: None,
+            until_us: number,
+            cuts: None,
+            settings: ObjectName {
+                list: 1,
+                random: 1,
+                bytes: 1,
+                digest: [0; 32],
+                head: None,
+            },
+            data: Vec::new(),
+        }
+    }
+
+    /// A search through all rounds for each of those that have lost their footing would take minutes.
+    #[test]
+    fn the_rounds_of_35_days_are_weighed_even_if_half_have_lost_their_footing() {
+        let (epoch, parent) = (Epoch::from_raw(1), Position::ZERO);
+        let (path, mut catalog) = (Path::new(vec![Branch { epoch, parent }]).unwrap(), Catalog::default());
+        let numbers = (1..=100_000).filter(|number| *number != 50_000);
+        catalog.list.rounds = numbers.map(|number| round(&path, number)).collect();
+        assert_eq!(catalog.reach(&path), end(49_999));
+        assert_eq!(catalog.first_needed(0), Some(1));
+        assert_eq!(catalog.wanted_beside(&Limits::default(), 0, None), None);
+        assert_eq!(catalog.spans().len(), 1);
+    }
 }

@@ -18,6 +18,7 @@ mod footing;
 mod format;
 mod gathering;
 mod leases;
+mod limits;
 mod lists;
 mod objects;
 mod parts;
@@ -35,12 +36,10 @@ pub use error::ArchiveError;
 pub use format::{Cut, Cuts, List, ObjectName, Plan, Round, Settings, Shape, Share, Snapshot};
 pub use gathering::Gathering;
 pub use leases::{LEASE_DAYS, Lease, Leased, require_kept};
+pub use limits::Limits;
 pub use objects::{changed, is_made, read, read_each, read_outlines, read_range};
 pub use parts::{Head, Part, Parts};
 pub use plan::Wanted;
 pub use snapshots::{SNAPSHOTS_MAX, copy_snapshot, open_share, share_snapshot};
 pub use source::{Look, Source};
 pub use verify::{Verdict, probe, verify};
-
-#[cfg(test)]
-mod tests;

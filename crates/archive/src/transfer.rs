@@ -12,14 +12,10 @@ use wire_format::message::VersionCursor;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{Cut, Cuts, ObjectName, Round, bytes_of};
+use crate::limits::Limits;
 use crate::objects;
 use crate::parts::{Part, Parts};
 use crate::source::{Look, Source};
-
-/// An object takes no further part once it has so many bytes.
-const OBJECT_BYTES: usize = if cfg!(test) { 64 } else { 8 << 20 };
-/// A round takes no further flushes once it has so many cuts: they are in memory.
-const CUTS_MAX: usize = if cfg!(test) { 12 } else { 1 << 20 };
 
 /// A round that is being fetched and uploaded.
 pub(crate) struct Transfer {
@@ -47,6 +43,7 @@ impl Transfer {
         (look, seen_us): (Look, u64),
         after: Position,
         beyond: Lsn,
+        limits: &Limits,
     ) -> Result<Option<Transfer>, ArchiveError> {
         // A base has one cut, its end. The first flushes of a volume, its import, are no database.
         let lowest = match after == Position::ZERO {
@@ -56,7 +53,8 @@ impl Transfer {
         let mut at = after.lsn.max(Lsn::from_raw(lowest.raw().saturating_sub(1)));
         let mut floor = if after.lsn < at { lowest } else { Lsn::ZERO };
         let (mut cuts, mut ends, mut open) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
-        while at < look.durable && (cuts.len() < CUTS_MAX || cuts.last().is_some_and(|(end, _)| *end <= beyond)) {
+        while at < look.durable && (cuts.len() < limits.cuts_max || cuts.last().is_some_and(|(end, _)| *end <= beyond))
+        {
             let part = source.flushes(at, look.path.position_of(look.durable))?;
             if part.through <= at {
                 return Err(ArchiveError::Source(format!("group 0 tells nothing above {at}")));
@@ -142,8 +140,8 @@ impl Transfer {
     }
 
     /// Whether it ends early, since it has no room for more cuts.
-    pub(crate) fn has_more(&self) -> bool {
-        CUTS_MAX <= self.cuts.len()
+    pub(crate) fn has_more(&self, limits: &Limits) -> bool {
+        limits.cuts_max <= self.cuts.len()
     }
 
     /// Whether all versions are in the store.
@@ -157,9 +155,10 @@ impl Transfer {
         store: &dyn Store,
         source: &mut dyn Source,
         list: u64,
+        limits: &Limits,
     ) -> Result<(), ArchiveError> {
         while let Some((&group, &end)) = self.ends.first_key_value()
-            && self.fetched.parts.iter().map(|part| part.content.len()).sum::<usize>() < OBJECT_BYTES
+            && self.fetched.parts.iter().map(|part| part.content.len()).sum::<usize>() < limits.object_bytes
         {
             let versions = source.versions(group, (self.after, self.look.path.position_of(end)), &self.from)?;
             if versions.through.lsn < end {

@@ -22,7 +22,7 @@ use crate::journal_entry::JournalEntry;
 use crate::journal_files::JournalFiles;
 use crate::key::{Key, Value, Version};
 use crate::layer::writer::LayerWriter;
-use crate::layer::{BlockCache, IndexCache};
+use crate::layer::{BlockCache, IndexCache, file_name};
 use crate::lock::Ranked;
 use crate::log_index::{RANGES_WITH_A_HEADER, Range};
 use crate::loss::Loss;
@@ -415,6 +415,20 @@ impl PageStore {
     pub fn layer_bytes(&self, segment: SegmentId) -> u64 {
         self.segment(segment)
             .map_or(0, |segment| segment.layers().iter().map(|layer| layer.file_bytes).sum())
+    }
+
+    /// Each segment with the file of each layer that it names.
+    pub fn layer_files(&self) -> Vec<(SegmentId, String)> {
+        let mut files = Vec::new();
+        for segment in self.all_segments() {
+            files.extend(
+                segment
+                    .layers()
+                    .iter()
+                    .map(|layer| (segment.id, file_name(layer.number))),
+            );
+        }
+        files
     }
 
     /// How full it is.

@@ -34,6 +34,8 @@ pub(crate) struct Disk {
     rots: bool,
     /// There is no room for a while.
     full: bool,
+    /// Which segment named which layer at the last look; only a broken rule looks.
+    named: BTreeSet<(SegmentId, String)>,
     /// Changes of disks that are gone.
     changes_before: u64,
 }
@@ -98,6 +100,7 @@ impl Disk {
             withheld: BTreeMap::new(),
             rots: false,
             full: false,
+            named: BTreeSet::new(),
             changes_before: 0,
         }
     }
@@ -322,10 +325,24 @@ impl Disk {
         true
     }
 
+    /// Removes the shared layers that one of their segments has given up since the last call.
+    pub(crate) fn remove_what_one_gave_up(&mut self) {
+        let named: BTreeSet<(SegmentId, String)> = self.store().layer_files().into_iter().collect();
+        for (_, file) in self.named.difference(&named) {
+            if named.iter().any(|(_, other)| other == file) {
+                self.memory
+                    .remove(file)
+                    .expect("a disk in memory that runs removes a file");
+            }
+        }
+        self.named = named;
+    }
+
     /// The files of a node that is down are lost.
     pub(crate) fn wipe(&mut self) {
         self.changes_before += self.memory.changes();
         self.memory = MemoryDisk::new();
+        self.named.clear();
         self.full = false;
         self.rots = false;
         self.unsound.extend(self.kept.keys());

@@ -4,12 +4,14 @@
 //! network, on disks in memory that forget what was not synced, and beside a simulated metadata store; a toy engine makes
 //! pages that list their records. Writers crash, sleep and wake as zombies, openers duel and die at every step, zones are
 //! lost, disks fill up, fail to sync, rot or come back empty. What `docs/protocol.md` promises is checked at every step and
-//! with every page that is read, healing once faults have stopped.
+//! with every page that is read, healing once faults have stopped. Histories of another kind run the real [`archive::Archiver`] on a
+//! simulated object store.
 //!
 //! Invariants:
 //! - One seed is one history: time is virtual, chance has one source, and every map is ordered.
 //! - The rules under test are never simulated. [`Broken`] variants replace what surrounds them, and must be found.
 
+mod archives;
 mod broken;
 mod checker;
 mod disk;
@@ -39,6 +41,8 @@ use world::World;
 
 /// In the history of a seed with this bit the volume is forked.
 pub const WITH_FORKS: u64 = 1 << 41;
+/// The history of a seed with this bit is one of an archive.
+pub const OF_ARCHIVE: u64 = 1 << 42;
 
 /// A promise of `docs/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,15 +75,18 @@ impl std::error::Error for Failure {}
 
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
-    let usual = if seed & WITH_FORKS == 0 {
-        Focus::Anything
-    } else {
-        Focus::Forks
+    let usual = match (seed & OF_ARCHIVE, seed & WITH_FORKS) {
+        (0, 0) => Focus::Anything,
+        (0, _) => Focus::Forks,
+        _ => Focus::Archive,
     };
     let focus = broken.map_or(usual, Broken::focus);
     // An assertion that fails, in the shipping code or here, is a violation like any other.
     units::checks::set_thorough(true);
-    let outcome = panic::catch_unwind(|| World::new(seed, broken, focus).run());
+    let outcome = panic::catch_unwind(|| match focus {
+        Focus::Archive => archives::run(seed, broken),
+        _ => World::new(seed, broken, focus).run(),
+    });
     let outcome = outcome.unwrap_or_else(|panic| {
         let what = panic.downcast_ref::<String>().cloned();
         let what = what.or_else(|| panic.downcast_ref::<&str>().map(|what| (*what).to_owned()));

@@ -34,8 +34,8 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
 const TICKS_PER_SECOND: f64 = 100.0;
 /// Fresh seeds begin at a number of nanoseconds, cut to so many bits: short enough to read out.
 const SEED_BITS: u32 = 40;
-/// One of so many fresh histories has forks.
-const FORKS_EVERY: u64 = 8;
+/// One of so many fresh histories has forks, and one is of an archive.
+const KINDS_EVERY: u64 = 8;
 
 #[derive(Default)]
 struct Options {
@@ -96,6 +96,7 @@ struct Total {
     mended: u64,
     grown: u64,
     heirs: u64,
+    restores: u64,
     tally: Tally,
     failures: BTreeMap<u64, sim::Failure>,
 }
@@ -117,6 +118,7 @@ impl Total {
                 self.mended += report.mended;
                 self.grown += report.grown;
                 self.heirs += report.heirs;
+                self.restores += report.restores;
                 self.tally.add(&report.tally);
             }
             Err(failure) => {
@@ -144,7 +146,8 @@ impl Total {
         println!(
             "{} timelines opened, {} flushes acknowledged, {} pages read, {} openings stopped at an old metadata store, \
              {} times a copy took from the layers of others, {} copies replaced and {} replacements taken back, {} mended \
-             in place, {} groups given new copies by an opening, {} groups added under load, {} copies of forks found exact",
+             in place, {} groups given new copies by an opening, {} groups added under load, {} copies of forks found exact, \
+             {} restores from archives",
             self.timelines,
             self.flushes,
             self.pages,
@@ -155,7 +158,8 @@ impl Total {
             self.mended,
             self.rebuilt,
             self.grown,
-            self.heirs
+            self.heirs,
+            self.restores
         );
         let faults: Vec<String> = Fault::ALL
             .iter()
@@ -200,8 +204,12 @@ fn run(options: &Options) -> ExitCode {
                 if ended(seed) {
                     return;
                 }
-                let has_forks = options.from.is_none() && seed % FORKS_EVERY == 0;
-                let seed = first.wrapping_add(seed) | if has_forks { sim::WITH_FORKS } else { 0 };
+                let kind = match (options.from, seed % KINDS_EVERY) {
+                    (None, 0) => sim::WITH_FORKS,
+                    (None, 1) => sim::OF_ARCHIVE,
+                    _ => 0,
+                };
+                let seed = first.wrapping_add(seed) | kind;
                 let outcome = sim::run(seed, None);
                 locked().add(outcome);
             }

@@ -15,6 +15,7 @@ pub(crate) enum Focus {
     Replacements,
     Rot,
     Forks,
+    Archive,
 }
 
 macro_rules! mistakes {
@@ -51,7 +52,15 @@ macro_rules! mistakes {
                     | Broken::ReplacedTooEarly => Focus::Replacements,
                     Broken::StripesBeforeSegments | Broken::StripesBeforeDescriptor => Focus::Growth,
                     Broken::MendsFromLaggards | Broken::LostLogLeftOut => Focus::Rot,
-                    Broken::ForkBelowFolded | Broken::ForkOfLaggard => Focus::Forks,
+                    Broken::ForkBelowFolded
+                    | Broken::ForkOfLaggard
+                    | Broken::SharedLayerRemoved
+                    | Broken::TwoCountersOfEpochs => Focus::Forks,
+                    Broken::FloorPassesArchive
+                    | Broken::RemovedBeforeList
+                    | Broken::LeaseIgnored
+                    | Broken::UnlistedLeaseTrusted
+                    | Broken::PlanOlderThanLease => Focus::Archive,
                     Broken::TruncationForgotten
                     | Broken::OtherGroupNotFenced
                     | Broken::NoListOfParts
@@ -157,8 +166,22 @@ mistakes! {
     NoListOfParts: QuorumKeeps | FlushesAreWhole | CopiesBecomeEqual,
     /// A group that was asleep goes on from what one copy says (hole 3: a late fence hears three).
     OneCopyTellsTheEnd: QuorumKeeps | PowerTakesNothing | PagesAreExact,
-    /// A fork begins with layers that are folded above its cut (hole 31).
+    /// A clone or a backtrack begins with layers that are folded above its branch (hole 31).
     ForkBelowFolded: ForksAreExact,
     /// A fork takes the layers of a copy that lacks some of its group's log below the cut (hole 32).
     ForkOfLaggard: ForksAreExact,
+    /// A layer's file goes when one segment gives it up, although another one names it.
+    SharedLayerRemoved: ForksAreExact | PagesAreExact | PowerTakesNothing,
+    /// A fork counts its epochs on from its cut, as its source does (hole 30).
+    TwoCountersOfEpochs: ForksAreExact,
+    /// The floor passes the archive, and the archiver does not hear of it.
+    FloorPassesArchive: ArchivesAreExact,
+    /// Objects are removed before the list that does without them is in the store.
+    RemovedBeforeList: NamedObjectsStay,
+    /// A sweep does not look for leases.
+    LeaseIgnored: RestoresKeepTheirObjects,
+    /// A restore relies on a lease that the store does not list yet.
+    UnlistedLeaseTrusted: RestoresKeepTheirObjects,
+    /// A restore does not look whether the archive has given its plan up before the lease was there.
+    PlanOlderThanLease: RestoresKeepTheirObjects,
 }

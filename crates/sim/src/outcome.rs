@@ -24,6 +24,14 @@ pub enum Promise {
     PagesAreExact,
     /// A copy of a fork that has a vote shows exactly the history up to the cut, whatever becomes of its source.
     ForksAreExact,
+    /// An archive gives exactly what users saw at a time, or says that it does not have that time.
+    ArchivesAreExact,
+    /// The store has every object that its newest list names.
+    NamedObjectsStay,
+    /// A restore that was not refused finds its objects until it gives its lease up.
+    RestoresKeepTheirObjects,
+    /// Within the backlog an archive has no gap. Once faults have stopped it has everything, and its store nothing else.
+    ArchivesCatchUp,
     /// What a copy promised or acknowledged it still knows after a power cut.
     PowerTakesNothing,
     /// No assertion of the shipping code fails, and no sound disk cannot be used.
@@ -39,7 +47,7 @@ impl Promise {
 }
 
 /// What a history without a violation was made of.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Report {
     /// Everything that happened.
     pub steps: u64,
@@ -67,6 +75,10 @@ pub struct Report {
     pub grown: u64,
     /// Full copies of forks that were found exact in the end.
     pub heirs: u64,
+    /// Restores that got everything out of an archive.
+    pub restores: u64,
+    /// The most gaps that an archive had at once.
+    pub gaps: u64,
     /// What went wrong, how often, and in which states.
     pub tally: Tally,
     /// A hash over every event: equal seeds give equal histories.

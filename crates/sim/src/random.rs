@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// A small generator (SplitMix64): one seed is one sequence, on every machine and in every build.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
 impl Random {

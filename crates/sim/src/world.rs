@@ -263,6 +263,7 @@ impl World {
             heirs,
             tally: self.tally,
             history: self.history,
+            ..Report::default()
         })
     }
 

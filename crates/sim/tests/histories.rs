@@ -44,8 +44,17 @@ fn a_fork_shows_its_cut_whatever_becomes_of_its_source() {
 }
 
 #[test]
+fn an_archive_gives_what_users_saw_whatever_its_store_does() {
+    let run = |seed| sim::run(sim::OF_ARCHIVE | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+    let reports: Vec<sim::Report> = (0..100).map(run).collect();
+    let restores: u64 = reports.iter().map(|report| report.restores).sum();
+    assert!(100 < restores, "only {restores} restores got everything");
+    assert!(10 < reports.iter().filter(|report| 0 < report.gaps).count());
+}
+
+#[test]
 fn one_seed_is_one_history() {
-    for seed in [1, 2, 77] {
+    for seed in [1, 2, 77, sim::OF_ARCHIVE | 3] {
         assert_eq!(sim::run(seed, None), sim::run(seed, None));
     }
     let histories = [1, 2].map(|seed| sim::run(seed, None).map(|report| report.history));

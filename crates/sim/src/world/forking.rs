@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use volume::VolumeDescriptor;
 use volume::fleet::Identities;
@@ -13,6 +14,7 @@ use crate::Broken;
 use crate::checker::Violation;
 use crate::names::node_named;
 use crate::outcome::Promise;
+use crate::toy::FORK;
 use crate::world::event::Event;
 use crate::world::node::ReplyTo;
 use crate::world::{Home, World};
@@ -25,6 +27,8 @@ const STEP_LIMIT: Duration = Duration::from_millis(300);
 const FIRST_EPOCH: u64 = 1 << 20;
 /// Flushes from the end backwards among which a cut is chosen: some are folded away.
 const CUTS: usize = 12;
+/// The first pages, at which it is seen whether a fork shows anything above its cut.
+const BLOCKS: u32 = 8;
 const STEPS: [Step; 4] = [Step::Create, Step::Reach, Step::Share, Step::Begin];
 
 /// One fork.
@@ -94,10 +98,11 @@ impl World {
         let back = self.random.below(CUTS as u64) as usize;
         let Some(cut) = cuts.iter().rev().nth(back) else { return };
         let number = self.forks.len() as u8;
-        let new = (
-            VolumeId::from_bytes([100 + number; 16]),
-            Epoch::from_raw(FIRST_EPOCH + u64::from(number)),
-        );
+        let epoch = match self.broken {
+            Some(Broken::TwoCountersOfEpochs) => cut.epoch.next(),
+            _ => Epoch::from_raw(FIRST_EPOCH + u64::from(number)),
+        };
+        let new = (VolumeId::from_bytes([100 + number; 16]), epoch);
         let fork = Fork::of(
             source,
             source,
@@ -193,10 +198,24 @@ impl World {
             let sound: Vec<_> = copies.filter(has_vote).collect();
             copies_count += sound.len() as u64;
             let shown = self.group_shows_the_same(descriptor, id, &sound, &path, path.start().lsn);
+            let shown = shown.and_then(|()| {
+                let mut copies = sound.iter();
+                copies.try_for_each(|(_, node, segment)| self.ends_at_its_cut(*node, *segment, &path))
+            });
             shown.map_err(|(_, what)| {
                 Promise::ForksAreExact.broken(format!("fork {number} at {}: {what}", path.start()))
             })?;
         }
         Ok(copies_count)
+    }
+
+    /// Shared layers have later versions of the source. A writer of the fork must never take them for its own.
+    fn ends_at_its_cut(&self, node: usize, segment: SegmentId, path: &Path) -> Result<(), Violation> {
+        let store = self.nodes[node].disk.store();
+        let read = |read_point| store.read_pages(segment, path, read_point, FORK.page(0), BLOCKS);
+        match read(path.start().lsn) == read(Lsn::MAX) {
+            true => Ok(()),
+            false => Err(Promise::ForksAreExact.broken(format!("storage-{} shows log above the cut", node + 1))),
+        }
     }
 }

@@ -419,6 +419,9 @@ impl World {
             self.note(Fault::UpkeepSyncFailed, Some(at));
         }
         self.ticks += u64::from(worked);
+        if self.broken == Some(Broken::SharedLayerRemoved) {
+            self.nodes[at].disk.remove_what_one_gave_up();
+        }
         if self.broken != Some(Broken::RotForgotten) && self.nodes[at].disk.rots() {
             self.note_rot(at);
         }

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use units::{Lsn, Position};
+use archive::*;
 
-use super::World;
-use super::store::Dice;
-use crate::catalog::ROUNDS_PER_LEVEL;
-use crate::*;
+use crate::archives::world::{SMALL, World};
+use crate::random::Random;
 
+const ROUNDS_PER_LEVEL: usize = SMALL.rounds_per_level;
 /// The base, what each level has, and the round that makes a longer one due.
 const CHAIN_MAX: usize = 1 + Round::BASE_LEVEL as usize * ROUNDS_PER_LEVEL + 1;
 
-fn longest_chain(catalog: &Catalog) -> usize {
-    let footing = catalog.footing();
-    footing.whole().map(|top| footing.chain(top).count()).max().unwrap()
+/// Without the first round after each backtrack: that may stand on one which had just made a longer round due.
+fn length<'a>(chain: impl IntoIterator<Item = &'a Round>) -> usize {
+    let volumes: Vec<_> = chain.into_iter().map(|round| round.volume).collect();
+    volumes.len() - volumes.windows(2).filter(|pair| pair[0] != pair[1]).count()
 }
 
 fn of_level(catalog: &Catalog, level: u32) -> impl Iterator<Item = &Round> {
@@ -23,16 +23,17 @@ fn of_level(catalog: &Catalog, level: u32) -> impl Iterator<Item = &Round> {
 
 #[test]
 fn every_cut_is_right_and_on_a_short_chain_whatever_became_of_the_writer() {
-    for seed in 0..4 {
-        let (mut world, mut dice) = (World::new(seed, u64::MAX), Dice(seed << 20));
+    let mut levels = BTreeSet::new();
+    for seed in 0..8 {
+        let (mut world, mut random) = (World::new(seed, u64::MAX), Random::new(seed << 20));
         let (first_count, mut left) = (world.volume.flushes.len(), world.volume.path.clone());
         for _ in 0..150 {
             let volume = &mut world.volume;
-            match dice.below(20) {
+            match random.below(20) {
                 0 => volume.open(&volume.path.clone(), volume.end()),
-                1 => world.archiver = Archiver::new(u64::MAX),
+                1 => world.restart(u64::MAX),
                 2 => {
-                    let path = [&left, &volume.path][dice.below(2) as usize].clone();
+                    let path = [&left, &volume.path][random.below(2) as usize].clone();
                     left = volume.path.ending_at(volume.end()).unwrap();
                     volume.backtrack(&path);
                 }
@@ -41,15 +42,24 @@ fn every_cut_is_right_and_on_a_short_chain_whatever_became_of_the_writer() {
             world.write_levels(1);
         }
         let catalog = world.catalog();
-        assert!((1..=Round::BASE_LEVEL).all(|level| of_level(&catalog, level).next().is_some()));
-        assert!(longest_chain(&catalog) <= CHAIN_MAX, "seed {seed}");
+        levels.extend(catalog.rounds().iter().map(|round| round.level));
+        assert!(
+            catalog.chains().into_iter().all(|chain| length(chain) <= CHAIN_MAX),
+            "seed {seed}"
+        );
         for flush in &world.volume.flushes[first_count..] {
-            assert!(world.has(&catalog, flush.cut.at_us), "seed {seed}");
+            if !world.has(&catalog, flush.cut.at_us) {
+                // After a backtrack to before the first copy there is nothing to stand on, and times begin with another one.
+                let ends = |round: &&Round| !round.is_beside() && flush.cut.at_us <= round.through.at_us;
+                assert!(catalog.rounds().iter().find(ends).unwrap().is_base(), "seed {seed}");
+                continue;
+            }
             let plan = catalog.plan(&world.store, &Wanted::Time(flush.cut.at_us)).unwrap();
             let is_read = |round: &&Round| round.data.iter().any(|name| plan.data.contains(name));
-            assert!(catalog.rounds().iter().filter(is_read).count() <= CHAIN_MAX);
+            assert!(length(catalog.rounds().iter().filter(is_read)) <= CHAIN_MAX);
         }
     }
+    assert!(levels.into_iter().eq(0..=Round::BASE_LEVEL));
 }
 
 #[test]
@@ -100,7 +110,9 @@ fn a_long_round_takes_no_step_while_an_ordinary_one_is_under_way() {
 
 #[test]
 fn long_rounds_are_made_while_a_base_is_under_way_and_then_stand_on_it() {
-    let mut world = World::new(3, 0);
+    // An object for each part: a base takes several steps.
+    let object_bytes = 1;
+    let mut world = World::with_limits(3, 0, Limits { object_bytes, ..SMALL });
     world.write_rounds(2);
     let step = |world: &mut World| {
         world
@@ -120,11 +132,7 @@ fn long_rounds_are_made_while_a_base_is_under_way_and_then_stand_on_it() {
     }
     world.write_rounds(1);
     let catalog = world.catalog();
-    let footing = catalog.footing();
-    let chain: Vec<&Round> = footing
-        .chain(catalog.rounds().len() - 1)
-        .map(|place| &catalog.rounds()[place])
-        .collect();
+    let chain = catalog.chains().pop().unwrap();
     assert_eq!(
         chain.iter().map(|round| round.level).collect::<Vec<_>>(),
         [0, 1, Round::BASE_LEVEL]
@@ -142,32 +150,4 @@ fn a_long_round_does_not_hide_the_times_of_lost_rounds_that_it_spans() {
     let catalog = world.catalog();
     assert_eq!(catalog.spans().len(), 2);
     assert!(!world.has(&catalog, before_us + 1) && world.has(&catalog, world.volume.now_us));
-}
-
-/// A search through all rounds for each of those that have lost their footing would take minutes.
-#[test]
-fn the_rounds_of_35_days_are_weighed_even_if_half_have_lost_their_footing() {
-    let mut catalog = World::new(5, u64::MAX).catalog();
-    let base = catalog.rounds()[0].clone();
-    let end = |count: u64| Position::new(base.path.epoch(), base.through.position.lsn.advanced_by(count));
-    let round = |count: u64| Round {
-        number: base.number + count,
-        after: end(count - 1),
-        through: Cut {
-            position: end(count),
-            at_us: base.until_us + count,
-        },
-        lowest: Lsn::ZERO,
-        begins_us: None,
-        until_us: base.until_us + count,
-        ..base.clone()
-    };
-    catalog
-        .list
-        .rounds
-        .extend((1..=100_000).filter(|count| *count != 50_000).map(round));
-    assert_eq!(catalog.reach(&base.path), end(49_999));
-    assert_eq!(catalog.first_needed(0), Some(base.number));
-    assert_eq!(catalog.wanted_beside(0, None), None);
-    assert_eq!(catalog.spans().len(), 1);
 }

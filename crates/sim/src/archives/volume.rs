@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use archive::{ArchiveError, Cut, Look, Parts, Plan, Settings, Shape, Source, read};
 use bytes::Bytes;
 use object_store::Store;
 use timeline::{Branch, Path};
@@ -12,9 +13,12 @@ use wire_format::log::{Flushes, LoggedFlush};
 use wire_format::message::{VersionCursor, Versions};
 use wire_format::versions::{BlockName, Run};
 
-use super::store::Dice;
-use crate::{ArchiveError, Cut, Look, Parts, Plan, Settings, Shape, Source, read};
+use crate::checker::Violation;
+use crate::outcome::Promise;
+use crate::random::Random;
 
+/// The clock when a history begins.
+pub(super) const FIRST_US: u64 = 1 << 40;
 const GROUPS: u32 = 3;
 const KEYS: u32 = 2;
 const LOG_PAGE_BYTES: u64 = 32;
@@ -30,7 +34,7 @@ pub(super) struct Flush {
 
 #[derive(Clone)]
 pub(super) struct Volume {
-    pub(super) dice: Dice,
+    pub(super) random: Random,
     pub(super) now_us: u64,
     pub(super) path: Path,
     /// Every flush that was ever durable, of all timelines.
@@ -49,9 +53,9 @@ impl Volume {
     pub(super) fn new(seed: u64) -> Volume {
         let (epoch, parent) = (Epoch::from_raw(1), Position::ZERO);
         let mut volume = Volume {
-            dice: Dice(seed),
-            now_us: 1 << 40,
-            path: Path::new(vec![Branch { epoch, parent }]).unwrap(),
+            random: Random::new(seed),
+            now_us: FIRST_US,
+            path: Path::new(vec![Branch { epoch, parent }]).expect("one reign from the root"),
             flushes: Vec::new(),
             backlog: u64::MAX,
             failing_percent: 0,
@@ -72,12 +76,12 @@ impl Volume {
 
     /// One flush, and the floor follows as far as it may.
     pub(super) fn write(&mut self) {
-        self.now_us += 1 + self.dice.below(1_000_000);
-        self.durable = self.durable.advanced_by(1 + self.dice.below(20));
+        self.now_us += 1 + self.random.below(1_000_000);
+        self.durable = self.durable.advanced_by(1 + self.random.below(20));
         // The last group sleeps most of the time.
-        let group = GroupId::from_raw([0, 0, 0, 1, 1, 1, 1, 2][self.dice.below(8) as usize]);
+        let group = GroupId::from_raw([0, 0, 0, 1, 1, 1, 1, 2][self.random.below(8) as usize]);
         let (position, at_us) = (Position::new(self.path.epoch(), self.durable), self.now_us);
-        let counter = (group, self.dice.below(KEYS.into()) as u32);
+        let counter = (group, self.random.below(KEYS.into()) as u32);
         self.flushes.push(Flush {
             cut: Cut { position, at_us },
             counter,
@@ -91,14 +95,15 @@ impl Volume {
     pub(super) fn open(&mut self, path: &Path, cut: Position) {
         let epoch = self.path.epoch().next();
         let kept = path.branches().iter().filter(|branch| branch.epoch <= cut.epoch);
-        self.path = Path::new(kept.copied().chain([Branch { epoch, parent: cut }]).collect()).unwrap();
+        self.path = Path::new(kept.copied().chain([Branch { epoch, parent: cut }]).collect())
+            .expect("the history sees the cut");
         (self.durable, self.floor) = (cut.lsn, self.floor.min(self.log_needed_from(cut.lsn)));
     }
 
     /// Goes to any flush of a history.
     pub(super) fn backtrack(&mut self, path: &Path) {
         let cuts: Vec<Position> = self.along(path).map(|flush| flush.cut.position).collect();
-        let cut = cuts[cuts.len() - 1 - self.dice.below(cuts.len().min(30) as u64) as usize];
+        let cut = cuts[cuts.len() - 1 - self.random.below(cuts.len().min(30) as u64) as usize];
         self.open(path, cut);
         self.backtracks += 1;
     }
@@ -109,36 +114,40 @@ impl Volume {
 
     /// A copy that is complete up to `through` answers, and tells how far it has folded.
     fn copy(&mut self, through: Position) -> Result<Lsn, ArchiveError> {
-        if !self.path.sees(through) || self.dice.below(100) < self.failing_percent {
+        if !self.path.sees(through) || self.random.below(100) < self.failing_percent {
             return Err(ArchiveError::Source("no copy answers".to_owned()));
         }
-        Ok(Lsn::from_raw(self.floor.raw().saturating_sub(self.dice.below(2) * 100)))
+        Ok(Lsn::from_raw(
+            self.floor.raw().saturating_sub(self.random.below(2) * 100),
+        ))
     }
 
-    /// Panics unless the plan gives every counter as it was, and the log's last page.
-    pub(super) fn check(&self, store: &dyn Store, plan: &Plan) {
-        let path = plan.path.ending_at(plan.cut.position).unwrap();
+    /// The plan gives every counter as it was, and the log's last page.
+    pub(super) fn check(&self, store: &dyn Store, plan: &Plan) -> Result<(), Violation> {
+        let inexact = |what: String| Promise::ArchivesAreExact.broken(format!("as of {}: {what}", plan.cut.position));
+        let gone = |error: ArchiveError| Promise::NamedObjectsStay.broken(error.to_string());
+        let path = plan.path.ending_at(plan.cut.position).expect("a plan sees its cut");
         let mut restored: BTreeMap<(GroupId, u32), BTreeMap<Position, (bool, u64)>> = BTreeMap::new();
-        read::<Settings>(store, &plan.settings).unwrap();
-        for part in plan
-            .data
-            .iter()
-            .flat_map(|name| read::<Parts>(store, name).unwrap().parts)
-        {
-            let (key, versions) = <(u32, Vec<Version>)>::read(&mut Reader::new(part.content), "test").unwrap();
-            assert!(versions.iter().all(|(position, _)| position.epoch <= plan.epoch_max));
-            let seen = versions.into_iter().filter(|(position, _)| path.sees(*position));
-            restored.entry((part.group, key)).or_default().extend(seen);
+        read::<Settings>(store, &plan.settings).map_err(gone)?;
+        for name in &plan.data {
+            for part in read::<Parts>(store, name).map_err(gone)?.parts {
+                let content = <(u32, Vec<Version>)>::read(&mut Reader::new(part.content), "versions");
+                let (key, versions) = content.map_err(|error| inexact(error.to_string()))?;
+                if versions.iter().any(|(position, _)| plan.epoch_max < position.epoch) {
+                    return Err(inexact(
+                        "a version has an epoch that the new volume may take".to_owned(),
+                    ));
+                }
+                let seen = versions.into_iter().filter(|(position, _)| path.sees(*position));
+                restored.entry((part.group, key)).or_default().extend(seen);
+            }
         }
         let mut expected = BTreeMap::new();
         for Flush { cut, counter } in self.along(&path) {
             *expected.entry(*counter).or_default() += cut.at_us;
-            if self.log_needed_from(plan.cut.position.lsn) < cut.position.lsn {
-                assert_eq!(
-                    restored[counter].get(&cut.position),
-                    Some(&(false, cut.at_us)),
-                    "users saw another state: the log lacks {cut:?}"
-                );
+            let logged = restored.get(counter).and_then(|versions| versions.get(&cut.position));
+            if self.log_needed_from(plan.cut.position.lsn) < cut.position.lsn && logged != Some(&(false, cut.at_us)) {
+                return Err(inexact(format!("the log lacks {}", cut.position)));
             }
         }
         let add = |sum: u64, (is_image, number): &(bool, u64)| if *is_image { *number } else { sum + number };
@@ -146,12 +155,10 @@ impl Volume {
         let sums = restored
             .iter()
             .map(|(counter, versions)| (*counter, versions.values().fold(0, add)));
-        assert_eq!(
-            sums.collect::<BTreeMap<_, _>>(),
-            expected,
-            "users saw another state as of {:?}",
-            plan.cut
-        );
+        match sums.eq(expected) {
+            true => Ok(()),
+            false => Err(inexact("users saw other counters".to_owned())),
+        }
     }
 }
 
@@ -161,7 +168,7 @@ impl Source for Volume {
     }
 
     fn random(&mut self) -> Result<u64, ArchiveError> {
-        Ok(self.dice.below(u64::MAX))
+        Ok(self.random.below(u64::MAX))
     }
 
     fn look(&mut self) -> Result<Look, ArchiveError> {

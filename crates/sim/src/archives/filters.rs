@@ -1,7 +1,8 @@
-//! Mistakes that the histories have to find. Each is a filter between the archiver that ships and its world.
+//! Rules of the archiver that are broken on purpose. Each is a filter between the archiver that ships and its world.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use archive::{ArchiveError, Catalog, List, Look, Object, ObjectName, Plan, Settings, Source, Task, read};
 use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
 use units::{GroupId, Lsn, Position};
@@ -10,8 +11,21 @@ use wire_format::message::{VersionCursor, Versions};
 
 use super::store::SimulatedStore;
 use super::volume::Volume;
-use super::{Step, history_with};
-use crate::*;
+use super::world::World;
+use crate::Broken;
+
+/// Has the archiver take a step.
+pub(super) fn step(world: &mut World, task: Task, broken: Option<Broken>) -> Result<(), ArchiveError> {
+    let (archiver, store, volume) = (&mut world.archiver, &world.store, &mut world.volume);
+    let stepped = match broken {
+        Some(Broken::FloorPassesArchive) => archiver.step(task, store, &mut SilentFloor(volume)),
+        Some(broken @ (Broken::RemovedBeforeList | Broken::LeaseIgnored)) => {
+            archiver.step(task, &Careless { store, broken }, volume)
+        }
+        _ => archiver.step(task, store, volume),
+    };
+    stepped.map(drop)
+}
 
 /// A volume whose answers never tell that its floor has moved.
 struct SilentFloor<'a>(&'a mut Volume);
@@ -70,42 +84,38 @@ impl Source for SilentFloor<'_> {
     }
 }
 
-/// A store that removes the versions of the rounds that a list gives up, as it takes that list.
-struct Sweeping<'a> {
+/// The store as an archiver treats it that removes too early.
+struct Careless<'a> {
     store: &'a SimulatedStore,
-    /// It does not wait until the list is there.
-    is_hasty: bool,
+    broken: Broken,
 }
 
-impl Sweeping<'_> {
+impl Careless<'_> {
     /// The objects that only the rounds below the list's first name.
     fn given_up(&self, list: &List) -> Result<BTreeSet<String>, ArchiveError> {
-        let catalog = Catalog::load(self.store)?;
+        let catalog = Catalog::load(&self.store.as_it_is())?;
         let old = catalog.rounds().iter().filter(|round| round.number < list.first);
         let mut names: BTreeSet<String> = old.flat_map(|round| &round.data).map(ObjectName::text).collect();
         for snapshot in &list.snapshots {
-            let plan: Plan = read(self.store, &snapshot.plan)?;
+            let plan: Plan = read(&self.store.as_it_is(), &snapshot.plan)?;
             names.retain(|name| !plan.objects().any(|kept| kept.text() == *name));
         }
         Ok(names)
     }
 }
 
-impl Store for Sweeping<'_> {
+impl Store for Careless<'_> {
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
-        if !name.starts_with(List::FOLDER) || self.store.get(name)?.is_some() {
-            return self.store.create(name, content);
-        }
-        let given_up = self.given_up(&List::decode(content.clone()).unwrap()).unwrap();
-        let sweep = || {
-            let mut contents = self.store.contents();
+        if self.broken == Broken::RemovedBeforeList
+            && self.store.as_it_is().get(name)?.is_none()
+            && let Ok(list) = List::decode(content.clone())
+        {
+            // No harm comes of it if the list is made now.
+            let (given_up, mut contents) = (self.given_up(&list).unwrap_or_default(), self.store.contents());
             contents.objects.retain(|name, _| !given_up.contains(name));
             contents.has_removed = true;
-        };
-        if self.is_hasty {
-            sweep();
         }
-        self.store.create(name, content).inspect(|_| sweep())
+        self.store.create(name, content)
     }
 
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
@@ -113,36 +123,13 @@ impl Store for Sweeping<'_> {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        self.store.list(folder)
+        match (self.broken, folder) {
+            (Broken::LeaseIgnored, "leases") => Ok(Vec::new()),
+            _ => self.store.list(folder),
+        }
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
         self.store.remove(name)
     }
-}
-
-/// Whether one of a few histories ends with these words.
-fn is_found(is_rough: bool, step: Step, words: &str) -> bool {
-    let ends = (200..220).filter_map(|seed| std::panic::catch_unwind(|| history_with(seed, is_rough, step)).err());
-    let mut said = ends.filter_map(|panic| panic.downcast::<String>().ok());
-    said.any(|said| said.contains(words))
-}
-
-#[test]
-fn a_floor_that_passes_the_archive_without_a_gap_being_told_is_found() {
-    let step: Step = |archiver, task, store, volume| archiver.step(task, store, &mut SilentFloor(volume));
-    assert!(is_found(true, step, "users saw another state"));
-    // The filter does no harm while the floor waits.
-    history_with(200, false, step);
-}
-
-#[test]
-fn an_object_that_is_removed_before_the_list_that_replaces_it_is_found() {
-    let hasty: Step = |archiver, task, store, volume| archiver.step(task, &Sweeping { store, is_hasty: true }, volume);
-    assert!(is_found(false, hasty, "which has gone"));
-    // The order alone is the mistake.
-    history_with(200, false, |archiver, task, store, volume| {
-        let is_hasty = false;
-        archiver.step(task, &Sweeping { store, is_hasty }, volume)
-    });
 }

@@ -1,0 +1,208 @@
+//! Single cases of an archive, on the volume and the store of its histories.
+
+mod chains;
+mod leases;
+
+use archive::*;
+use bytes::Bytes;
+
+use super::store::SimulatedStore;
+use super::world::{KEEP_US, SMALL, TASKS, World};
+use crate::random::Random;
+
+impl World {
+    fn new(seed: u64, keep_us: u64) -> World {
+        World::with_limits(seed, keep_us, SMALL)
+    }
+
+    fn write_rounds(&mut self, count: usize) {
+        (0..count).for_each(|_| self.write_round().unwrap());
+    }
+
+    /// Rounds, each with what it makes due beside.
+    fn write_levels(&mut self, count: usize) {
+        for _ in 0..count {
+            self.write_rounds(1);
+            self.finish(Task::Beside).unwrap();
+        }
+    }
+
+    fn catalog(&self) -> Catalog {
+        self.read().unwrap()
+    }
+
+    fn has(&self, catalog: &Catalog, at_us: u64) -> bool {
+        self.check_time(catalog, at_us).unwrap()
+    }
+}
+
+#[test]
+fn a_gap_is_refused_with_the_nearest_times_on_both_sides() {
+    let mut world = World::new(1, u64::MAX);
+    world.volume.backlog = 100;
+    world.write_rounds(2);
+    let last_us = world.volume.now_us;
+    (0..100).for_each(|_| world.volume.write());
+    world.write_rounds(1);
+    let catalog = world.catalog();
+    let Err(ArchiveError::NotThen { before_us, after_us }) = catalog.plan(&world.store, &Wanted::Time(last_us + 1))
+    else {
+        panic!("there is no gap");
+    };
+    assert_eq!(before_us, Some(last_us));
+    assert!(world.has(&catalog, last_us) && world.has(&catalog, after_us.unwrap()));
+    assert!(!world.has(&catalog, after_us.unwrap() - 1));
+}
+
+#[test]
+fn a_time_that_the_clock_showed_twice_means_the_later_one() {
+    let mut world = World::new(2, u64::MAX);
+    world.write_rounds(20);
+    let highest_us = world.volume.now_us;
+    world.volume.now_us -= 10_000_000;
+    world.write_rounds(3);
+    let catalog = world.catalog();
+    assert!((0..20).all(|back| world.has(&catalog, highest_us - back * 1_000_000)));
+}
+
+#[test]
+fn an_lsn_means_the_last_cut_at_or_below_it() {
+    let mut world = World::new(3, u64::MAX);
+    world.write_rounds(5);
+    let catalog = world.catalog();
+    for pair in world.volume.flushes[9..].windows(2) {
+        let below_next = units::Lsn::from_raw(pair[1].cut.position.lsn.raw() - 1);
+        assert_eq!(
+            catalog.plan(&world.store, &Wanted::Lsn(below_next)).unwrap().cut,
+            pair[0].cut
+        );
+    }
+    let beyond = world.volume.end().lsn.advanced_by(1);
+    assert_eq!(
+        catalog.plan(&world.store, &Wanted::Lsn(beyond)),
+        Err(ArchiveError::NotThere(beyond))
+    );
+}
+
+#[test]
+fn a_directory_that_was_put_back_or_runs_twice_changes_nothing() {
+    let mut world = World::new(4, KEEP_US);
+    let (mut twin, mut of_twin) = (world.volume.clone(), Archiver::with_limits(KEEP_US, SMALL));
+    twin.random = Random::new(99);
+    of_twin.step(Task::Round, &world.store, &mut twin).unwrap();
+    world.write_rounds(2);
+    twin.write();
+    assert_eq!(
+        of_twin.create_snapshot("late", &world.store, &mut twin),
+        Err(ArchiveError::Foreign)
+    );
+    let before = world.store.contents().objects.clone();
+    for task in TASKS {
+        twin.write();
+        assert_eq!(of_twin.step(task, &world.store, &mut twin), Err(ArchiveError::Foreign));
+    }
+    assert_eq!(probe(&world.store, &[], 1), Err(ArchiveError::Foreign));
+    assert!(world.store.contents().objects == before);
+}
+
+#[test]
+fn a_store_that_was_emptied_gets_a_first_copy_again() {
+    let mut world = World::new(5, KEEP_US);
+    world.store.contents().objects.clear();
+    world.volume.write();
+    assert!(matches!(world.finish(Task::Round), Err(ArchiveError::Missing(_))));
+    world.write_rounds(1);
+    world.check().unwrap();
+}
+
+#[test]
+fn without_the_right_to_delete_rounds_go_on() {
+    let mut world = World::new(6, 0);
+    world.store.contents().refuses_removals = true;
+    world.write_rounds(3);
+    world.finish(Task::Beside).unwrap();
+    world.write_rounds(3);
+    assert!(matches!(world.finish(Task::Sweep), Err(ArchiveError::Store(_))));
+    world.write_rounds(1);
+    assert!(world.has(&world.catalog(), world.volume.now_us));
+}
+
+#[test]
+fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_had() {
+    let mut world = World::new(7, u64::MAX);
+    world.write_levels(3);
+    world.restart(0);
+    world.finish(Task::Beside).unwrap();
+    world.restart(u64::MAX);
+    world.write_levels(3);
+    world.write_rounds(1);
+    let newest = world.catalog().list.number;
+    let sound = world.store.contents().objects.clone();
+    for (name, content) in sound
+        .iter()
+        .filter(|(name, _)| **name != List::name(newest) && **name != List::name(1))
+    {
+        let mut changed = content.to_vec();
+        changed[content.len() / 2] ^= 1;
+        for content in [None, Some(Bytes::from(changed))] {
+            let mut objects = sound.clone();
+            objects.remove(name);
+            objects.extend(content.map(|content| (name.clone(), content)));
+            world.store.contents().objects = objects;
+            let catalog = world.catalog();
+            let verdict = verify(&world.store, &catalog, &mut |_, _| ()).unwrap();
+            // The sixteenth list stands for those before it.
+            let is_named = verdict.faults.iter().any(|fault| fault.to_string().contains(name));
+            assert!(is_named || name.starts_with("lists"), "{name}");
+            for span in verdict.spans {
+                assert!(
+                    world.has(&catalog, span.from_us) && world.has(&catalog, span.until_us),
+                    "{name}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
+    let mut world = World::new(8, KEEP_US);
+    world.write_rounds(10);
+    let World {
+        volume,
+        store,
+        archiver,
+        ..
+    } = &mut world;
+    let snapshot = archiver.create_snapshot("kept", store, volume).unwrap();
+    let other = SimulatedStore::new(8);
+    other.contents().set_failing(30, 0);
+    let attempts = (0..1000).position(|_| copy_snapshot(store, &snapshot, &other, &mut |_| ()).is_ok());
+    assert!(0 < attempts.unwrap());
+    let plan = Catalog::load(&other)
+        .unwrap()
+        .plan(&other, &Wanted::Snapshot("kept".to_owned()))
+        .unwrap();
+    volume.check(&other, &plan).unwrap();
+    assert_eq!(other.contents().made_count, plan.objects().count() + 3);
+    assert_eq!(
+        copy_snapshot(&other, &snapshot, store, &mut |_| ()),
+        Err(ArchiveError::Foreign)
+    );
+    assert_eq!(probe(&other, &[0], 1), Err(ArchiveError::Foreign));
+}
+
+#[test]
+fn another_version_of_the_format_is_refused_with_both_numbers() {
+    let world = World::new(9, KEEP_US);
+    let mut list = world.store.contents().objects[&List::name(2)].to_vec();
+    list.truncate(list.len() - 4);
+    list[7] = FORMAT_VERSION + 1;
+    list.extend(crc32c::crc32c(&list).to_le_bytes());
+    world.store.contents().objects.insert(List::name(2), list.into());
+    let refused = Catalog::load(&world.store).unwrap_err().to_string();
+    assert!(
+        refused.ends_with("has format version 2, this build reads version 1"),
+        "{refused}"
+    );
+}
