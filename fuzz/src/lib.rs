@@ -55,6 +55,7 @@ pub const TARGETS: &[Target] = &[
     target_of("volume-record", wire::volume_record),
     target_of("store-journal", store::journal),
     target_of("store-layer", store::layer),
+    target_of("store-pieces", store::pieces),
     target_of("store-manifest", store::manifest),
     target_of("archive-object", objects::object),
     target_of("replication", protocol::replication),

@@ -42,6 +42,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "volume-record" => vec![values::volume_descriptor()],
         "store-journal" => vec![journal::journal()],
         "store-layer" => vec![store::layer_with_image(), store::layer_with_index()],
+        "store-pieces" => vec![store::piece_list(1), store::piece_list(u32::MAX)],
         "store-manifest" => store::manifest_seeds(),
         "archive-object" => crate::objects::seeds(),
         "replication" => vec![messages::walsender()],
@@ -70,5 +71,7 @@ mod tests {
         assert!(batches.is_some_and(|count| 1 < count), "{batches:?}");
         assert!(store::layer_gives_page(&seeds("store-layer")[0]));
         assert!(store::layer_gives_page(&seeds("store-layer")[1]));
+        assert!(store::pieces_give_page(&seeds("store-pieces")[0]));
+        assert!(!store::pieces_give_page(&seeds("store-pieces")[1]));
     }
 }

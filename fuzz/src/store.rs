@@ -21,6 +21,10 @@ const BEGINNING: u8 = 3;
 const JOURNAL: &str = "journal/00000000000000000000";
 const LAYER: &str = "layers/0000000000000001";
 const LAYER_NUMBER: u64 = 1;
+/// A piece that cannot be had is given out again and again.
+const FETCHES_MAX: usize = 8;
+/// What the page has in sound layers.
+static IMAGE: [u8; 8192] = [9; 8192];
 /// The page that is read.
 const KEY: PageKey = RelationKey {
     tablespace: 1663,
@@ -207,24 +211,9 @@ pub(crate) fn layer_gives_page(data: &[u8]) -> bool {
             1 => input.rest().to_vec(),
             _ => lz4_flex::compress_prepend_size(input.rest()),
         };
-        varint(&mut index, LAYER_NUMBER);
-        varint(&mut index, 1);
-        page_key(&mut index);
-        varint(&mut index, 0);
-        varint(&mut index, file.len() as u64);
-        varint(&mut index, u64::from(crc32c::crc32c(&file)));
-        page_key(&mut index);
-        // The oldest version, and the newest of the one reign.
-        for number in [1, 0, 1, 1, newest] {
-            varint(&mut index, number);
-        }
+        index = index_of(&file, (0, newest));
     }
-    let index_at = file.len() as u64;
-    file.extend_from_slice(&index);
-    file.extend_from_slice(&index_at.to_le_bytes());
-    file.extend_from_slice(&(index.len() as u64).to_le_bytes());
-    file.extend_from_slice(&crc32c::crc32c(&index).to_le_bytes());
-    file.extend_from_slice(b"BORLAYR2");
+    append_section(&mut file, &index, b"BORLAYR2");
     let disk = disk_with(&manifest_bytes(true));
     put(&disk, LAYER, &file);
     let Some(opened) = open(&disk) else {
@@ -232,6 +221,73 @@ pub(crate) fn layer_gives_page(data: &[u8]) -> bool {
     };
     let pages = opened.store.read_pages(SEGMENT, &path(), Lsn::MAX, KEY, 1);
     pages.is_ok_and(|pages| pages.iter().any(|page| page.bytes().iter().any(|byte| *byte != 0)))
+}
+
+/// The index of a layer with one block, whose versions lie between these LSNs of the one reign.
+fn index_of(block: &[u8], (oldest, newest): (u64, u64)) -> Vec<u8> {
+    let mut index = Vec::new();
+    varint(&mut index, LAYER_NUMBER);
+    varint(&mut index, 1);
+    page_key(&mut index);
+    varint(&mut index, 0);
+    varint(&mut index, block.len() as u64);
+    varint(&mut index, u64::from(crc32c::crc32c(block)));
+    page_key(&mut index);
+    for number in [1, oldest, 1, 1, newest] {
+        varint(&mut index, number);
+    }
+    index
+}
+
+/// An index or a list of pieces, with its footer.
+fn append_section(file: &mut Vec<u8>, content: &[u8], magic: &[u8; 8]) {
+    let at = file.len() as u64;
+    file.extend_from_slice(content);
+    file.extend_from_slice(&at.to_le_bytes());
+    file.extend_from_slice(&(content.len() as u64).to_le_bytes());
+    file.extend_from_slice(&crc32c::crc32c(content).to_le_bytes());
+    file.extend_from_slice(magic);
+}
+
+/// A sparse layer with any bytes for its list of pieces. What that names is fetched from an object that has the layer's one block.
+pub(crate) fn pieces(data: &[u8]) {
+    pieces_give_page(data);
+}
+
+/// Whether the page could be made then. It is never another page.
+pub(crate) fn pieces_give_page(data: &[u8]) -> bool {
+    let block = image_block();
+    let mut file = vec![0; block.len()];
+    append_section(&mut file, &index_of(&block, (100, 100)), b"BORLAYR2");
+    append_section(&mut file, data, b"BORSPAR1");
+    let disk = disk_with(&manifest_bytes(true));
+    put(&disk, LAYER, &file);
+    let Some(Opened { store, .. }) = open(&disk) else {
+        return false;
+    };
+    let fetches = std::iter::from_fn(|| store.awaited_fetch().or_else(|| store.next_fetch()));
+    for mut fetch in fetches.take(FETCHES_MAX) {
+        let rest = block.get(fetch.origin().offset as usize..).unwrap_or_default();
+        let given = rest.get(..fetch.bytes() as usize).unwrap_or(rest);
+        if store.find_fetched(&mut fetch) == Ok(false) {
+            let _ = store.take_fetched(&mut fetch, given);
+        }
+    }
+    let pages = store.read_pages(SEGMENT, &path(), Lsn::MAX, KEY, 1).ok();
+    let Some(pages) = pages.filter(|_| !store.is_damaged(SEGMENT)) else {
+        return false;
+    };
+    assert!(pages[0].bytes()[..] == IMAGE[..], "a sparse layer gives a wrong page");
+    true
+}
+
+/// What [`pieces`] is fed: one piece in the place of the block, which says that it has so many.
+pub(crate) fn piece_list(blocks_count: u32) -> Vec<u8> {
+    let mut list = Vec::new();
+    for number in [1, 0, image_block().len() as u64, 0, blocks_count.into(), 9, 1, 2, 0] {
+        varint(&mut list, number);
+    }
+    list
 }
 
 /// A manifest of any bytes, as it is and sealed.
@@ -243,15 +299,19 @@ pub(crate) fn manifest(data: &[u8]) {
 
 /// A version of the page: its image.
 fn image_version() -> Vec<u8> {
-    const IMAGE: u8 = 3;
+    const IMAGE_KIND: u8 = 3;
     let mut version = Vec::new();
     page_key(&mut version);
     varint(&mut version, 1);
     varint(&mut version, 100);
-    version.push(IMAGE);
+    version.push(IMAGE_KIND);
     varint(&mut version, 8192);
-    version.extend_from_slice(&[9; 8192]);
+    version.extend_from_slice(&IMAGE);
     version
+}
+
+fn image_block() -> Vec<u8> {
+    lz4_flex::compress_prepend_size(&image_version())
 }
 
 /// What [`layer`] is fed to reach the page by way of a block.
@@ -261,22 +321,14 @@ pub(crate) fn layer_with_image() -> Vec<u8> {
 
 /// The same with the index in the input.
 pub(crate) fn layer_with_index() -> Vec<u8> {
-    let block = lz4_flex::compress_prepend_size(&image_version());
-    let mut seed = vec![0];
-    seed.extend_from_slice(&(block.len() as u16).to_le_bytes());
-    seed.extend_from_slice(&block);
-    varint(&mut seed, LAYER_NUMBER);
-    varint(&mut seed, 1);
-    page_key(&mut seed);
-    varint(&mut seed, 0);
-    varint(&mut seed, block.len() as u64);
-    varint(&mut seed, u64::from(crc32c::crc32c(&block)));
-    page_key(&mut seed);
-    // The oldest version, and the newest of the one reign.
-    for number in [1, 100, 1, 1, 100] {
-        varint(&mut seed, number);
-    }
-    seed
+    let block = image_block();
+    [
+        &[0],
+        &(block.len() as u16).to_le_bytes()[..],
+        &block,
+        &index_of(&block, (100, 100)),
+    ]
+    .concat()
 }
 
 /// What [`manifest`] is fed: sealed by us, by the target, and without what the target puts before it.

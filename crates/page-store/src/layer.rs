@@ -98,13 +98,16 @@ impl Layer {
             footer,
             content,
         } = last;
-        if !footer.ends_with(MAGIC) || !Piece::are_sound(&pieces, index_at) {
+        if !footer.ends_with(MAGIC) {
             return Err(corrupt("its footer is not one"));
         }
         let index = Index::read(disk.clone(), indexes, index_at, content);
         let index = index.map_err(|error| corrupt(&error.to_string()))?;
         if index.number != number {
             return Err(corrupt("it is another layer"));
+        }
+        if !Piece::are_sound(&pieces, index.blocks.count(), index_at) {
+            return Err(corrupt("its pieces are not those of its blocks"));
         }
         Ok(Layer {
             number,

@@ -36,13 +36,14 @@ pub(crate) struct Piece {
 layout! { struct Piece { at, bytes, first_block, blocks_count, origin } }
 
 impl Piece {
-    /// Whether these are pieces of a layer whose blocks end at `end`.
-    pub(super) fn are_sound(pieces: &[Piece], end: u64) -> bool {
+    /// Whether these are pieces of a layer that has so many blocks, which end at `end`.
+    pub(super) fn are_sound(pieces: &[Piece], blocks_count: usize, end: u64) -> bool {
         let mut free = 0;
         pieces.iter().all(|piece| {
             let follows = free <= piece.at;
             free = piece.at.saturating_add(piece.bytes);
-            follows && 0 < piece.bytes && free <= end
+            let has_blocks = piece.first_block as usize + piece.blocks_count as usize <= blocks_count;
+            follows && has_blocks && 0 < piece.bytes && free <= end
         })
     }
 }
