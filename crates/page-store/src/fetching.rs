@@ -3,12 +3,14 @@
 //! Invariant: only bytes with the checksums that the layer's index names get into the layer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use units::SegmentId;
 use wire_format::versions::Origin;
 
 use crate::error::ReadError;
 use crate::layer::{Layer, Piece};
+use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
 /// A piece that its holder is to fetch. Dropped before it is here, it is given out again.
@@ -59,9 +61,17 @@ impl PageStore {
         layers
     }
 
-    /// Whether anything is still to be fetched.
+    /// Whether anything is still to be fetched. Once nothing is, no layer is looked at until a sparse one arrives.
     pub fn has_unfetched(&self) -> bool {
-        !self.sparse_layers().is_empty()
+        let arrivals = self.sparse_arrivals.load(Ordering::Acquire);
+        if arrivals <= self.fetched_arrivals.load(Ordering::Relaxed) {
+            return false;
+        }
+        let is_any = !self.sparse_layers().is_empty();
+        if !is_any {
+            self.fetched_arrivals.fetch_max(arrivals, Ordering::Relaxed);
+        }
+        is_any
     }
 
     /// Bytes of a segment's layers that are still to be fetched.
@@ -100,8 +110,11 @@ impl PageStore {
             return Ok(false);
         }
         let written = fetch.layer.write_piece(&fetch.piece, bytes);
-        // Its segments may have been removed meanwhile, and the write made their file again.
-        if !self.manifest.lock().names(fetch.layer.number) {
+        // Its segments may have been removed meanwhile, and the write made their file again. A segment goes before its files do, so
+        // only without one does a read wait for the manifest, which is locked over syncs.
+        let has_it =
+            |segment: &Arc<SegmentStore>| segment.layers().iter().any(|layer| layer.number == fetch.layer.number);
+        if !self.all_segments().iter().any(has_it) && !self.manifest.lock().names(fetch.layer.number) {
             fetch.layer.make_obsolete();
         }
         written?;

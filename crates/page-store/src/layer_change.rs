@@ -2,12 +2,15 @@
 //!
 //! Invariant: a change is durable in the manifest before readers see it, and before a file goes.
 
+use std::collections::BTreeSet;
 use std::io as std_io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::error::ReadError;
 use crate::layer::Layer;
+use crate::lock::locked;
+use crate::loss::Loss;
 use crate::manifest::Manifest;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
@@ -16,15 +19,27 @@ use crate::store::PageStore;
 pub(crate) struct LayerChange<'a> {
     pub(crate) segment: &'a SegmentStore,
     pub(crate) old: &'a [Arc<Layer>],
-    pub(crate) new: Option<Arc<Layer>>,
+    pub(crate) new: Vec<Arc<Layer>>,
     /// The segment's batches below this journal offset are in layers then.
     pub(crate) through_offset: u64,
+    /// What of the segment is lost then; `None`: as before.
+    pub(crate) loss: Option<Loss>,
 }
 
-impl LayerChange<'_> {
-    /// No manifest names the new layer: its file goes.
-    pub(crate) fn give_up(&self) {
-        self.new.iter().for_each(|layer| layer.make_obsolete());
+impl<'a> LayerChange<'a> {
+    /// One that changes nothing but layers.
+    pub(crate) fn of(
+        segment: &'a SegmentStore,
+        old: &'a [Arc<Layer>],
+        new: impl IntoIterator<Item = Arc<Layer>>,
+    ) -> Self {
+        LayerChange {
+            segment,
+            old,
+            new: new.into_iter().collect(),
+            through_offset: 0,
+            loss: None,
+        }
     }
 
     fn layers(&self) -> Vec<Arc<Layer>> {
@@ -48,43 +63,66 @@ impl PageStore {
         new: Option<Layer>,
         through_offset: u64,
     ) -> Result<Option<Arc<Layer>>, ReadError> {
+        let new = new.map(Arc::new);
         let change = LayerChange {
-            segment,
-            old,
-            new: new.map(Arc::new),
             through_offset,
+            ..LayerChange::of(segment, old, new.clone())
         };
-        self.commit_layers(std::slice::from_ref(&change)).map(|()| change.new)
+        self.commit_layers(&mut self.manifest.lock(), &[change]).map(|()| new)
     }
 
-    /// Changes of different segments, all or none. One that was removed meanwhile gets nothing.
-    pub(crate) fn commit_layers(&self, changes: &[LayerChange<'_>]) -> Result<(), ReadError> {
-        // A table is written and layers are merged at the same time: what one adds, the other must not leave out.
-        let mut manifest = self.manifest.lock();
+    /// Changes of different segments, all or none. One that was removed meanwhile gets nothing. `manifest` is the store's, under its
+    /// lock: a table is written and layers are merged at the same time, and what one adds, the other must not leave out.
+    pub(crate) fn commit_layers(&self, manifest: &mut Manifest, changes: &[LayerChange<'_>]) -> Result<(), ReadError> {
         let (removed, changes): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.segment.is_removed());
-        removed.into_iter().for_each(LayerChange::give_up);
+        remove_unnamed(manifest, removed.iter().flat_map(|change| &change.new));
         if changes.is_empty() {
             return Ok(());
         }
-        let mut next = manifest.clone();
-        for change in &changes {
+        let (mut next, layers) = (
+            manifest.clone(),
+            Vec::from_iter(changes.iter().map(|change| change.layers())),
+        );
+        for (change, layers) in changes.iter().zip(&layers) {
             let known = next.segments.entry(change.segment.id).or_default();
-            known.layers = change.layers().iter().map(|layer| layer.number).collect();
+            known.layers = layers.iter().map(|layer| layer.number).collect();
             known.through_offset = known.through_offset.max(change.through_offset);
+            known.loss = change.loss.unwrap_or(known.loss);
         }
         let io = |error: std_io::Error| ReadError::io(Manifest::FILE, &error);
+        let new = || changes.iter().flat_map(|change| &change.new);
         if let Err(error) = next.prepare(&*self.disk) {
-            changes.into_iter().for_each(LayerChange::give_up);
+            remove_unnamed(manifest, new());
             return Err(io(error));
         }
+        // From here on the manifest on the disk may name the new layers.
         Manifest::replace(&*self.disk).map_err(io)?;
         *manifest = next;
         self.damage_saved.store(true, Ordering::Release);
-        for change in changes {
-            change.segment.set_layers(change.layers());
-            let unnamed = change.old.iter().filter(|layer| !manifest.names(layer.number));
-            unnamed.for_each(|layer| layer.make_obsolete());
+        self.note_shared_layers(manifest);
+        for (change, layers) in changes.iter().zip(layers) {
+            change.segment.set_layers(layers);
+            remove_unnamed(manifest, change.old);
+        }
+        if new().any(|layer| layer.is_sparse()) {
+            self.sparse_arrivals.fetch_add(1, Ordering::Release);
         }
         Ok(())
     }
+
+    /// The layers that several segments name.
+    pub(crate) fn shared_layers(&self) -> Arc<BTreeSet<u64>> {
+        locked(&self.shared_layers).clone()
+    }
+
+    /// After each change of which segment names which layer.
+    pub(crate) fn note_shared_layers(&self, manifest: &Manifest) {
+        *locked(&self.shared_layers) = Arc::new(manifest.shared_layers());
+    }
+}
+
+/// The files of those that the manifest does not name go, once their last readers are done.
+fn remove_unnamed<'a>(manifest: &Manifest, layers: impl IntoIterator<Item = &'a Arc<Layer>>) {
+    let unnamed = layers.into_iter().filter(|layer| !manifest.names(layer.number));
+    unnamed.for_each(|layer| layer.make_obsolete());
 }

@@ -11,7 +11,6 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use timeline::Path;
 use units::{Lsn, Position, SegmentId};
@@ -21,8 +20,8 @@ use crate::error::ReadError;
 use crate::key::Key;
 use crate::layer::writer::{LayerWriter, checked_runs};
 use crate::layer::{Layer, Lost};
+use crate::layer_change::LayerChange;
 use crate::loss::Loss;
-use crate::manifest::Manifest;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
@@ -179,7 +178,7 @@ impl PageStore {
             layer.check(&|_| true)?;
         }
         let bytes = mend.written.iter().map(|layer| layer.file_bytes).sum();
-        let old: Vec<&Layer> = rotten.iter().map(|(layer, _)| &**layer).collect();
+        let old: Vec<Arc<Layer>> = rotten.iter().map(|(layer, _)| layer.clone()).collect();
         if !self.put_in_place(&mut mend, &old)? {
             return Ok(false);
         }
@@ -187,34 +186,19 @@ impl PageStore {
         Ok(true)
     }
 
-    fn put_in_place(&self, mend: &mut Mend, old: &[&Layer]) -> Result<bool, ReadError> {
+    fn put_in_place(&self, mend: &mut Mend, old: &[Arc<Layer>]) -> Result<bool, ReadError> {
         let mut manifest = self.manifest.lock();
         let segment = mend.segment.clone();
         if segment.is_removed() || segment.damage().noted != mend.noted {
             return Ok(false);
         }
-        let io = |error: std::io::Error| ReadError::io(Manifest::FILE, &error);
-        let stay = segment.layers();
-        let stay = stay
-            .iter()
-            .filter(|layer| old.iter().all(|old| old.number != layer.number))
-            .cloned();
-        let mut next = manifest.clone();
-        let known = next.segments.entry(segment.id).or_default();
         let mut damage = segment.damage();
         damage.in_layers = Loss::Nothing;
-        known.loss = damage.loss();
-        known.layers = stay.clone().map(|layer| layer.number).collect();
-        known.layers.extend(mend.written.iter().map(|layer| layer.number));
-        next.prepare(&*self.disk).map_err(io)?;
-        // From here on the manifest on the disk may name them.
-        let written = mem::take(&mut mend.written);
-        Manifest::replace(&*self.disk).map_err(io)?;
-        *manifest = next;
-        self.damage_saved.store(true, Ordering::Release);
-        segment.set_layers(stay.chain(written.into_iter().map(Arc::new)).collect());
-        let unnamed = old.iter().filter(|layer| !manifest.names(layer.number));
-        unnamed.for_each(|layer| layer.make_obsolete());
+        let change = LayerChange {
+            loss: Some(damage.loss()),
+            ..LayerChange::of(&segment, old, mend.written.drain(..).map(Arc::new))
+        };
+        self.commit_layers(&mut manifest, &[change])?;
         segment.note_late();
         segment.change_damage(|damage| damage.in_layers = Loss::Nothing);
         Ok(true)

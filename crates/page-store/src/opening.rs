@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io as std_io;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use io::Disk;
 use units::SegmentId;
@@ -91,6 +91,9 @@ impl PageStore {
             journal_files,
             segments: RwLock::new(segments),
             manifest: Ranked::new(Rank::Manifest, manifest.clone()),
+            shared_layers: Mutex::new(Arc::new(manifest.shared_layers())),
+            sparse_arrivals: AtomicU64::new(1),
+            fetched_arrivals: AtomicU64::new(0),
             damage_saved: AtomicBool::new(damage_saved),
             counters: Counters::default(),
             writing: Ranked::new(Rank::Writing, ()),

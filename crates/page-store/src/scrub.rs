@@ -138,6 +138,11 @@ impl PageStore {
     /// Whether the manifest on the disk is the one that is in memory; if not, it is now.
     fn check_manifest(&self) -> Result<bool, ReadError> {
         let manifest = self.manifest.lock();
+        assert_eq!(
+            *self.shared_layers(),
+            manifest.shared_layers(),
+            "the store mirrors its manifest"
+        );
         if !self.damage_saved.load(Ordering::Acquire) || manifest.is_stored(&*self.disk) {
             return Ok(true);
         }

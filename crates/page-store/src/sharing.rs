@@ -6,14 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use units::{Lsn, SegmentId};
 
 use crate::error::ReadError;
 use crate::horizon::Horizon;
 use crate::layer::Layer;
-use crate::manifest::Manifest;
+use crate::layer_change::LayerChange;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
@@ -49,29 +48,20 @@ impl PageStore {
     /// A pair that cannot share becomes the error that says why.
     fn name_layers(&self, pairs: &mut [Result<Pair, ReadError>]) -> Result<(), ReadError> {
         let mut manifest = self.manifest.lock();
-        let (mut next, mut inherited) = (manifest.clone(), Vec::new());
+        let mut inherited = Vec::new();
         for pair in pairs {
             let Ok((source, heir)) = pair.clone() else { continue };
             match inheritance(&source, &heir) {
-                Ok(layers) => {
-                    next.segments.entry(heir.id).or_default().layers =
-                        layers.iter().map(|layer| layer.number).collect();
-                    inherited.push((heir, layers));
-                }
+                Ok(layers) => inherited.push((heir, layers)),
                 Err(error) => *pair = Err(error),
             }
         }
-        if inherited.is_empty() {
-            return Ok(());
-        }
-        let io = |error| ReadError::io(Manifest::FILE, &error);
-        next.save(&*self.disk).map_err(io)?;
-        *manifest = next;
-        self.damage_saved.store(true, Ordering::Release);
-        for (heir, layers) in inherited {
-            heir.set_layers(layers);
-            heir.note_late();
-        }
+        // An heir that is asked again has some of them already.
+        let changes = inherited
+            .iter()
+            .map(|(heir, layers)| LayerChange::of(heir, layers, layers.to_vec()));
+        self.commit_layers(&mut manifest, &changes.collect::<Vec<_>>())?;
+        inherited.iter().for_each(|(heir, _)| heir.note_late());
         Ok(())
     }
 
@@ -83,16 +73,14 @@ impl PageStore {
     }
 }
 
-/// The layers that the heir is to have.
-fn inheritance(source: &SegmentStore, heir: &SegmentStore) -> Result<Vec<Arc<Layer>>, ReadError> {
+/// The layers that the heir is to get.
+fn inheritance(source: &SegmentStore, heir: &SegmentStore) -> Result<Arc<Vec<Arc<Layer>>>, ReadError> {
     if let Some(removed) = [source, heir].into_iter().find(|segment| segment.is_removed()) {
         return Err(ReadError::UnknownSegment(removed.id));
     }
-    let (shared, mut layers) = (source.layers(), heir.layers().to_vec());
+    let shared = source.layers();
     if source.is_damaged() || shared.iter().any(|layer| layer.is_rotten()) {
         return Err(ReadError::Lost(source.id));
     }
-    layers.retain(|own| !shared.iter().any(|layer| layer.number == own.number));
-    layers.extend(shared.iter().cloned());
-    Ok(layers)
+    Ok(shared)
 }

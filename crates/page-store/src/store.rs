@@ -1,8 +1,8 @@
 //! The store of one node: one journal, many segments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
 use io::Disk;
@@ -85,6 +85,12 @@ pub struct PageStore {
     pub(crate) handed_over: AtomicU64,
     pub(crate) segments: RwLock<BTreeMap<SegmentId, Arc<SegmentStore>>>,
     pub(crate) manifest: Ranked<Manifest>,
+    /// Mirrors [`Manifest::shared_layers`], which goes through all layers.
+    pub(crate) shared_layers: Mutex<Arc<BTreeSet<u64>>>,
+    /// Counts the changes that may have brought sparse layers; the opening is the first.
+    pub(crate) sparse_arrivals: AtomicU64,
+    /// So many of them have left nothing to fetch.
+    pub(crate) fetched_arrivals: AtomicU64,
     /// Whether the manifest on the disk knows of everything that was found lost.
     pub(crate) damage_saved: AtomicBool,
     pub(crate) counters: Counters,

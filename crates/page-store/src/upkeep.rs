@@ -94,7 +94,7 @@ impl PageStore {
             Ok(false) => {}
             Err(error) => failed = Some(ReadError::io(journal_files::FOLDER, &error)),
         }
-        let shared = self.manifest.lock().shared_layers();
+        let shared = self.shared_layers();
         for segment in &segments {
             match self.discard_layers(segment) {
                 Ok(true) => return Ok(Progress::LayersMerged),
@@ -199,6 +199,7 @@ impl PageStore {
         next.save(&*self.disk)
             .map_err(|error| ReadError::io("manifest", &error))?;
         let old = std::mem::replace(&mut *manifest, next);
+        self.note_shared_layers(&manifest);
         let removed = old.segments.iter().filter(|(segment, _)| !known.contains(segment));
         let layers: BTreeSet<&u64> = removed.flat_map(|(_, removed)| &removed.layers).collect();
         for layer in layers.into_iter().filter(|layer| !manifest.names(**layer)) {
@@ -236,19 +237,20 @@ impl PageStore {
 
     /// A layer for each table, and one change of the manifest for all. `false`: none had anything to write.
     pub(crate) fn write_tables_of(&self, segments: &[&SegmentStore], pace: &dyn Fn()) -> Result<bool, ReadError> {
-        let mut changes = Vec::new();
+        let mut changes: Vec<LayerChange<'_>> = Vec::new();
         for segment in segments {
             match self.table_as_layer(segment, pace) {
                 Ok(change) => changes.extend(change),
                 Err(error) => {
-                    changes.iter().for_each(LayerChange::give_up);
+                    let written = changes.iter().flat_map(|change| &change.new);
+                    written.for_each(|layer| layer.make_obsolete());
                     return Err(error);
                 }
             }
         }
-        self.commit_layers(&changes)?;
+        self.commit_layers(&mut self.manifest.lock(), &changes)?;
         for change in &changes {
-            self.counters.table_written(change.new.as_deref());
+            self.counters.table_written(change.new.first().map(|layer| &**layer));
             change.segment.thaw();
         }
         Ok(!changes.is_empty())
@@ -273,10 +275,8 @@ impl PageStore {
             .zip(folds)
             .for_each(|(layer, horizon)| horizon.mark_history(layer));
         Ok(Some(LayerChange {
-            segment,
-            old: &[],
-            new: layer.map(Arc::new),
             through_offset: table.through_offset,
+            ..LayerChange::of(segment, &[], layer.map(Arc::new))
         }))
     }
 

@@ -22,6 +22,7 @@ struct Restore {
 impl Restore {
     fn new() -> Restore {
         let (mut world, mut target, mut object) = (World::new(), Target::new(), Vec::new());
+        assert!(!target.store.has_unfetched());
         for round in 0..6 {
             appended(&mut world, 40);
             world.store.write_tables().expect("a good disk");
@@ -152,6 +153,17 @@ fn what_was_fetched_before_a_restart_is_not_fetched_again() {
     restore.restart();
     assert_eq!(restore.bring_all(), all - all / 2);
     restore.check_whole();
+}
+
+#[test]
+fn a_piece_is_taken_while_the_manifest_is_being_written() {
+    let restore = Restore::new();
+    let (fetch, (done, is_done)) = (restore.target.store.next_fetch(), std::sync::mpsc::channel());
+    std::thread::scope(|scope| {
+        let _writing = restore.target.store.manifest.lock();
+        scope.spawn(|| done.send(restore.bring(fetch.expect("something is unfetched"))));
+        assert_eq!(is_done.recv_timeout(std::time::Duration::from_secs(30)), Ok(Ok(true)));
+    });
 }
 
 #[test]
