@@ -7,6 +7,7 @@ use telemetry::metrics::Scrape;
 use units::Position;
 use wire_format::message::SegmentHealth;
 
+use crate::disk_space::DiskSpace;
 use crate::metrics;
 use crate::network::Served;
 use crate::node::{LINKS_MAX, Node};
@@ -35,18 +36,10 @@ pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scra
     scrape.set(&metrics::REPAIR_LIMIT, &[], node.repair_bytes_per_second_busy);
     segments(node, scrape);
     store(node, scrape);
-    match rustix::fs::statvfs(directory) {
+    match DiskSpace::of(directory) {
         Ok(disk) => {
-            scrape.set(
-                &metrics::DISK_FREE_BYTES,
-                &[],
-                disk.f_bavail.saturating_mul(disk.f_frsize),
-            );
-            scrape.set(
-                &metrics::DISK_SIZE_BYTES,
-                &[],
-                disk.f_blocks.saturating_mul(disk.f_frsize),
-            );
+            scrape.set(&metrics::DISK_FREE_BYTES, &[], disk.free_bytes);
+            scrape.set(&metrics::DISK_SIZE_BYTES, &[], disk.total_bytes);
         }
         Err(error) => tracing::warn!(%error, "metrics.look_up"),
     }

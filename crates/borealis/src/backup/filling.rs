@@ -245,11 +245,11 @@ async fn require_room(
     for node in layout.control().storage().await?.nodes {
         let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
         let is_filled = copies.values().flatten().any(|copy| copy.node == node.name);
-        if is_filled && 0 < node.disk_total_bytes && free < DISK_FREE_BYTES_MIN + lacking.get(&node.name).unwrap_or(&0)
-        {
-            let (name, free) = (node.name, ByteCount(free));
+        let needed = DISK_FREE_BYTES_MIN + lacking.get(&node.name).unwrap_or(&0);
+        if is_filled && 0 < node.disk_total_bytes && free < needed {
+            let (name, free, needed) = (node.name, ByteCount(free), ByteCount(needed));
             bail!(
-                "{name} has only {free} left\nhint:  make room, or restore on another host with `borealis up --restore`"
+                "{name} has only {free} left, and needs at least {needed}\nhint:  make room, or restore on another host with `borealis up --restore`"
             );
         }
     }

@@ -12,7 +12,7 @@ use compute_postgresql::settings_files::{AUTHENTICATION, SettingsFiles};
 use control_plane::message::BackupHold;
 use node_link::Credentials;
 use tokio::runtime::Runtime;
-use units::{GroupId, Lsn, Position, SegmentId, SegmentKind};
+use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use volume::{SegmentKinds, VolumeDescriptor};
 use wire_format::log::Flushes;
 use wire_format::message::{SegmentStatus, VersionCursor, Versions};
@@ -107,8 +107,8 @@ impl Nodes {
     }
 
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.
-    fn statuses(&mut self) -> Result<Vec<SegmentStatus>> {
-        let (mut statuses, volume) = (Vec::new(), self.read_descriptor()?.volume);
+    fn statuses(&mut self, volume: VolumeId) -> Result<Vec<SegmentStatus>> {
+        let mut statuses = Vec::new();
         let asked = self.answering.clone().into_iter().map(|(name, port)| {
             let credentials = self.credentials.clone();
             let ask = async move { ask_node(&credentials, port, &Request::VolumeStatus { volume }).await };
@@ -124,10 +124,21 @@ impl Nodes {
         Ok(statuses)
     }
 
+    /// The descriptor is read after the nodes have answered: it has every reign and every group that they have heard of.
+    fn statuses_and_descriptor(&mut self) -> Result<(Vec<SegmentStatus>, VolumeDescriptor)> {
+        if let Some(volume) = self.descriptor.as_ref().map(|known| known.volume) {
+            let (statuses, descriptor) = (self.statuses(volume)?, self.read_descriptor()?);
+            if descriptor.volume == volume {
+                return Ok((statuses, descriptor));
+            }
+        }
+        // At the first look, and at the first after a backtrack.
+        let volume = self.read_descriptor()?.volume;
+        Ok((self.statuses(volume)?, self.read_descriptor()?))
+    }
+
     fn look_once(&mut self, acknowledged: Option<Lsn>) -> Result<Look> {
-        let mut copies = self.statuses()?;
-        // After the nodes: it has every reign and every group that they have heard of.
-        let descriptor = self.read_descriptor()?;
+        let (mut copies, descriptor) = self.statuses_and_descriptor()?;
         let (path, lead) = (
             descriptor.path()?,
             descriptor.group(GroupId::LEAD).context("it has no group 0")?,

@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use archive::{ArchiveError, Plan};
 use bytes::Bytes;
 use object_store::{Location, Store};
+use storage_node::DiskSpace;
 use units::ByteCount;
 use volume::placement::DISK_FREE_BYTES_MIN;
 use wire_format::versions::Origin;
@@ -119,13 +120,13 @@ impl storage_node::Archives for NodeArchives {
     }
 
     fn require_room(&self) -> Result<(), String> {
-        let disk = rustix::fs::statvfs(&self.directory).map_err(|error| error.to_string())?;
-        match disk.f_bavail.saturating_mul(disk.f_frsize) {
-            free if free < DISK_FREE_BYTES_MIN => Err(format!(
-                "only {} are left on the disk, and are kept for commits",
-                ByteCount(free)
+        let disk = DiskSpace::of(&self.directory).map_err(|error| error.to_string())?;
+        let (free, needed) = (ByteCount(disk.free_bytes), ByteCount(DISK_FREE_BYTES_MIN));
+        match DISK_FREE_BYTES_MIN <= disk.free_bytes {
+            true => Ok(()),
+            false => Err(format!(
+                "only {free} are left on the disk: fetching goes on above {needed}, which are kept for commits"
             )),
-            _ => Ok(()),
         }
     }
 }
