@@ -54,10 +54,10 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
     relay.set_rough(false);
 
     let from_vault = ["restore", "copy", "--from", "s3://backups/vault", "--snapshot", "kept"];
-    check(
-        endpoint(&succeeds(&mut command(&cluster, &from_vault, (&url, SECRET)))?)?,
-        &kept,
-    )?;
+    let said = succeeds(&mut command(&cluster, &from_vault, (&url, SECRET)))?;
+    // Only a bucket that has taken a lease is read later.
+    ensure!(said.contains("are read from the store when needed"), "{said}");
+    check(endpoint(&said)?, &kept)?;
     let with_link = |name: &str, time: &str| -> Result<Command> {
         std::fs::write(
             shelf.path(name),
