@@ -8,13 +8,14 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
+use compute::memory::Room;
 use compute::status::CacheStatus;
 use engine::Touch;
 use page_cache::{History, WAYS};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 use units::{Epoch, Lsn, PAGE_BYTES, PageKey, Position, VolumeId};
 
-use crate::memory::Room;
+use crate::memory;
 
 /// A process that was killed just now may still have the memory.
 const ATTEMPTS_MAX: u32 = 100;
@@ -133,7 +134,7 @@ impl Cache {
         let Some(history) = &mut self.history else {
             return false;
         };
-        let ways = room.ways(self.ways, size_bytes / WAYS as u64).min(self.ways_max);
+        let ways = memory::ways(room, self.ways, size_bytes / WAYS as u64).min(self.ways_max);
         if ways == self.ways {
             return false;
         }

@@ -109,7 +109,7 @@ fn is_zero(bytes: &u64) -> bool {
 
 impl InstanceConfig {
     /// What of it is not about PostgreSQL.
-    pub(crate) fn instance(&self) -> Result<Instance, String> {
+    pub fn instance(&self) -> Result<Instance, String> {
         let credentials = Credentials {
             cluster: self
                 .cluster

@@ -10,17 +10,17 @@
 //!   copies a database as files.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use compute::catalog::Catalog;
-use compute::route::{Route, route};
+use compute::route::{Route, Shares, route};
 use engine::Touch;
-use units::{GroupId, Lsn};
-use volume::{FlushParts, Share};
+use units::Lsn;
+use volume::FlushParts;
 use wal::{DecodedRecord, Marks, Record, RunningTransactions, StateChange, StreamDecoder, StreamError};
-use wire_format::{CatalogEntry, Elsewhere, Item};
+use wire_format::{CatalogEntry, Item};
 
 use crate::cache::Cache;
 use crate::catalog::{apply_all, prepared};
@@ -42,8 +42,7 @@ pub(crate) struct FlushBuilder {
     running: RunningTransactions,
     catalog: Rc<RefCell<Catalog>>,
     flush_bytes_max: usize,
-    lead: Share,
-    others: BTreeMap<GroupId, Share>,
+    shares: Shares,
     entries: Vec<CatalogEntry>,
     flags: Vec<(Lsn, u16)>,
     bytes: usize,
@@ -78,8 +77,7 @@ impl FlushBuilder {
             marks,
             catalog,
             flush_bytes_max,
-            lead: Share::default(),
-            others: BTreeMap::new(),
+            shares: Shares::default(),
             entries: Vec::new(),
             flags: Vec::new(),
             bytes: 0,
@@ -136,7 +134,7 @@ impl FlushBuilder {
                 end: record.end,
                 bytes: record.bytes,
             };
-            self.keep(record.end, item, &route);
+            self.shares.keep(record.end, item, &route);
         }
         Ok((0 < self.bytes).then(|| self.take(self.marks.end, written_at_us)))
     }
@@ -195,26 +193,6 @@ impl FlushBuilder {
         passed.map_err(|error| unreadable(record, error.to_string()))
     }
 
-    /// Puts a record, or a piece of one, where it goes.
-    fn keep(&mut self, end: Lsn, item: Item, route: &Route) {
-        let Route::Groups(groups) = route else {
-            self.lead.items.push(item);
-            return;
-        };
-        for (group, elsewhere) in groups {
-            let share = if *group == GroupId::LEAD {
-                &mut self.lead
-            } else {
-                self.others.entry(*group).or_default()
-            };
-            share.items.push(item.clone());
-            if !elsewhere.is_empty() {
-                let touches = elsewhere.clone();
-                share.elsewhere.push(Elsewhere { end, touches });
-            }
-        }
-    }
-
     fn take(&mut self, end: Lsn, written_at_us: u64) -> FlushParts {
         if let Some(cache) = &self.cache {
             cache.borrow_mut().write(self.marks.state.redo);
@@ -226,12 +204,11 @@ impl FlushBuilder {
         FlushParts {
             end,
             boundary: self.marks.end,
-            lead: std::mem::take(&mut self.lead),
-            others: std::mem::take(&mut self.others).into_iter().collect(),
             marks: marks.into(),
             catalog: std::mem::take(&mut self.entries),
             page_flags: std::mem::take(&mut self.flags),
             written_at_us,
+            ..std::mem::take(&mut self.shares).into_flush()
         }
     }
 
@@ -246,7 +223,7 @@ impl FlushBuilder {
             offset: long.sent as u32,
             bytes: long.record.bytes.slice(long.sent..next),
         };
-        self.keep(long.record.end, item, &long.route);
+        self.shares.keep(long.record.end, item, &long.route);
         let end = Lsn::from_raw(long.record.end.raw() - (whole - next) as u64);
         if next == whole {
             self.pass(&long.record, &decode(&long.record)?)?;
@@ -269,7 +246,7 @@ fn unreadable(record: &Record, what: String) -> FlushError {
 
 #[cfg(test)]
 mod tests {
-    use units::{ForkKey, RelationKey, fork};
+    use units::{ForkKey, GroupId, RelationKey, fork};
     use volume::stripes::Geometry;
     use wal::{PageWriter, encode_record, record_start, resource_manager};
     use wire_format::CatalogKey;

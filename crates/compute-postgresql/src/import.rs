@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use supervision::{kill_until_gone, working_for};
 use units::{Page, PageKey};
 
 use crate::config::InstanceConfig;
-use crate::postgresql::{kill_until_gone, working_for};
 
 /// SQL functions of the library, made in every database of a new cluster.
 const LIBRARY_FUNCTIONS: &str = concat!(

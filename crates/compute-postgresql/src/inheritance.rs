@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use skeleton::fate::{self, Fate};
+use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
 use crate::config::InstanceConfig;
 use crate::discarded::{Discarded, is_discarded};
 use crate::files::{DirectoryError, at, make, replace};
-use crate::postgresql::working_for;
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use compute::broker::Broker;
 use compute::catalog::Catalog;
+use compute::memory::Room;
 use compute::metrics::POSTGRESQL_STARTS;
 use compute::pages::PageSource;
 use compute::status::InstanceStatus;
@@ -18,7 +19,6 @@ use wal::{Marks, Parameters, WAL_PAGE_BYTES};
 
 use crate::cache::Cache;
 use crate::config::InstanceConfig;
-use crate::memory::Room;
 use crate::postgresql::Postmaster;
 use crate::postgresql_log::PostgresqlLog;
 use crate::replication::{Walsender, knock};

@@ -1,14 +1,11 @@
-//! How much memory there is on the host, or in the cgroup: what PostgreSQL's buffers and the page cache take of it if nobody says, and
-//! when the cache gives some back.
+//! What PostgreSQL's buffers and the page cache take of the host's memory if nobody says, and when the cache gives some back.
 //!
 //! A hit in shared buffers costs a tenth of one in the cache, but PostgreSQL looks at every buffer when it drops or cuts a table. So
 //! the buffers stay small beside the cache.
 
-use std::path::{Path, PathBuf};
+use compute::memory::Room;
 
 const MIB: u64 = 1 << 20;
-/// What storage nodes, the system and the rest of PostgreSQL need of it first.
-const OTHERS_BYTES: u64 = 2048 * MIB;
 /// PostgreSQL's own default.
 const BUFFERS_BYTES_MIN: u64 = 128 * MIB;
 const BUFFERS_BYTES_MAX: u64 = 8192 * MIB;
@@ -24,15 +21,10 @@ pub(crate) struct MemorySettings {
 impl MemorySettings {
     /// For this host; for a small one if it cannot be asked.
     pub(crate) fn of_host() -> MemorySettings {
-        let room = Room::of_host().unwrap_or_else(|| {
-            tracing::warn!("memory.look: it cannot be told how much there is, so little is used");
-            Room::default()
-        });
-        MemorySettings::for_bytes(room.bytes)
+        MemorySettings::for_bytes(Room::spare_bytes())
     }
 
-    fn for_bytes(bytes: u64) -> MemorySettings {
-        let free = bytes.saturating_sub(OTHERS_BYTES);
+    fn for_bytes(free: u64) -> MemorySettings {
         MemorySettings {
             buffers_bytes: (free / 16).clamp(BUFFERS_BYTES_MIN, BUFFERS_BYTES_MAX),
             cache_bytes: (free / 4).max(CACHE_BYTES_MIN),
@@ -59,111 +51,17 @@ impl MemorySettings {
     }
 }
 
-/// The memory of the host.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Room {
-    /// The least of what the machine has and what any cgroup around this process allows.
-    bytes: u64,
-    /// What a process could still have: free, or files that can be read again.
-    available: u64,
-}
-
-impl Room {
-    /// As it is now; `None` if it cannot be told.
-    pub(crate) fn of_host() -> Option<Room> {
-        Room::read(&|path| std::fs::read_to_string(path).ok())
-    }
-
-    fn read(read: &dyn Fn(&Path) -> Option<String>) -> Option<Room> {
-        let machine = read(Path::new("/proc/meminfo"))?;
-        let kibibytes = |name: &str| number_after(&machine, name).map(|kibibytes| kibibytes * 1024);
-        let mut room = Room {
-            bytes: kibibytes("MemTotal:")?,
-            available: kibibytes("MemAvailable:")?,
-        };
-        let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-        for group in groups.lines().flat_map(Cgroup::around) {
-            let number = |name: &str| read(&group.folder.join(name))?.trim().parse::<u64>().ok();
-            // "max", where there is no limit, is no number.
-            let Some(limit) = number(group.names.limit) else {
-                continue;
-            };
-            room.bytes = room.bytes.min(limit);
-            let files = read(&group.folder.join("memory.stat")).unwrap_or_default();
-            let files = group.names.files.iter().filter_map(|name| number_after(&files, name));
-            let used = number(group.names.usage).unwrap_or(0).saturating_sub(files.sum());
-            room.available = room.available.min(limit.saturating_sub(used));
-        }
-        Some(room)
-    }
-
-    /// How many ways of the page cache's sets may be used, each of which takes `way_bytes`, if `ways` are now: fewer at once when
-    /// memory is short, one more at a time when there is plenty.
-    pub(crate) fn ways(self, ways: usize, way_bytes: u64) -> usize {
-        let short = self.bytes / 16;
-        if self.available < short {
-            let wanted = (short - self.available).div_ceil(way_bytes.max(1)) as usize;
-            ways.saturating_sub(wanted).max(1)
-        } else if self.bytes / 8 + way_bytes < self.available {
-            (ways + 1).min(page_cache::WAYS)
-        } else {
-            ways
-        }
-    }
-}
-
-/// The first word behind `name`, where a line begins with that.
-fn number_after(text: &str, name: &str) -> Option<u64> {
-    let mut words = text.lines().map(str::split_whitespace);
-    let mut words = words.find_map(|mut words| (words.next() == Some(name)).then_some(words))?;
-    words.next()?.parse().ok()
-}
-
-/// What the files of a memory cgroup are called.
-struct Names {
-    limit: &'static str,
-    usage: &'static str,
-    /// Lines of `memory.stat`: files that can be read again.
-    files: [&'static str; 2],
-}
-
-static FIRST_VERSION: Names = Names {
-    limit: "memory.limit_in_bytes",
-    usage: "memory.usage_in_bytes",
-    files: ["total_inactive_file", "total_active_file"],
-};
-static SECOND_VERSION: Names = Names {
-    limit: "memory.max",
-    usage: "memory.current",
-    files: ["inactive_file", "active_file"],
-};
-
-/// A cgroup that may limit memory.
-struct Cgroup {
-    folder: PathBuf,
-    names: &'static Names,
-}
-
-impl Cgroup {
-    /// A group and those around it, from its line in `/proc/self/cgroup`: `0::/a/b`, or `7:memory:/a/b` in the first version.
-    fn around(line: &str) -> Vec<Cgroup> {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else {
-            return Vec::new();
-        };
-        let (root, names) = match controllers {
-            "" => ("/sys/fs/cgroup", &SECOND_VERSION),
-            named if named.split(',').any(|one| one == "memory") => ("/sys/fs/cgroup/memory", &FIRST_VERSION),
-            _ => return Vec::new(),
-        };
-        let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        let folder = |group: &Path| Path::new(root).join(group);
-        groups
-            .map(|group| Cgroup {
-                folder: folder(group),
-                names,
-            })
-            .collect()
+/// How many ways of the page cache's sets may be used, each of which takes `way_bytes`, if `ways` are now: fewer at once when
+/// memory is short, one more at a time when there is plenty.
+pub(crate) fn ways(room: Room, ways: usize, way_bytes: u64) -> usize {
+    let short = room.bytes / 16;
+    if room.available < short {
+        let wanted = (short - room.available).div_ceil(way_bytes.max(1)) as usize;
+        ways.saturating_sub(wanted).max(1)
+    } else if room.bytes / 8 + way_bytes < room.available {
+        (ways + 1).min(page_cache::WAYS)
+    } else {
+        ways
     }
 }
 
@@ -173,83 +71,11 @@ mod tests {
 
     const GIB: u64 = 1024 * MIB;
 
-    fn host(files: &[(&str, &str)]) -> Option<u64> {
-        let read = |path: &Path| {
-            let (_, text) = files.iter().find(|(name, _)| Path::new(name) == path)?;
-            Some((*text).to_owned())
-        };
-        Room::read(&read).map(|room| room.bytes)
-    }
-
-    #[test]
-    fn the_tightest_limit_counts() {
-        let machine = (
-            "/proc/meminfo",
-            "MemTotal:       16777216 kB\nMemFree: 5 kB\nMemAvailable: 8388608 kB\n",
-        );
-        assert_eq!(host(&[machine]), Some(16 * GIB));
-        let second = ("/proc/self/cgroup", "0::/system.slice/docker-1.scope\n");
-        let (outer, inner) = (
-            "/sys/fs/cgroup/system.slice/memory.max",
-            "/sys/fs/cgroup/system.slice/docker-1.scope/memory.max",
-        );
-        assert_eq!(
-            host(&[machine, second, (outer, "max\n"), (inner, "4294967296\n")]),
-            Some(4 * GIB)
-        );
-        assert_eq!(
-            host(&[machine, second, (outer, "1073741824\n"), (inner, "max\n")]),
-            Some(GIB)
-        );
-        // Inside a container the group is the root.
-        assert_eq!(
-            host(&[
-                machine,
-                ("/proc/self/cgroup", "0::/\n"),
-                ("/sys/fs/cgroup/memory.max", "2147483648\n")
-            ]),
-            Some(2 * GIB)
-        );
-        let first = (
-            "/proc/self/cgroup",
-            "12:cpu,cpuacct:/a\n7:memory:/a\n1:name=systemd:/a\n",
-        );
-        let limit = ("/sys/fs/cgroup/memory/a/memory.limit_in_bytes", "3221225472\n");
-        assert_eq!(host(&[machine, first, limit]), Some(3 * GIB));
-        // What stands there without a limit is more than any machine has.
-        let unlimited = ("/sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9223372036854771712\n");
-        assert_eq!(host(&[machine, first, unlimited]), Some(16 * GIB));
-        assert_eq!(host(&[]), None);
-    }
-
-    #[test]
-    fn files_that_can_be_read_again_are_available() {
-        let files = [
-            ("/proc/meminfo", "MemTotal: 16777216 kB\nMemAvailable: 8388608 kB\n"),
-            ("/proc/self/cgroup", "0::/a\n"),
-            ("/sys/fs/cgroup/a/memory.max", "4000\n"),
-            ("/sys/fs/cgroup/a/memory.current", "3900\n"),
-            (
-                "/sys/fs/cgroup/a/memory.stat",
-                "anon 1\nfile 5000\ninactive_file 600\nactive_file 300\n",
-            ),
-        ];
-        let read = |path: &Path| {
-            let (_, text) = files.iter().find(|(name, _)| Path::new(name) == path)?;
-            Some((*text).to_owned())
-        };
-        let room = Room {
-            bytes: 4000,
-            available: 1000,
-        };
-        assert_eq!(Room::read(&read), Some(room));
-    }
-
     #[test]
     fn the_cache_gives_back_what_is_short_and_takes_it_again_slowly() {
         let ways = |available, ways| {
             let room = Room { bytes: 1600, available };
-            room.ways(ways, 25)
+            super::ways(room, ways, 25)
         };
         assert_eq!(ways(100, 16), 16, "just enough");
         assert_eq!(ways(99, 16), 15);
@@ -265,9 +91,9 @@ mod tests {
         let lines = |bytes| MemorySettings::for_bytes(bytes).lines();
         let least = "shared_buffers = 128MB\nborealis.cache_size = 64MB\neffective_cache_size = 192MB\n";
         assert_eq!(lines(0), least);
-        assert_eq!(lines(2 * GIB), least);
+        assert_eq!(lines(GIB / 4), least);
         assert_eq!(
-            lines(18 * GIB),
+            lines(16 * GIB),
             "shared_buffers = 1024MB\nborealis.cache_size = 4096MB\neffective_cache_size = 5120MB\n"
         );
     }

@@ -6,7 +6,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`database`] | all that it asks of an engine |
+//! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
 //! | `process`, `reign`, `epoch`, `pauses` | one reign from its epoch to its end, and when the next one begins |
 //! | `keeping` | a reign without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
@@ -20,6 +20,7 @@
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
 //! | [`topology`] | the cluster as statements see it |
+//! | [`memory`] | how much of it the host has |
 //! | `floor` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
 
@@ -44,9 +45,11 @@ mod groups;
 mod holding;
 mod keeping;
 pub mod log;
+pub mod memory;
 mod metadata;
 pub mod metrics;
 pub mod moments;
+pub mod no_standby;
 mod open;
 pub mod pages;
 mod pauses;

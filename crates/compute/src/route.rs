@@ -1,9 +1,11 @@
 //! Which groups a log record goes to: whole to every one that has a page which it changes or takes away, and to group 0 if there is none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use engine::Touch;
-use units::GroupId;
+use units::{GroupId, Lsn};
+use volume::{FlushParts, Share};
+use wire_format::{Elsewhere, Item};
 
 use crate::catalog::Catalog;
 
@@ -35,4 +37,42 @@ pub fn route(touches: &[Touch], mut groups: BTreeSet<GroupId>, catalog: &Catalog
         (group, others.map(|(_, at)| at).collect())
     };
     Route::Groups(groups.into_iter().map(elsewhere).collect())
+}
+
+/// What the groups get of a flush that is being made.
+#[derive(Default)]
+pub struct Shares {
+    lead: Share,
+    others: BTreeMap<GroupId, Share>,
+}
+
+impl Shares {
+    /// Puts a record, or a piece of one, where it goes.
+    pub fn keep(&mut self, end: Lsn, item: Item, route: &Route) {
+        let Route::Groups(groups) = route else {
+            self.lead.items.push(item);
+            return;
+        };
+        for (group, elsewhere) in groups {
+            let share = if *group == GroupId::LEAD {
+                &mut self.lead
+            } else {
+                self.others.entry(*group).or_default()
+            };
+            share.items.push(item.clone());
+            if !elsewhere.is_empty() {
+                let touches = elsewhere.clone();
+                share.elsewhere.push(Elsewhere { end, touches });
+            }
+        }
+    }
+
+    /// A flush of which nothing else is known yet.
+    pub fn into_flush(self) -> FlushParts {
+        FlushParts {
+            lead: self.lead,
+            others: self.others.into_iter().collect(),
+            ..FlushParts::default()
+        }
+    }
 }

@@ -5,11 +5,13 @@
 //! [`Listener`] tells whose a port is.
 
 mod home;
+mod leftovers;
 mod listener;
 mod process;
 mod restart;
 
 pub use home::Home;
+pub use leftovers::{kill_until_gone, working_for, working_in};
 pub use listener::Listener;
 pub use process::{Process, descendants};
 pub use restart::{PAUSE_MAX, PAUSE_MIN, RestartRule};
