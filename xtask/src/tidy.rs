@@ -16,6 +16,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("timeline", &["units"]),
     ("wal", &["units", "engine"]),
     ("redo", &["units", "engine", "wal"]),
+    ("innodb-log", &[]),
+    ("innodb-redo", &["units", "engine", "innodb-log"]),
+    ("mariadb-messages", &[]),
     ("skeleton", &["units", "wal"]),
     ("quorum", &["units", "timeline"]),
     ("wire-format", &["units", "timeline"]),
@@ -104,6 +107,21 @@ const ARROWS: &[(&str, &[&str])] = &[
             "page-cache",
         ],
     ),
+    (
+        "compute-mariadb",
+        &[
+            "compute",
+            "units",
+            "engine",
+            "innodb-log",
+            "innodb-redo",
+            "mariadb-messages",
+            "volume",
+            "wire-format",
+            "supervision",
+            "telemetry",
+        ],
+    ),
     ("slate", &[]),
     ("file-passing", &[]),
     (
@@ -111,6 +129,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "control-plane",
             "wire-format",
+            "mariadb-messages",
             "slate",
             "file-passing",
             "supervision",
@@ -129,16 +148,22 @@ const ARROWS: &[(&str, &[&str])] = &[
             "file-passing",
         ],
     ),
+    // It lives in a program under the GPL 2, so it links only crates that may be taken under the MIT licence.
+    ("mariadb-library", &["innodb-log", "mariadb-messages", "file-passing"]),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),
-    // pg-extension is shipped inside, not linked.
+    // The two libraries are shipped inside, not linked.
     (
         "borealis",
         &[
             "archive",
             "object-store",
             "units",
+            "engine",
             "redo",
+            "innodb-redo",
+            "compute-mariadb",
+            "mariadb-library",
             "quorum",
             "volume",
             "wire-format",
@@ -156,8 +181,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The only crate that may hold `unsafe`.
-const UNSAFE_CRATE: &str = "pg-extension";
+/// The only crates that may hold `unsafe`.
+const UNSAFE_CRATES: [&str; 2] = ["pg-extension", "mariadb-library"];
 /// Lines beyond which a source file needs a second noun.
 const FILE_LINES_MAX: usize = 500;
 
@@ -202,7 +227,7 @@ fn check_arrows(folder: &Path, name: &str, allowed: &BTreeMap<&str, &[&str]>, br
         }
     }
     let forbids = manifest.contains("[lints]\nworkspace = true");
-    if !forbids && name != UNSAFE_CRATE {
+    if !forbids && !UNSAFE_CRATES.contains(&name) {
         broken.push(format!(
             "{name} does not take the workspace's lints, which forbid unsafe code"
         ));

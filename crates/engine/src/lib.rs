@@ -1,7 +1,7 @@
 //! What the storage asks of a database engine: which pages a record touches, and how to apply it.
 //!
 //! The storage node, the volume and the page store know log records and pages as opaque bytes; whatever they need to
-//! know of the inside is behind [`Engine`], which `redo` implements for PostgreSQL.
+//! know of the inside is behind [`Engine`], which `redo` implements for PostgreSQL and `innodb-redo` for MariaDB.
 //!
 //! Invariants:
 //! - Its functions are total: any bytes give a value or an error, never a panic.

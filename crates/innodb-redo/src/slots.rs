@@ -1,0 +1,96 @@
+//! The directory of an index page, which grows down from its end. A slot names the last row of a group; that row owns the group,
+//! and knows its size. Groups have four to eight rows, but for the first and the last.
+
+use innodb_log::Malformed;
+use innodb_log::page::Page;
+
+use crate::bytes::{HEADER_END, TRAILER, add, before, copy, get, set};
+use crate::rows::Format;
+
+/// In the page's header.
+pub(crate) const SLOTS_COUNT: usize = HEADER_END;
+const GROUP_ROWS_MIN: u8 = 4;
+const GROUP_ROWS_MAX: u8 = 8;
+
+/// Where a slot is.
+pub(crate) fn place(slot: usize) -> Result<usize, Malformed> {
+    before(TRAILER, 2 * (slot + 1))
+}
+
+/// A slot with the rows that it stands for.
+pub(crate) struct Group {
+    format: Format,
+    slot: usize,
+    owner: usize,
+    rows_count: u8,
+}
+
+impl Group {
+    /// That of a row behind the infimum.
+    pub(crate) fn of(page: &Page, format: Format, row: usize) -> Result<Group, Malformed> {
+        let mut owner = row;
+        for _ in 1..GROUP_ROWS_MAX {
+            if format.owned(page, owner)? != 0 {
+                break;
+            }
+            owner = format.next(page, owner)?;
+        }
+        let (slots, _) = page[before(TRAILER, 2 * get(page, SLOTS_COUNT)?)?..TRAILER].as_chunks::<2>();
+        let slot = slots
+            .iter()
+            .rev()
+            .position(|slot| *slot == (owner as u16).to_be_bytes());
+        match (slot, format.owned(page, owner)?) {
+            (Some(slot @ 1..), rows_count @ 1..=GROUP_ROWS_MAX) => Ok(Group {
+                format,
+                slot,
+                owner,
+                rows_count,
+            }),
+            _ => Err(Malformed("no slot stands for the row")),
+        }
+    }
+
+    /// A row was linked into it. The first rows of a group that is too large become one of their own.
+    pub(crate) fn grow(self, page: &mut Page) -> Result<(), Malformed> {
+        let Group { format, slot, .. } = self;
+        if self.rows_count < GROUP_ROWS_MAX {
+            return format.own(page, self.owner, self.rows_count + 1);
+        }
+        let before_group = get(page, place(slot - 1)?)?;
+        let middle = (0..GROUP_ROWS_MIN).try_fold(before_group, |row, _| format.next(page, row))?;
+        let count = get(page, SLOTS_COUNT)?;
+        copy(page, place(count - 1)?, place(count)?, 2 * (count - slot))?;
+        set(page, place(slot)?, middle)?;
+        add(page, SLOTS_COUNT, 1)?;
+        format.own(page, middle, GROUP_ROWS_MIN)?;
+        format.own(page, self.owner, GROUP_ROWS_MAX + 1 - GROUP_ROWS_MIN)
+    }
+
+    /// The row behind `previous` was linked out of it. A group that is too small takes a row of the next one, or joins that.
+    pub(crate) fn shrink(self, page: &mut Page, previous: usize, row: usize) -> Result<(), Malformed> {
+        let Group { format, slot, .. } = self;
+        let (owner, left) = (
+            if self.owner == row { previous } else { self.owner },
+            self.rows_count - 1,
+        );
+        let count = get(page, SLOTS_COUNT)?;
+        if GROUP_ROWS_MIN <= left || count <= slot + 1 {
+            set(page, place(slot)?, owner)?;
+            return format.own(page, owner, left);
+        }
+        let next_owner = get(page, place(slot + 1)?)?;
+        let next_count = format.owned(page, next_owner)?;
+        format.own(page, owner, 0)?;
+        if GROUP_ROWS_MIN < next_count {
+            let taken = format.next(page, owner)?;
+            set(page, place(slot)?, taken)?;
+            format.own(page, taken, left + 1)?;
+            return format.own(page, next_owner, next_count - 1);
+        }
+        copy(page, place(count - 1)?, place(count - 2)?, 2 * (count - 1 - slot))?;
+        set(page, place(count - 1)?, 0)?;
+        add(page, SLOTS_COUNT, -1)?;
+        format.own(page, next_owner, next_count + left)
+    }
+}
