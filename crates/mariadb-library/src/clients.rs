@@ -1,0 +1,143 @@
+//! The endpoint's clients, whom MariaDB accepts as its own: it sees their addresses, and nothing of theirs passes through the endpoint.
+//!
+//! A thread takes a client's socket, and rings: it connects to MariaDB's port. `accept4` gives MariaDB the client in the place of that
+//! connection.
+
+use std::ffi::c_int;
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
+
+use libc::{sockaddr, socklen_t};
+use mariadb_messages::socket;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+
+use crate::calls::{self, errno_of, told};
+use crate::handles::Handle;
+use crate::instance::{instance, locked};
+use crate::pages::WAS_READ;
+
+/// After a connection could not be accepted, such as for want of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A client for whom the thread has rung.
+struct Waiting {
+    /// Where the ringing comes from.
+    bell: SocketAddr,
+    client: TcpStream,
+    /// The connection to the endpoint.
+    line: UnixStream,
+}
+
+static IS_LISTENING: AtomicBool = AtomicBool::new(false);
+static WAITING: Mutex<Option<Waiting>> = Mutex::new(None);
+static TAKEN: Condvar = Condvar::new();
+
+/// MariaDB listens once InnoDB has started.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
+    // SAFETY: the arguments are the caller's.
+    let listened = unsafe { calls::listen(socket, backlog) };
+    // SAFETY: it is open, since it listens.
+    let address = (listened == 0).then(|| rustix::net::getsockname(unsafe { BorrowedFd::borrow_raw(socket) }));
+    if let Some((instance, Ok(port))) = instance().zip(address.and_then(Result::ok).map(SocketAddr::try_from))
+        && !IS_LISTENING.swap(true, Ordering::Relaxed)
+    {
+        if !WAS_READ.load(Ordering::Relaxed) {
+            calls::end(
+                "InnoDB has started without a call of the library: this MariaDB reaches its files in another way",
+            );
+        }
+        let begun = UnixListener::bind(instance.setup.folder.join(socket::CLIENTS));
+        if let Err(error) = begun.and_then(|lines| without_signals(move || take_clients(&lines, port))) {
+            calls::end(format_args!("the endpoint's clients cannot be taken: {error}"));
+        }
+    }
+    listened
+}
+
+/// Starts a thread that gets no signals: MariaDB waits for them in a thread of its own.
+fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    // SAFETY: both sets are valid as zeros, and this thread gets its mask back.
+    unsafe {
+        let (mut all, mut before) = (std::mem::zeroed(), std::mem::zeroed());
+        libc::sigfillset(&mut all);
+        libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut before);
+        let spawned = std::thread::Builder::new().name("borealis".to_owned()).spawn(work);
+        libc::pthread_sigmask(libc::SIG_SETMASK, &before, std::ptr::null_mut());
+        spawned.map(drop)
+    }
+}
+
+fn take_clients(lines: &UnixListener, port: SocketAddr) {
+    loop {
+        match lines.accept() {
+            // The endpoint sees its line end, and tries again if the client is still there.
+            Ok((line, _)) => drop(ring(line, port)),
+            Err(_) => std::thread::sleep(ACCEPT_PAUSE),
+        }
+    }
+}
+
+/// Returns when MariaDB has the client.
+fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
+    line.write_all(&[0])?;
+    let (_, mut files) = file_passing::receive(&line, &mut [0])?;
+    let client = TcpStream::from(files.pop().ok_or(io::ErrorKind::UnexpectedEof)?);
+    let family = if port.is_ipv4() {
+        AddressFamily::INET
+    } else {
+        AddressFamily::INET6
+    };
+    let ringing = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    // Its port is free as soon as it is closed.
+    sockopt::set_socket_linger(&ringing, Some(Duration::ZERO))?;
+    rustix::net::bind(&ringing, &SocketAddr::new(port.ip(), 0))?;
+    let ringing = TcpListener::from(ringing);
+    let bell = ringing.local_addr()?;
+    *locked(&WAITING) = Some(Waiting { bell, client, line });
+    if let Err(errno) = rustix::net::connect(&ringing, &port) {
+        locked(&WAITING).take();
+        return Err(errno.into());
+    }
+    let taken = TAKEN.wait_while(locked(&WAITING), |waiting| waiting.is_some());
+    drop(taken.unwrap_or_else(PoisonError::into_inner));
+    Ok(())
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int {
+    // SAFETY: the arguments are the caller's.
+    let accepted = unsafe { calls::accept4(socket, address, length, flags) };
+    if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) {
+        return accepted;
+    }
+    // SAFETY: it was opened just now.
+    let peer = rustix::net::getpeername(unsafe { BorrowedFd::borrow_raw(accepted) });
+    let peer = peer.ok().flatten().and_then(|peer| SocketAddr::try_from(peer).ok());
+    let Some(waiting) = locked(&WAITING).take_if(|waiting| Some(waiting.bell) == peer) else {
+        return accepted;
+    };
+    TAKEN.notify_one();
+    // SAFETY: nobody else has the ringing connection, and the caller has room for an address, or none. A client that has left keeps
+    // the bell's.
+    unsafe {
+        calls::close(accepted);
+        libc::getpeername(waiting.client.as_raw_fd(), address, length);
+    }
+    told(admit(waiting, flags).map_err(|error| errno_of(&error)), -1)
+}
+
+fn admit(Waiting { client, mut line, .. }: Waiting, flags: c_int) -> io::Result<c_int> {
+    // Without the endpoint the client is served all the same.
+    drop(line.write_all(&[1]));
+    client.set_nonblocking(flags & libc::SOCK_NONBLOCK != 0)?;
+    Handle::Client(line.as_raw_fd()).note(client.as_raw_fd())?;
+    // It is closed with the client.
+    std::mem::forget(line);
+    Ok(client.into_raw_fd())
+}

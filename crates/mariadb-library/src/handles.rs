@@ -1,0 +1,68 @@
+//! Which file descriptors are of the data directory.
+
+use std::ffi::c_int;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rustix::io::{Errno, Result};
+
+/// As many files as the kernel lets a process have, unless it is told otherwise.
+const HANDLES_MAX: usize = 1 << 20;
+
+/// Memory is taken for the part that is used.
+static HANDLES: [AtomicU64; HANDLES_MAX] = [const { AtomicU64::new(0) }; HANDLES_MAX];
+
+/// What a file descriptor is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Handle {
+    /// InnoDB's log.
+    Log,
+    /// A tablespace, by its number.
+    Tablespace(u32),
+    /// Another file that is open for writing.
+    Written,
+    /// A file that is open for reading only, or a folder.
+    Read,
+    /// A client of the endpoint, with the connection that it came by.
+    Client(c_int),
+}
+
+fn slot(handle: c_int) -> Option<&'static AtomicU64> {
+    HANDLES.get(usize::try_from(handle).ok()?)
+}
+
+impl Handle {
+    /// `None`: it is none of the library's business.
+    pub(crate) fn of(handle: c_int) -> Option<Handle> {
+        Handle::decode(slot(handle)?.load(Ordering::Acquire))
+    }
+
+    /// Before the descriptor is closed: another thread may get its number right after.
+    pub(crate) fn forget(handle: c_int) -> Option<Handle> {
+        Handle::decode(slot(handle)?.swap(0, Ordering::AcqRel))
+    }
+
+    pub(crate) fn note(self, handle: c_int) -> Result<()> {
+        let (kind, number): (u64, u32) = match self {
+            Handle::Log => (1, 0),
+            Handle::Tablespace(space) => (2, space),
+            Handle::Written => (3, 0),
+            Handle::Read => (4, 0),
+            Handle::Client(line) => (5, line.cast_unsigned()),
+        };
+        slot(handle)
+            .ok_or(Errno::MFILE)?
+            .store(kind << 32 | u64::from(number), Ordering::Release);
+        Ok(())
+    }
+
+    fn decode(word: u64) -> Option<Handle> {
+        match word >> 32 {
+            1 => Some(Handle::Log),
+            2 => Some(Handle::Tablespace(word as u32)),
+            3 => Some(Handle::Written),
+            4 => Some(Handle::Read),
+            5 => Some(Handle::Client(word as c_int)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The connections to the instance process, and the one order of all changes.
+//!
+//! Invariant: a system call that changes the data directory, and the message that tells of it, happen under one lock. So the changes
+//! up to any count are a directory that `kill -9` could have left.
+
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use mariadb_messages::{Answer, Change, DATA, Need, Question, Setup, VERSION, socket, split_frame};
+use rustix::io::{Errno, Result};
+
+use crate::calls::{end, errno_of};
+
+/// An answer of one page comes with one call.
+const ANSWER_ROOM_BYTES: usize = 17 << 10;
+const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
+
+static INSTANCE: OnceLock<Instance> = OnceLock::new();
+
+pub(crate) struct Instance {
+    pub(crate) setup: Setup,
+    /// The data directory, as MariaDB is told and as the kernel names it.
+    pub(crate) data: [PathBuf; 2],
+    changes: UnixStream,
+    /// The order's lock, with memory for a message.
+    order: Mutex<Vec<u8>>,
+    /// Changes that were sent; and as many as had been when a name changed last.
+    sent: AtomicU64,
+    names_sent: AtomicU64,
+    durable: Mutex<Durable>,
+    heard: Condvar,
+    /// Connections without a question, each with memory for its answers.
+    idle: Mutex<Vec<(UnixStream, Vec<u8>)>>,
+}
+
+#[derive(Default)]
+struct Durable {
+    count: u64,
+    /// One of the threads that wait reads for all.
+    is_heard: bool,
+}
+
+/// The right to change the data directory.
+pub(crate) struct Order<'a> {
+    instance: &'a Instance,
+    message: MutexGuard<'a, Vec<u8>>,
+}
+
+/// A panic ends the process, so no lock is ever poisoned.
+pub(crate) fn locked<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// `None` while other libraries begin.
+pub(crate) fn instance() -> Option<&'static Instance> {
+    INSTANCE.get()
+}
+
+pub(crate) fn connect(setup: Setup) -> io::Result<()> {
+    let data = setup.folder.join(DATA);
+    let instance = Instance {
+        data: [data.canonicalize()?, data],
+        changes: UnixStream::connect(setup.folder.join(socket::CHANGES))?,
+        setup,
+        order: Mutex::default(),
+        sent: AtomicU64::new(0),
+        names_sent: AtomicU64::new(0),
+        durable: Mutex::default(),
+        heard: Condvar::new(),
+        idle: Mutex::default(),
+    };
+    let instance = INSTANCE.get_or_init(|| instance);
+    instance.order().tell(Change::Hello { version: VERSION });
+    Ok(())
+}
+
+fn lost(error: io::Error) -> ! {
+    end(format_args!(
+        "the instance process is gone, and nothing can be kept: {error}"
+    ))
+}
+
+impl Order<'_> {
+    /// Waits while the volume is far behind.
+    pub(crate) fn tell(&mut self, change: Change<'_>) {
+        self.message.clear();
+        change.encode(&mut self.message);
+        let sent = (&self.instance.changes).write_all(&self.message);
+        sent.unwrap_or_else(|error| lost(error));
+        self.instance.sent.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The same, of a change that the instance has to know before it says what a path is.
+    pub(crate) fn tell_of_name(&mut self, change: Change<'_>) {
+        self.tell(change);
+        let sent = self.instance.sent.load(Ordering::SeqCst);
+        self.instance.names_sent.store(sent, Ordering::SeqCst);
+    }
+}
+
+impl Instance {
+    pub(crate) fn order(&self) -> Order<'_> {
+        Order {
+            instance: self,
+            message: locked(&self.order),
+        }
+    }
+
+    /// Returns when every change so far is durable.
+    pub(crate) fn sync(&self) {
+        let (wanted, mut durable) = (self.sent.load(Ordering::SeqCst), locked(&self.durable));
+        while durable.count < wanted {
+            if std::mem::replace(&mut durable.is_heard, true) {
+                durable = self.heard.wait(durable).unwrap_or_else(PoisonError::into_inner);
+                continue;
+            }
+            drop(durable);
+            let count = self.hear_durable().unwrap_or_else(|error| lost(error));
+            durable = locked(&self.durable);
+            *durable = Durable { count, is_heard: false };
+            self.heard.notify_all();
+        }
+    }
+
+    /// The last of the counts that have come.
+    fn hear_durable(&self) -> io::Result<u64> {
+        let (mut counts, mut filled) = ([0; 1024], 0);
+        loop {
+            filled += read(&self.changes, &mut counts[filled..])?;
+            if let ([.., last], []) = counts[..filled].as_chunks() {
+                return Ok(u64::from_le_bytes(*last));
+            }
+        }
+    }
+
+    /// Has a path of the data directory laid out on the local disk, and answers what it is.
+    pub(crate) fn prepare(&self, path: &[u8], need: Need) -> Result<Answer<'static>> {
+        let after = self.names_sent.load(Ordering::SeqCst);
+        self.ask(Question::Prepare { after, need, path }, |answer| match answer {
+            Answer::Absent => Some(Answer::Absent),
+            Answer::Tablespace(space) => Some(Answer::Tablespace(space)),
+            Answer::Plain => Some(Answer::Plain),
+            Answer::Foreign => Some(Answer::Foreign),
+            Answer::Log(end) => Some(Answer::Log(end)),
+            Answer::Pages(_) | Answer::Failed(_) => None,
+        })
+    }
+
+    /// Asks a question. `take` says `None` to an answer that does not fit it.
+    pub(crate) fn ask<T>(&self, question: Question<'_>, take: impl FnOnce(Answer<'_>) -> Option<T>) -> Result<T> {
+        let (stream, mut memory) = self.connection();
+        let taken = match exchange(&stream, question, &mut memory).unwrap_or_else(|error| lost(error)) {
+            Answer::Failed(errno) => Err(Errno::from_raw_os_error(errno)),
+            answer => Ok(take(answer).unwrap_or_else(|| end("the instance has answered another question"))),
+        };
+        locked(&self.idle).push((stream, memory));
+        taken
+    }
+
+    /// Waits while the process has no file descriptor left: InnoDB would take a page that cannot be read for a damaged one.
+    fn connection(&self) -> (UnixStream, Vec<u8>) {
+        loop {
+            if let Some(idle) = locked(&self.idle).pop() {
+                return idle;
+            }
+            match UnixStream::connect(self.setup.folder.join(socket::QUESTIONS)) {
+                Ok(stream) => return (stream, vec![0; ANSWER_ROOM_BYTES]),
+                Err(error) if matches!(errno_of(&error), Errno::MFILE | Errno::NFILE) => {
+                    std::thread::sleep(DESCRIPTOR_PAUSE)
+                }
+                Err(error) => lost(error),
+            }
+        }
+    }
+}
+
+fn exchange<'a>(mut stream: &UnixStream, question: Question<'_>, memory: &'a mut Vec<u8>) -> io::Result<Answer<'a>> {
+    let mut message = Vec::with_capacity(128);
+    question.encode(&mut message);
+    stream.write_all(&message)?;
+    let mut filled = 0;
+    while split_frame(&memory[..filled]).map_err(io::Error::other)?.is_none() {
+        if filled == memory.len() {
+            memory.resize(2 * filled, 0);
+        }
+        filled += read(stream, &mut memory[filled..])?;
+    }
+    Answer::decode(&memory[size_of::<u32>()..filled]).map_err(io::Error::other)
+}
+
+/// At least one byte.
+fn read(mut stream: &UnixStream, into: &mut [u8]) -> io::Result<usize> {
+    loop {
+        match stream.read(into) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            read => return read,
+        }
+    }
+}

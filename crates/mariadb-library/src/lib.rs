@@ -1,0 +1,50 @@
+//! The thin library inside MariaDB. `LD_PRELOAD` puts its functions in the place of those of the C library by which the server
+//! reaches its data directory.
+//!
+//! | module | job |
+//! |---|---|
+//! | `instance` | the connections to the instance process, and the one order of all changes |
+//! | `names`, `paths` | calls that take a path, and whether that lies in the data directory |
+//! | `contents`, `handles` | calls that take an open file, and which file that is |
+//! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
+//! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `calls` | the functions that were replaced |
+//!
+//! Invariants:
+//! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once.
+//! - The log and the tablespaces are open for reading only, so a write that comes around this library fails.
+//! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
+
+mod calls;
+mod clients;
+mod contents;
+mod handles;
+mod instance;
+mod log;
+mod names;
+mod pages;
+mod paths;
+
+use mariadb_messages::Setup;
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+/// The loader runs it before MariaDB's `main`.
+#[used]
+#[unsafe(link_section = ".init_array")]
+static BEGIN: extern "C" fn() = begin;
+
+extern "C" fn begin() {
+    let Some(setup) = std::env::var(Setup::VARIABLE).ok().as_deref().and_then(Setup::decode) else {
+        calls::end("this library works in a server that `borealis up` has started, and in no other program");
+    };
+    // SAFETY: the process has one thread yet. Programs that MariaDB starts run without the library.
+    unsafe {
+        std::env::remove_var("LD_PRELOAD");
+        std::env::remove_var(Setup::VARIABLE);
+    }
+    // An instance that has died before this takes no connection.
+    let begun = set_parent_process_death_signal(Some(Signal::KILL)).map_err(std::io::Error::from);
+    if let Err(error) = begun.and_then(|()| instance::connect(setup)) {
+        calls::end(format_args!("the instance process cannot be reached: {error}"));
+    }
+}

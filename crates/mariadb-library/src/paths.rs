@@ -1,0 +1,46 @@
+//! Whether a path lies in the data directory. That has no links, so its paths can be compared as texts.
+
+use std::ffi::{CStr, OsStr, c_char, c_int};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Component, Path, PathBuf};
+
+use crate::instance::{Instance, instance};
+
+/// The path as the data directory has it, if it lies there. It is relative to `folder`, as for `openat`.
+///
+/// # Safety
+/// `path` is null, or a string that ends with a zero.
+pub(crate) unsafe fn within(folder: c_int, path: *const c_char) -> Option<(&'static Instance, Vec<u8>)> {
+    let instance = instance().filter(|_| !path.is_null())?;
+    // SAFETY: it is not null, and the caller says the rest.
+    let path = Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()));
+    let base = match folder {
+        _ if path.is_absolute() => PathBuf::new(),
+        libc::AT_FDCWD => std::env::current_dir().ok()?,
+        // Not through the C library, whose `readlink` leads here.
+        _ => OsStr::from_bytes(
+            rustix::fs::readlink(format!("/proc/self/fd/{folder}"), [])
+                .ok()?
+                .as_bytes(),
+        )
+        .into(),
+    };
+    let whole = plain(base, path);
+    let within = instance
+        .data
+        .iter()
+        .find_map(|data| whole.strip_prefix(plain(PathBuf::new(), data)).ok())?;
+    Some((instance, within.as_os_str().to_owned().into_vec()))
+}
+
+/// Without `.` and `..`.
+fn plain(mut base: PathBuf, path: &Path) -> PathBuf {
+    for component in path.components() {
+        match component {
+            Component::CurDir => {}
+            Component::ParentDir => drop(base.pop()),
+            name => base.push(name),
+        }
+    }
+    base
+}

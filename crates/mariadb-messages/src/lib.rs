@@ -1,0 +1,268 @@
+//! What the library inside MariaDB and the instance process say to each other (`docs/formats/mariadb.md`).
+//!
+//! One connection carries every [`Change`] of the data directory, in the order in which they happened; the instance answers with how
+//! many of them are durable. Further connections carry one [`Question`] at a time. Paths are relative to the data directory.
+//!
+//! Invariant: decoders are total.
+
+mod frame;
+mod setup;
+
+pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};
+pub use setup::Setup;
+
+use frame::{Fields, put};
+
+/// Of these messages. Library and instance come from one build.
+pub const VERSION: u32 = 1;
+/// Pages of one [`Question::Read`].
+pub const PAGES_MAX: u32 = 64;
+
+/// The sockets in an instance's folder.
+pub mod socket {
+    /// Where the instance takes changes,
+    pub const CHANGES: &str = "sockets/changes";
+    /// and questions.
+    pub const QUESTIONS: &str = "sockets/questions";
+    /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends
+    /// another byte when MariaDB has that. The connection ends when MariaDB is done with the client.
+    pub const CLIENTS: &str = "sockets/clients";
+}
+
+/// MariaDB's data directory, in an instance's folder.
+pub const DATA: &str = "data";
+/// InnoDB's log in that.
+pub const LOG_FILE: &str = "ib_logfile0";
+
+/// Something that has happened to the data directory. A `handle` is a file descriptor of MariaDB's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the fields are those of the system calls")]
+pub enum Change<'a> {
+    /// The first message.
+    Hello { version: u32 },
+    /// Whole mini-transactions, from this LSN of InnoDB on.
+    Log { start: u64, log: &'a [u8] },
+    /// A file was opened for writing, and made if it was not there.
+    Opened { handle: u32, path: &'a [u8] },
+    /// Bytes were written to a file that is no tablespace.
+    Written { handle: u32, offset: u64, bytes: &'a [u8] },
+    /// A file has another length.
+    Resized { handle: u32, length: u64 },
+    /// A folder was made.
+    FolderMade { path: &'a [u8] },
+    /// A file or a folder has another path; what had that is gone.
+    Renamed { from: &'a [u8], to: &'a [u8] },
+    /// A file or an empty folder is gone.
+    Removed { path: &'a [u8] },
+}
+
+impl<'a> Change<'a> {
+    /// Appends it as a frame.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match *self {
+            Change::Hello { version } => put(out, 0, &[version.into()], &[]),
+            Change::Log { start, log } => put(out, 1, &[start], &[log]),
+            Change::Opened { handle, path } => put(out, 2, &[handle.into()], &[path]),
+            Change::Written { handle, offset, bytes } => put(out, 3, &[handle.into(), offset], &[bytes]),
+            Change::Resized { handle, length } => put(out, 4, &[handle.into(), length], &[]),
+            Change::FolderMade { path } => put(out, 5, &[], &[path]),
+            Change::Renamed { from, to } => put(out, 6, &[from.len() as u64], &[from, to]),
+            Change::Removed { path } => put(out, 7, &[], &[path]),
+        }
+    }
+
+    /// The change in a frame.
+    pub fn decode(frame: &'a [u8]) -> Result<Change<'a>, Unreadable> {
+        let (kind, mut fields) = Fields::of(frame)?;
+        Ok(match kind {
+            0 => Change::Hello {
+                version: fields.number()?,
+            },
+            1 => Change::Log {
+                start: fields.number()?,
+                log: fields.rest(),
+            },
+            2 => Change::Opened {
+                handle: fields.number()?,
+                path: fields.path()?,
+            },
+            3 => Change::Written {
+                handle: fields.number()?,
+                offset: fields.number()?,
+                bytes: fields.rest(),
+            },
+            4 => Change::Resized {
+                handle: fields.number()?,
+                length: fields.number()?,
+            },
+            5 => Change::FolderMade { path: fields.path()? },
+            6 => Change::Renamed {
+                from: fields.counted()?.path()?,
+                to: fields.path()?,
+            },
+            7 => Change::Removed { path: fields.path()? },
+            _ => return Err(Unreadable("a kind of change that does not exist")),
+        })
+    }
+}
+
+/// How much of a file or a folder a system call needs on the local disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Need {
+    /// That it is there, with its length.
+    Name = 0,
+    /// A file's bytes.
+    Bytes = 1,
+    /// The names in a folder.
+    Listing = 2,
+}
+
+/// What a thread of MariaDB waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each question says what its fields are")]
+pub enum Question<'a> {
+    /// Lay this path out, as it is `after` so many changes. The empty path is the data directory.
+    Prepare { after: u64, need: Need, path: &'a [u8] },
+    /// Give `count` pages of a tablespace, without their trailers.
+    Read { space: u32, block: u32, count: u32 },
+    /// InnoDB would write this page: compare it with the volume's.
+    Compare { space: u32, block: u32, page: &'a [u8] },
+}
+
+impl<'a> Question<'a> {
+    /// Appends it as a frame.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match *self {
+            Question::Prepare { after, need, path } => put(out, need as u8, &[after], &[path]),
+            Question::Read { space, block, count } => put(out, 3, &[space, block, count].map(u64::from), &[]),
+            Question::Compare { space, block, page } => put(out, 4, &[space, block].map(u64::from), &[page]),
+        }
+    }
+
+    /// The question in a frame.
+    pub fn decode(frame: &'a [u8]) -> Result<Question<'a>, Unreadable> {
+        let (kind, mut fields) = Fields::of(frame)?;
+        Ok(match kind {
+            0..=2 => Question::Prepare {
+                need: [Need::Name, Need::Bytes, Need::Listing][usize::from(kind)],
+                after: fields.number()?,
+                path: if fields.rest().is_empty() { b"" } else { fields.path()? },
+            },
+            3 => match (fields.number()?, fields.number::<u32>()?, fields.number()?) {
+                (space, block, count @ 1..=PAGES_MAX) if block.checked_add(count).is_some() => {
+                    Question::Read { space, block, count }
+                }
+                _ => return Err(Unreadable("too many pages, or none")),
+            },
+            4 => Question::Compare {
+                space: fields.number()?,
+                block: fields.number()?,
+                page: fields.rest(),
+            },
+            _ => return Err(Unreadable("a kind of question that does not exist")),
+        })
+    }
+}
+
+/// What the instance answers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Answer<'a> {
+    /// Nothing has the path.
+    Absent,
+    /// The tablespace with this number has it, or is about to.
+    Tablespace(u32),
+    /// Another file has it, or a folder.
+    Plain,
+    /// Something on the local disk has it that the volume does not have.
+    Foreign,
+    /// It is the log file, whose log ends at this LSN.
+    Log(u64),
+    /// The pages; none after a comparison.
+    Pages(&'a [u8]),
+    /// The system call is to fail with this `errno`.
+    Failed(i32),
+}
+
+impl<'a> Answer<'a> {
+    /// Appends it as a frame.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        match *self {
+            Answer::Absent => put(out, 0, &[], &[]),
+            Answer::Tablespace(space) => put(out, 1, &[space.into()], &[]),
+            Answer::Plain => put(out, 2, &[], &[]),
+            Answer::Foreign => put(out, 3, &[], &[]),
+            Answer::Pages(pages) => put(out, 4, &[], &[pages]),
+            Answer::Log(end) => put(out, 6, &[end], &[]),
+            Answer::Failed(errno) => put(out, 5, &[errno.unsigned_abs().into()], &[]),
+        }
+    }
+
+    /// The answer in a frame.
+    pub fn decode(frame: &'a [u8]) -> Result<Answer<'a>, Unreadable> {
+        let (kind, mut fields) = Fields::of(frame)?;
+        Ok(match kind {
+            0 => Answer::Absent,
+            1 => Answer::Tablespace(fields.number()?),
+            2 => Answer::Plain,
+            3 => Answer::Foreign,
+            4 => Answer::Pages(fields.rest()),
+            5 => Answer::Failed(fields.number()?),
+            6 => Answer::Log(fields.number()?),
+            _ => return Err(Unreadable("a kind of answer that does not exist")),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_come_back_one_by_one_and_only_when_they_are_whole() {
+        let (handle, path) = (9, &b"shop/t.frm"[..]);
+        let changes = [
+            Change::Hello { version: VERSION },
+            Change::Log {
+                start: 1 << 40,
+                log: path,
+            },
+            Change::Opened { handle, path },
+            Change::Written {
+                handle,
+                offset: 5,
+                bytes: b"",
+            },
+            Change::Resized { handle, length: 7 },
+            Change::FolderMade { path },
+            Change::Renamed { from: path, to: b"u" },
+            Change::Removed { path },
+        ];
+        let mut stream = Vec::new();
+        changes.iter().for_each(|change| change.encode(&mut stream));
+        let mut rest = &stream[..];
+        for change in changes {
+            let (frame, behind) = split_frame(rest).unwrap().unwrap();
+            assert_eq!(split_frame(&rest[..rest.len() - behind.len() - 1]), Ok(None));
+            assert_eq!(Change::decode(frame), Ok(change));
+            rest = behind;
+        }
+        assert!(split_frame(&[0xff; 4]).is_err());
+    }
+
+    #[test]
+    fn no_path_leads_out_of_the_data_directory() {
+        for path in [
+            "",
+            "/etc/passwd",
+            "../secrets/cluster",
+            "a/../../b",
+            "a//b",
+            "./a",
+            "a\0",
+        ] {
+            let mut frame = Vec::new();
+            Change::Removed { path: path.as_bytes() }.encode(&mut frame);
+            assert!(Change::decode(&frame[4..]).is_err(), "{path}");
+        }
+    }
+}
