@@ -1,0 +1,44 @@
+//! Where an instance of MariaDB has its things.
+
+use std::io;
+use std::path::PathBuf;
+
+/// The account in a cluster's URL.
+pub const ACCOUNT: &str = "admin";
+/// Where in the cluster's directory the library is that MariaDB loads.
+pub const LIBRARY: &str = "lib/borealis-mariadb.so";
+
+/// What follows from the cluster's directory.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Such as `instance-1`.
+    pub name: String,
+    /// The cluster's directory.
+    pub directory: PathBuf,
+    /// Where MariaDB listens: a loopback address,
+    pub listen_address: String,
+    /// and a port.
+    pub port: u16,
+    /// The file with the password of [`ACCOUNT`].
+    pub password_file: PathBuf,
+    /// The volume has the password of the cluster that it was made from: the account gets its own before any client is let in.
+    pub renews_password: bool,
+    /// What MariaDB shows with `ssl = on`, unless its settings name another certificate,
+    pub certificate_file: PathBuf,
+    /// and its key.
+    pub certificate_key_file: PathBuf,
+}
+
+impl Config {
+    /// Where everything of this instance lives. All of it is disposable.
+    pub(crate) fn folder(&self) -> PathBuf {
+        self.directory.join("instances").join(&self.name)
+    }
+
+    /// The end of a statement that gives [`ACCOUNT`] its password.
+    pub(crate) fn account_with_password(&self) -> io::Result<String> {
+        let password = std::fs::read_to_string(&self.password_file)?;
+        let quoted = password.trim().replace('\\', "\\\\").replace('\'', "''");
+        Ok(format!("{ACCOUNT}@'%' IDENTIFIED BY '{quoted}'"))
+    }
+}

@@ -1,0 +1,223 @@
+//! MariaDB on this host: its settings, and the data directory that each reign begins with.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, Write};
+use std::process::Command;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use compute::catalog::Catalog;
+use compute::config::Limits;
+use compute::database::{Database, FirstContents, ReaderStart, VolumeEnd};
+use compute::no_standby::NoStandby;
+use compute::pages::PageSource;
+use compute::socket::listen;
+use compute::system::now_us;
+use compute::task::Task;
+use compute::{Ended, broken};
+use innodb_log::LogFile;
+use mariadb_messages::{DATA, Setup, socket};
+use supervision::{kill_until_gone, working_in};
+use telemetry::metrics::Scrape;
+use units::{EngineId, Lsn};
+use volume::FlushParts;
+
+use crate::changes::Changes;
+use crate::config::{Config, LIBRARY};
+use crate::directory::Directory;
+use crate::flush::{FlushBuilder, decode_marks};
+use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
+use crate::process::{Mariadbd, path_argument};
+use crate::questions::{self, Answerer};
+use crate::server::Running;
+use crate::settings::{self, Settings, owned_arguments};
+use crate::{import, programs};
+
+/// How often the settings files are looked at while MariaDB does not start with them.
+const SETTINGS_POLL: Duration = Duration::from_millis(200);
+/// How long an earlier MariaDB may take to be gone.
+const KILL_LIMIT: Duration = Duration::from_secs(30);
+
+/// What outlives each run of MariaDB.
+pub(crate) struct MariaDb {
+    config: Config,
+    limits: Limits,
+    /// The text of the settings that were checked last,
+    checked: RefCell<Option<Result<Vec<u8>, String>>>,
+    /// and what it says.
+    settings: RefCell<Option<Settings>>,
+    /// When the server's file was changed, as of its last check.
+    program: Cell<Option<SystemTime>>,
+    has_ever_started: Rc<Cell<bool>>,
+}
+
+/// A data directory that MariaDB can start on.
+pub(crate) struct Restored {
+    directory: Rc<RefCell<Directory>>,
+    local: Local,
+    log: LogFile,
+    /// Of the reign's first flush.
+    end: Lsn,
+    settings: Settings,
+}
+
+impl MariaDb {
+    pub(crate) fn new(config: Config, limits: Limits) -> MariaDb {
+        MariaDb {
+            config,
+            limits,
+            checked: RefCell::default(),
+            settings: RefCell::default(),
+            program: Cell::default(),
+            has_ever_started: Rc::default(),
+        }
+    }
+
+    /// Writes the files that the command names.
+    fn command(&self, log: LogFile, settings: &Settings) -> io::Result<Command> {
+        let (config, folder) = (&self.config, self.config.folder());
+        let temporary = folder.join(TEMPORARY);
+        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file())?;
+        let setup = Setup {
+            first_lsn: log.first_lsn(),
+            log_file_bytes: log.file_bytes(),
+            compares: settings.compares,
+            folder: folder.clone(),
+        };
+        let mut command = Command::new(programs::SERVER);
+        command
+            .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
+            .arg(path_argument("datadir", &folder.join(DATA)))
+            .arg(path_argument("pid-file", &temporary.join("mariadbd.pid")))
+            .arg(path_argument("socket", &folder.join(SOCKETS).join("mariadb")))
+            .arg(format!("--bind-address={}", config.listen_address))
+            .arg(format!("--port={}", config.port))
+            .arg(format!("--innodb-log-file-size={}", log.file_bytes()))
+            .args(owned_arguments())
+            // Seen from here the library's path has no blank, at which the loader would split it.
+            .current_dir(&config.directory)
+            .env("LD_PRELOAD", LIBRARY)
+            .env(Setup::VARIABLE, setup.encode())
+            .env("TMPDIR", &temporary);
+        for (name, _) in supervision::ALLOCATOR {
+            command.env_remove(name);
+        }
+        if settings.needs_certificate {
+            command.arg(path_argument("ssl-cert", &config.certificate_file));
+            command.arg(path_argument("ssl-key", &config.certificate_key_file));
+        }
+        if config.renews_password && !self.has_ever_started.get() {
+            let (file, account) = (temporary.join("first.sql"), config.account_with_password()?);
+            let session = "SET sql_log_bin = 0, sql_log_off = 1, tx_read_only = 0, sql_mode = '';";
+            writeln!(make_file(&file)?, "{session}\nALTER USER IF EXISTS {account};")?;
+            command.arg(path_argument("init-file", &file));
+        }
+        Ok(command)
+    }
+}
+
+impl Database for MariaDb {
+    const ENGINE: EngineId = EngineId::MARIADB_10_11;
+    const NAME: &str = "MariaDB";
+    type Restored = Restored;
+    type Server = Running;
+    type Standby = NoStandby<Running>;
+
+    fn check_settings(&self) -> Result<(), Ended> {
+        let directory = &self.config.directory;
+        self.checked.replace(Some(settings::text(directory)));
+        programs::check_series(&self.program).map_err(Ended::Refused)?;
+        self.settings
+            .replace(Some(Settings::read(directory).map_err(Ended::Refused)?));
+        // The loader would only warn, and InnoDB would call its files damaged.
+        match std::fs::read(directory.join(LIBRARY)) {
+            Ok(library) if library.starts_with(b"\x7fELF") => Ok(()),
+            _ => Err(Ended::Refused(format!(
+                "{} is missing or no library: `borealis down` and `borealis up` put it there",
+                directory.join(LIBRARY).display()
+            ))),
+        }
+    }
+
+    fn first_contents(&self) -> Result<FirstContents, Ended> {
+        import::first_contents(&self.config).map_err(|error| broken("make the first database", &error))
+    }
+
+    async fn restore(&self, end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
+        let (folder, opened) = (self.config.folder(), end.opened);
+        let settings = self.settings.take().expect("a reign checks its settings first");
+        let log = decode_marks(&opened.marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
+        let log = log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))?;
+        let directory = Directory::of(end.catalog.blobs()).map_err(|name| {
+            Ended::Unusable(format!("{name} in the volume's catalog is no file of a data directory"))
+        })?;
+        let directory = Rc::new(RefCell::new(directory));
+        if !self.has_ever_started.get() {
+            // It dies with the instance process before this one, and holds its port until then.
+            kill_until_gone("an earlier MariaDB", KILL_LIMIT, || working_in(&folder.join(DATA)))
+                .map_err(|error| broken("end an earlier MariaDB", &error))?;
+        }
+        let local = Local::begin(&folder, opened.path.epoch(), directory.clone(), log);
+        let local = local.map_err(|error| broken("write the data directory", &error))?;
+        let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
+        let flush = first.take_even_if_empty(now_us().unsigned_abs());
+        let restored = Restored {
+            directory,
+            local,
+            log,
+            end: flush.end,
+            settings,
+        };
+        Ok((restored, flush))
+    }
+
+    fn start(
+        &self,
+        restored: Restored,
+        catalog: Rc<RefCell<Catalog>>,
+        source: Rc<PageSource>,
+    ) -> Result<Running, Ended> {
+        let (folder, failed) = (self.config.folder(), |error| broken("start MariaDB", &error));
+        let comparison = restored.settings.compares.then(Rc::default);
+        let ends = (restored.end, restored.log.first_lsn());
+        let mut flushes = FlushBuilder::new((restored.directory, catalog), ends, comparison.clone());
+        flushes.remove_unborn();
+        let listener = listen(&folder.join(socket::CHANGES)).map_err(failed)?;
+        let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
+        let answerer = Answerer {
+            source,
+            local: restored.local,
+            changes_count: changes.count(),
+            comparison: comparison.clone(),
+        };
+        let questions = questions::serve(listen(&folder.join(socket::QUESTIONS)).map_err(failed)?, answerer);
+        let command = self.command(restored.log, &restored.settings).map_err(failed)?;
+        Ok(Running {
+            mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
+            changes,
+            _questions: Task::spawn(questions),
+            comparison,
+            has_ever_started: self.has_ever_started.clone(),
+            state: None,
+            stop_limit: Duration::from_millis(self.limits.stop_ms_max),
+        })
+    }
+
+    async fn start_standby(&self, _: ReaderStart<'_>) -> Result<NoStandby<Running>, Ended> {
+        Err(Ended::Unusable("MariaDB has no readers".to_owned()))
+    }
+
+    fn hint(&self) -> &'static str {
+        "correct it, and MariaDB starts by itself; `borealis logs writer` shows more"
+    }
+
+    async fn settings_changed(&self) {
+        let checked = self.checked.take();
+        while checked == Some(settings::text(&self.config.directory)) {
+            tokio::time::sleep(SETTINGS_POLL).await;
+        }
+    }
+
+    /// MariaDB tells its own numbers, by `SHOW STATUS`.
+    fn measure(&self, _: &mut Scrape) {}
+}

@@ -1,0 +1,55 @@
+//! MariaDB's half of the instance process: all that [`compute`] asks of an engine.
+//!
+//! | module | job |
+//! |---|---|
+//! | `database`, `server` | MariaDB on this host, and one run of it |
+//! | [`config`], [`programs`], [`settings`] | where things are, which MariaDB it is, and what it is told |
+//! | `import` | what a new volume begins with |
+//! | `directory` | the names and lengths of the data directory's files, as the volume keeps them |
+//! | `flush` | from changes of that directory to flushes |
+//! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
+//! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
+//! | `comparison` | redo against the pages that InnoDB would write |
+//! | `process` | `mariadbd`, and what it says |
+
+mod changes;
+mod comparison;
+pub mod config;
+mod database;
+mod directory;
+mod flush;
+mod import;
+mod local;
+mod pages;
+mod process;
+pub mod programs;
+mod questions;
+mod server;
+pub mod settings;
+mod unsettled;
+
+use std::net::SocketAddr;
+
+use compute::InstanceError;
+use compute::config::Instance;
+use tokio::sync::watch;
+
+use config::Config;
+use database::MariaDb;
+
+/// Runs an instance of MariaDB until `stop` says so. Must be called on the process's main thread: the parent-death signal of
+/// MariaDB follows it.
+pub async fn run(
+    instance: Instance,
+    config: Config,
+    metrics_address: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), InstanceError> {
+    let (folder, database) = (config.folder(), MariaDb::new(config, instance.limits.clone()));
+    let ended = compute::run(instance, database, metrics_address, stop).await;
+    // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
+    if let Err(error) = local::remove_all(&folder) {
+        tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
+    }
+    ended
+}

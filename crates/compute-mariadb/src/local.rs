@@ -1,0 +1,218 @@
+//! The data directory on the local disk. A reign begins with its folders; a file appears when MariaDB first asks for its
+//! name, and gets its bytes when MariaDB opens it. So a start takes as long with ten thousand tables as with none.
+//!
+//! Invariant: a tablespace's file has its length and no bytes.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use compute::pages::PageSource;
+use innodb_log::page::PAGE_BYTES;
+use innodb_log::{LogFile, RECORDS_OFFSET};
+use innodb_redo::FileId;
+use mariadb_messages::{Answer, DATA, LOG_FILE, Need, PAGES_MAX};
+use rustix::io::Errno;
+use tokio::sync::OnceCell;
+use units::Epoch;
+
+use crate::directory::Directory;
+use crate::{pages, unsettled};
+
+/// In an instance's folder: MariaDB's temporary files,
+pub(crate) const TEMPORARY: &str = "temporary";
+/// the sockets,
+pub(crate) const SOCKETS: &str = "sockets";
+/// and what earlier reigns have left of these.
+const DISCARDED: &str = "discarded";
+
+pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+}
+
+/// Makes an empty file that only its user reads.
+pub(crate) fn make_file(path: &Path) -> io::Result<File> {
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+}
+
+fn unless_missing(done: io::Result<()>) -> io::Result<()> {
+    done.or_else(|error| {
+        if error.kind() == ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}
+
+/// Removes a folder with all that is in it, if it is there.
+pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
+    unless_missing(fs::remove_dir_all(folder))
+}
+
+/// Removes what reigns have made in an instance's folder.
+pub(crate) fn remove_all(folder: &Path) -> io::Result<()> {
+    [DATA, TEMPORARY, SOCKETS, DISCARDED]
+        .iter()
+        .try_for_each(|name| remove_folder(&folder.join(name)))
+}
+
+/// What a file lacks on the local disk.
+#[derive(Default)]
+struct Lack {
+    has_name: bool,
+    /// Set once it has its bytes. Several threads may wait for them.
+    filled: Rc<OnceCell<()>>,
+}
+
+pub(crate) struct Local {
+    data: PathBuf,
+    directory: Rc<RefCell<Directory>>,
+    /// Of the files that the reign began with. Nothing changes one before it is whole.
+    lacking: RefCell<BTreeMap<FileId, Lack>>,
+    log: LogFile,
+    /// Set once the log file has its bytes.
+    log_end: OnceCell<u64>,
+}
+
+impl Local {
+    /// Puts what an earlier reign has left in the instance's `folder` out of the way, and makes what MariaDB starts on.
+    pub(crate) fn begin(
+        folder: &Path,
+        epoch: Epoch,
+        directory: Rc<RefCell<Directory>>,
+        log: LogFile,
+    ) -> io::Result<Local> {
+        let discarded = folder.join(DISCARDED);
+        make_folder(&discarded)?;
+        for name in [DATA, TEMPORARY, SOCKETS] {
+            unless_missing(fs::rename(folder.join(name), discarded.join(format!("{name}-{epoch}"))))?;
+            make_folder(&folder.join(name))?;
+        }
+        let left: Vec<_> = fs::read_dir(discarded)?.collect::<io::Result<_>>()?;
+        std::thread::spawn(move || {
+            if let Err(error) = left.iter().try_for_each(|entry| remove_folder(&entry.path())) {
+                tracing::warn!(%error, "directory.discard: the rest is removed at the next start");
+            }
+        });
+        let (data, mut lacking) = (folder.join(DATA), BTreeMap::new());
+        for (file, entry) in directory.borrow().entries() {
+            match entry.is_folder {
+                true => make_folder(&data.join(OsStr::from_bytes(&entry.path)))?,
+                false => drop(lacking.insert(*file, Lack::default())),
+            }
+        }
+        make_file(&data.join(LOG_FILE))?.set_len(log.file_bytes())?;
+        Ok(Local {
+            data,
+            directory,
+            lacking: RefCell::new(lacking),
+            log,
+            log_end: OnceCell::new(),
+        })
+    }
+
+    /// Lays a path out as far as it is needed, and answers what it is.
+    pub(crate) async fn prepare(&self, path: &[u8], need: Need, source: &PageSource) -> io::Result<Answer<'static>> {
+        if need == Need::Bytes && path == LOG_FILE.as_bytes() {
+            return Ok(Answer::Log(
+                *self.log_end.get_or_try_init(|| self.write_log(source)).await?,
+            ));
+        }
+        if need == Need::Listing {
+            let is_within = |(name, file): (&[u8], FileId)| (!name.contains(&b'/')).then_some(file);
+            let files: Vec<FileId> = self.directory.borrow().below(path).filter_map(is_within).collect();
+            for file in files {
+                if self.name(file)? {
+                    // Commits go on meanwhile.
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        let (found, announced) = {
+            let directory = self.directory.borrow();
+            (directory.find(path), directory.announced(path))
+        };
+        let Some(file) = found else {
+            return Ok(match announced {
+                _ if self.data.join(OsStr::from_bytes(path)).is_file() => Answer::Foreign,
+                Some(space) if self.directory.borrow().refused.contains(&space) => {
+                    tracing::warn!(path = %path.escape_ascii(), "table.refuse: the volume keeps no compressed rows, and no older checksums");
+                    Answer::Failed(Errno::PERM.raw_os_error())
+                }
+                Some(space) => Answer::Tablespace(space),
+                None => Answer::Absent,
+            });
+        };
+        self.name(file)?;
+        if let FileId::Tablespace(space) = file {
+            return Ok(Answer::Tablespace(space));
+        }
+        let filled = self.lacking.borrow().get(&file).map(|lack| lack.filled.clone());
+        if let Some(filled) = filled.filter(|_| need == Need::Bytes) {
+            filled.get_or_try_init(|| self.fill(file, source)).await?;
+        }
+        Ok(Answer::Plain)
+    }
+
+    /// Answers where its log ends.
+    async fn write_log(&self, source: &PageSource) -> io::Result<u64> {
+        let pages_max = self
+            .place(FileId::Tablespace(0))
+            .map_or(0, |(_, length)| length / PAGE_BYTES as u64);
+        let indexes = unsettled::indexes(source, pages_max).await?;
+        let fresh = self
+            .log
+            .fresh(&unsettled::tablespaces(&indexes, &self.directory.borrow()));
+        File::options()
+            .write(true)
+            .open(self.data.join(LOG_FILE))?
+            .write_all_at(&fresh, 0)?;
+        Ok(self.log.first_lsn() + fresh.len() as u64 - RECORDS_OFFSET)
+    }
+
+    /// Where a file is, and its length; `None` if it was removed.
+    fn place(&self, file: FileId) -> Option<(PathBuf, u64)> {
+        let directory = self.directory.borrow();
+        let entry = directory.entries().get(&file)?;
+        Some((self.data.join(OsStr::from_bytes(&entry.path)), entry.length))
+    }
+
+    /// Whether the file was made just now.
+    fn name(&self, file: FileId) -> io::Result<bool> {
+        let mut lacking = self.lacking.borrow_mut();
+        let lack = lacking.get_mut(&file).filter(|lack| !lack.has_name);
+        let Some((lack, (path, length))) = lack.and_then(|lack| Some((lack, self.place(file)?))) else {
+            return Ok(false);
+        };
+        make_file(&path)?.set_len(length)?;
+        lack.has_name = true;
+        Ok(true)
+    }
+
+    async fn fill(&self, file: FileId, source: &PageSource) -> io::Result<()> {
+        let (path, length) = self.place(file).ok_or(ErrorKind::NotFound)?;
+        let (local, page_bytes) = (File::options().write(true).open(path)?, PAGE_BYTES as u64);
+        let mut offset = 0;
+        while offset < length {
+            let count = (length - offset).div_ceil(page_bytes).min(PAGES_MAX.into()) as u32;
+            let first = file.fork().page((offset / page_bytes) as u32);
+            for page in pages::read(source, first, count).await.map_err(io::Error::other)? {
+                local.write_all_at(&page[..(length - offset).min(page_bytes) as usize], offset)?;
+                offset += page_bytes;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! `mariadbd`, and what it says: its log goes where this process's log goes, and it tells its state as it would tell systemd.
+
+use std::ffi::OsString;
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread::JoinHandle;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::net::UnixDatagram;
+
+/// In an instance's folder.
+const STATE_SOCKET: &str = "sockets/state";
+/// The longest line in our log; what is longer is broken into several.
+const LINE_BYTES_MAX: u64 = 16 << 10;
+/// Errors that are remembered, for a server that does not start.
+const ERRORS_MAX: usize = 5;
+
+/// `--name=path`.
+pub(crate) fn path_argument(name: &str, path: &Path) -> OsString {
+    OsString::from_iter([OsString::from(format!("--{name}=")), path.into()])
+}
+
+/// What MariaDB tells of itself.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    Ready,
+    Stopping,
+}
+
+pub(crate) struct Mariadbd {
+    child: Child,
+    states: UnixDatagram,
+    /// Ends with the server, and has its first errors.
+    log: Option<JoinHandle<Vec<String>>>,
+}
+
+impl Mariadbd {
+    /// Call it from the main thread only.
+    pub(crate) fn start(mut command: Command, folder: &Path) -> io::Result<Mariadbd> {
+        let states = UnixDatagram::bind(folder.join(STATE_SOCKET))?;
+        command.env("NOTIFY_SOCKET", folder.join(STATE_SOCKET));
+        let mut child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let log = child.stderr.take().map(|log| std::thread::spawn(|| forward(log)));
+        Ok(Mariadbd { child, states, log })
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Its next state. Cancel-safe.
+    pub(crate) async fn state(&self) -> io::Result<State> {
+        let mut notice = [0; 1024];
+        loop {
+            let count = self.states.recv(&mut notice).await?;
+            for line in notice[..count].split(|byte| *byte == b'\n') {
+                match line {
+                    b"READY=1" => return Ok(State::Ready),
+                    b"STOPPING=1" => return Ok(State::Stopping),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    pub(crate) fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.child.try_wait()
+    }
+
+    /// Asks it to end in order.
+    pub(crate) fn stop(&mut self) -> io::Result<()> {
+        match self.ended()? {
+            // Nobody else gets its pid before it is collected.
+            None => Ok(kill_process(Pid::from_child(&self.child), Signal::TERM)?),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Returns when it is gone.
+    pub(crate) fn kill(&mut self) -> io::Result<ExitStatus> {
+        self.child.kill()?;
+        self.child.wait()
+    }
+
+    /// The first errors of a server that is gone, and never started.
+    pub(crate) fn errors(&mut self) -> Vec<String> {
+        self.log.take().and_then(|log| log.join().ok()).unwrap_or_default()
+    }
+}
+
+/// Reads to the end, whatever comes: a server whose standard error nobody reads stands still.
+fn forward(log: impl Read) -> Vec<String> {
+    let (mut log, mut bytes, mut errors) = (BufReader::new(log), Vec::new(), Vec::new());
+    while matches!((&mut log).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes), Ok(1..)) {
+        let line = String::from_utf8_lossy(&bytes)
+            .trim_end()
+            .replace(char::is_control, " ");
+        tracing::info!(target: "mariadb", "{line}");
+        let error = line.split_once("[ERROR] ").or(line.split_once("ERROR: "));
+        errors.extend(
+            error
+                .filter(|_| errors.len() < ERRORS_MAX)
+                .map(|(_, error)| error.to_owned()),
+        );
+        bytes.clear();
+    }
+    errors
+}

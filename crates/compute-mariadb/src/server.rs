@@ -1,0 +1,137 @@
+//! One run of MariaDB.
+
+use std::cell::{Cell, RefCell};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use compute::database::{Received, ReplayProgress, Server};
+use compute::status::InstanceStatus;
+use compute::task::Task;
+use compute::{Ended, broken};
+use units::{Lsn, Position};
+use volume::FlushParts;
+use wire_format::feed::{Drain, StartingPoint};
+
+use crate::changes::Changes;
+use crate::comparison::Comparison;
+use crate::process::{Mariadbd, State};
+
+/// A writer's MariaDB.
+pub(crate) struct Running {
+    pub(crate) mariadbd: Mariadbd,
+    pub(crate) changes: Changes,
+    pub(crate) _questions: Task,
+    pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
+    /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
+    pub(crate) has_ever_started: Rc<Cell<bool>>,
+    /// What it has told last, and when.
+    pub(crate) state: Option<(State, Instant)>,
+    /// How long it may take to end after `SHUTDOWN`.
+    pub(crate) stop_limit: Duration,
+}
+
+impl Running {
+    fn exit_code(&mut self) -> Option<i32> {
+        self.mariadbd.ended().ok()??.code()
+    }
+}
+
+impl Server for Running {
+    fn pid(&self) -> u32 {
+        self.mariadbd.pid()
+    }
+
+    async fn receive(&mut self) -> Result<Received, Ended> {
+        let state = tokio::select! {
+            goes_on = self.changes.hear() => return Ok(if goes_on { Received::Log } else { Received::StreamEnded }),
+            state = self.mariadbd.state() => state.map_err(|error| broken("MariaDB's state", &error))?,
+        };
+        self.state = Some((state, Instant::now()));
+        match state {
+            State::Ready if !self.changes.has_begun() => {
+                Err(Ended::Refused("MariaDB runs without the library".to_owned()))
+            }
+            State::Ready => {
+                self.has_ever_started.set(true);
+                Ok(Received::StreamStarted)
+            }
+            State::Stopping => Ok(Received::Log),
+        }
+    }
+
+    fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended> {
+        let flush = self.changes.next_flush(written_at_us);
+        flush.map_err(|error| broken("nothing more of this MariaDB is kept", &error))
+    }
+
+    fn log_end(&self) -> Lsn {
+        self.changes.end()
+    }
+
+    fn starting_point(&self) -> Option<StartingPoint> {
+        None
+    }
+
+    async fn report(&mut self, durable: Lsn, _: ReplayProgress) {
+        self.changes.report(durable);
+    }
+
+    /// No reader waits for its place.
+    fn drain(&self, _: Drain) -> Pin<Box<dyn Future<Output = ()>>> {
+        Box::pin(async {})
+    }
+
+    /// Each start gets a fresh log.
+    fn log_needed_from(&self, durable: Lsn) -> Lsn {
+        durable
+    }
+
+    fn tick(&mut self, status: &mut InstanceStatus) {
+        status.log_bytes_received = self.changes.bytes_received;
+    }
+
+    fn stop(&mut self) -> Result<(), Ended> {
+        self.mariadbd.stop().map_err(|error| broken("stop MariaDB", &error))
+    }
+
+    fn ended(&mut self) -> Result<Option<String>, Ended> {
+        if matches!(self.state, Some((State::Stopping, since)) if self.stop_limit < since.elapsed()) {
+            return Ok(Some(format!(
+                "it was shut down, and killed after {:?}",
+                self.stop_limit
+            )));
+        }
+        let ended = self
+            .mariadbd
+            .ended()
+            .map_err(|error| broken("look at MariaDB", &error))?;
+        Ok(ended.map(|how| how.to_string()))
+    }
+
+    fn kill(&mut self) -> Result<(), Ended> {
+        self.mariadbd.kill().map_err(|error| broken("kill MariaDB", &error))?;
+        self.comparison
+            .iter()
+            .for_each(|comparison| comparison.borrow().report());
+        Ok(())
+    }
+
+    /// Also after a kill: MyISAM tells clients of rows that it has written and not synced, and a disk would have them.
+    fn complete_log(&mut self) -> Result<bool, Ended> {
+        Ok(self.changes.hear_rest() || self.exit_code() == Some(0))
+    }
+
+    /// The volume has everything.
+    fn bequeath(&mut self, _: Position) -> Result<(), Ended> {
+        Ok(())
+    }
+
+    fn complaints(&mut self) -> Option<String> {
+        let gave_up = self.state.is_none() && self.exit_code().is_some_and(|code| code != 0);
+        let errors = gave_up
+            .then(|| self.mariadbd.errors())
+            .filter(|errors| !errors.is_empty())?;
+        Some(format!("MariaDB does not start: {}", errors.join("\n")))
+    }
+}

@@ -1,0 +1,294 @@
+//! What MariaDB is told: Borealis's defaults, then `DIR/mariadb.cnf`, then the environment of `up`, and last what Borealis owns.
+
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use compute::memory::Room;
+
+use crate::programs::SETTINGS_READER;
+
+/// A person's settings, in the cluster's directory.
+pub const FILE: &str = "mariadb.cnf";
+/// Those from the environment of `up`.
+pub const ENVIRONMENT_FILE: &str = "config/mariadb-environment.cnf";
+
+/// Undo has files of its own, so that `innodb_undo_log_truncate` can give its room back.
+pub(crate) const UNDO_TABLESPACES: &str = "--innodb-undo-tablespaces=3";
+/// The log file is never written and never replayed, and a long one spares checkpoints.
+const LOG_FILE_BYTES_USUAL: u64 = 4 << 30;
+const LOG_FILE_BYTES: std::ops::RangeInclusive<u64> = 4 << 20..=512 << 30;
+/// MariaDB's own default.
+const BUFFER_POOL_BYTES_MIN: u64 = 128 << 20;
+
+const DURABILITY: &str = "a commit returns when the volume has it";
+const CALLS: &str = "the library has to see every read and write of InnoDB";
+const PAGES: &str = "storage nodes make plain pages of 16 KiB";
+const PLACES: &str = "all data is in the volume, and the instance's folder is disposable";
+const ENDPOINT: &str = "clients come through the cluster endpoint (`up --port`)";
+const ENCRYPTION: &str = "the volume has the log, not the files: nothing would be encrypted";
+
+/// Settings that nobody else sets, each with its reason, and its argument where all instances have the same. A name that ends with
+/// `_` stands for all that begin so.
+const OWNED: &[(&str, &str, &str)] = &[
+    (
+        "innodb_flush_log_at_trx_commit",
+        DURABILITY,
+        "--innodb-flush-log-at-trx-commit=1",
+    ),
+    ("innodb_flush_method", DURABILITY, "--innodb-flush-method=fsync"),
+    ("debug_no_sync", DURABILITY, ""),
+    ("innodb_doublewrite", "no page is written", "--innodb-doublewrite=0"),
+    ("innodb_force_recovery", "there is no recovery", ""),
+    (
+        "innodb_read_only",
+        "it would show rows that were never committed; `read_only` works",
+        "",
+    ),
+    ("innodb_use_native_aio", CALLS, "--innodb-use-native-aio=0"),
+    ("innodb_log_file_mmap", CALLS, "--innodb-log-file-mmap=0"),
+    ("innodb_log_file_buffering", CALLS, "--innodb-log-file-buffering=1"),
+    (
+        "innodb_log_write_ahead_size",
+        CALLS,
+        "--innodb-log-write-ahead-size=4096",
+    ),
+    ("innodb_page_size", PAGES, ""),
+    (
+        "innodb_checksum_algorithm",
+        PAGES,
+        "--innodb-checksum-algorithm=full_crc32",
+    ),
+    ("innodb_read_only_compressed", PAGES, "--innodb-read-only-compressed=1"),
+    ("innodb_encrypt_", ENCRYPTION, "--innodb-encrypt-log=0"),
+    ("file_key_management_", ENCRYPTION, ""),
+    (
+        "innodb_undo_tablespaces",
+        "they are made with the volume",
+        UNDO_TABLESPACES,
+    ),
+    ("innodb_data_file_path", PLACES, ""),
+    ("innodb_data_home_dir", PLACES, ""),
+    ("innodb_log_group_home_dir", PLACES, ""),
+    ("innodb_undo_directory", PLACES, ""),
+    (
+        "innodb_temp_data_file_path",
+        PLACES,
+        "--innodb-temp-data-file-path=../temporary/ibtmp1:12M:autoextend",
+    ),
+    ("aria_log_dir_path", PLACES, ""),
+    ("log_ddl_recovery", PLACES, ""),
+    ("datadir", PLACES, ""),
+    ("chroot", PLACES, ""),
+    ("symbolic_links", PLACES, "--skip-symbolic-links"),
+    ("pid_file", PLACES, ""),
+    ("socket", PLACES, ""),
+    ("log_error", "`borealis logs writer` shows it", "--skip-log-error"),
+    ("user", "it runs as the user whom the cluster belongs to", ""),
+    ("port", ENDPOINT, ""),
+    ("bind_address", ENDPOINT, ""),
+    ("networking", ENDPOINT, ""),
+    ("wsrep_", "a volume has one writer", ""),
+];
+/// Settings that name files which the volume has to have.
+const KEPT_FILES: [&str; 4] = ["log_bin", "log_bin_index", "relay_log", "relay_log_index"];
+
+/// The arguments that [`OWNED`] has.
+pub(crate) fn owned_arguments() -> impl Iterator<Item = &'static str> {
+    OWNED
+        .iter()
+        .map(|(_, _, argument)| *argument)
+        .filter(|argument| !argument.is_empty())
+}
+
+/// One name for all ways to spell a setting, and whether that spelling switches it off.
+fn plain_name(spelled: &str) -> (String, bool) {
+    let name = spelled.to_ascii_lowercase().replace('-', "_");
+    let name = name.strip_prefix("loose_").unwrap_or(&name);
+    match ["skip_", "disable_"].iter().find_map(|off| name.strip_prefix(off)) {
+        Some(name) => (name.to_owned(), true),
+        None => (name.strip_prefix("enable_").unwrap_or(name).to_owned(), false),
+    }
+}
+
+/// Why a person cannot set this.
+pub fn refusal(spelled: &str) -> Option<&'static str> {
+    let (name, _) = plain_name(spelled);
+    let is_it = |owned: &str| name == owned || owned.ends_with('_') && name.starts_with(owned);
+    OWNED
+        .iter()
+        .find(|(owned, ..)| is_it(owned))
+        .map(|(_, reason, _)| *reason)
+}
+
+/// The settings of one start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Settings {
+    /// What people have set, as one file.
+    own: Vec<u8>,
+    pub(crate) log_file_bytes: u64,
+    /// `loose_borealis_compare_pages`.
+    pub(crate) compares: bool,
+    /// `ssl` is on, and no certificate is named.
+    pub(crate) needs_certificate: bool,
+}
+
+/// What people have set in the cluster's directory, as one file. Neither of the two needs a first line that names a group.
+pub(crate) fn text(directory: &Path) -> Result<Vec<u8>, String> {
+    let mut text = Vec::new();
+    for path in [FILE, ENVIRONMENT_FILE].map(|name| directory.join(name)) {
+        let file = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            file => file.map_err(|error| format!("{}: {error}", path.display()))?,
+        };
+        if file.contains(&0) {
+            return Err(format!("{} is no plain text: save it as UTF-8", path.display()));
+        }
+        let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file);
+        text.extend([b"[mariadbd]\n", file, b"\n"].concat());
+    }
+    Ok(text)
+}
+
+impl Settings {
+    /// Reads them as MariaDB will, with all that they include. The error says what a person has to change.
+    pub fn read(directory: &Path) -> Result<Settings, String> {
+        let own = text(directory)?;
+        let options = options(directory, &own).map_err(|error| format!("{FILE} cannot be read: {error}"))?;
+        Settings::of(own, &options).map_err(|error| format!("{}: {error}", directory.join(FILE).display()))
+    }
+
+    /// `options` has one line `--name[=value]` for each.
+    fn of(own: Vec<u8>, options: &str) -> Result<Settings, String> {
+        let (mut log_file_bytes, mut compares) = (LOG_FILE_BYTES_USUAL, false);
+        let (mut encrypts, mut has_certificate) = (false, false);
+        for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
+            let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
+            if let Some(reason) = refusal(spelled) {
+                return Err(format!("{spelled} is set by Borealis: {reason}; leave it away"));
+            }
+            let (name, is_off) = plain_name(spelled);
+            let is_on = !is_off && ["on", "1", "true"].iter().any(|on| value.eq_ignore_ascii_case(on));
+            match name.as_str() {
+                "innodb_log_file_size" => {
+                    let bytes = size(value).filter(|bytes| LOG_FILE_BYTES.contains(bytes));
+                    log_file_bytes =
+                        bytes.ok_or_else(|| format!("{spelled} is from 4M to 512G, not {value:?}"))? & !0xfff;
+                }
+                "borealis_compare_pages" => compares = is_on,
+                "ssl" => encrypts = is_on,
+                "ssl_cert" => has_certificate = true,
+                name if KEPT_FILES.contains(&name) && value.contains('/') => {
+                    return Err(format!(
+                        "{spelled} = {value} would not be in the volume: name it without a folder"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(Settings {
+            own,
+            log_file_bytes,
+            compares,
+            needs_certificate: encrypts && !has_certificate,
+        })
+    }
+
+    /// The file that MariaDB reads. Its paths are seen from the data directory.
+    pub(crate) fn file(&self) -> Vec<u8> {
+        let buffer_pool_mib = (Room::spare_bytes() / 4).max(BUFFER_POOL_BYTES_MIN) >> 20;
+        let defaults = format!(
+            "[mariadbd]\n\
+             # No abbreviation stands for what Borealis owns.\n\
+             getopt_prefix_matching = OFF\n\
+             innodb_buffer_pool_size = {buffer_pool_mib}M\n\
+             # The list of cached pages would be lost with the data directory.\n\
+             innodb_buffer_pool_dump_at_shutdown = OFF\n\
+             innodb_buffer_pool_load_at_startup = OFF\n\
+             # A start reads Aria's log and the last binlog from the volume.\n\
+             aria_log_file_size = 8M\n\
+             max_binlog_size = 64M\n\
+             # No name of a file follows the host's.\n\
+             log_basename = mariadb\n\
+             general_log_file = ../../../log/mariadb-general.log\n\
+             log_slow_query_file = ../../../log/mariadb-slow.log\n\
+             # A commit that returns is in the binlog, too, if there is one.\n\
+             sync_binlog = 1\n\
+             log_bin_trust_function_creators = ON\n\
+             skip_name_resolve = ON\n\
+             # As in Debian's own settings.\n\
+             character_set_server = utf8mb4\n"
+        );
+        [defaults.as_bytes(), &self.own].concat()
+    }
+}
+
+fn options(directory: &Path, text: &[u8]) -> std::io::Result<String> {
+    // Not a pipe, and not one that others may write: MariaDB passes over such files.
+    let mut file = std::fs::File::from(rustix::fs::memfd_create("settings", rustix::fs::MemfdFlags::CLOEXEC)?);
+    rustix::fs::fchmod(&file, rustix::fs::Mode::RUSR)?;
+    file.write_all(text)?;
+    let output = Command::new(SETTINGS_READER)
+        .args(["--defaults-file=/dev/stdin", "--mariadbd"])
+        .current_dir(directory)
+        .stdin(Stdio::from(file))
+        .output()?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(std::io::Error::other(String::from_utf8_lossy(&output.stderr).trim())),
+    }
+}
+
+/// Such as `96M`.
+fn size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
+    let mut units = ["", "k", "m", "g"].iter();
+    let power = units.position(|known| unit.eq_ignore_ascii_case(known))?;
+    number.parse::<u64>().ok()?.checked_mul(1 << (10 * power))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_borealis_owns_is_refused_however_it_is_spelled() {
+        for spelled in [
+            "innodb-doublewrite",
+            "loose_skip-innodb_doublewrite",
+            "skip-networking",
+            "wsrep_on",
+            "PORT",
+        ] {
+            assert!(refusal(spelled).is_some(), "{spelled}");
+        }
+        for spelled in [
+            "port_open_timeout",
+            "userstat",
+            "read_only",
+            "innodb_flush_log_at_timeout",
+        ] {
+            assert_eq!(refusal(spelled), None, "{spelled}");
+        }
+        for argument in owned_arguments() {
+            let name = argument[2..].split('=').next().unwrap();
+            assert!(refusal(name).is_some(), "{argument}");
+        }
+    }
+
+    #[test]
+    fn the_last_word_counts_and_no_binlog_lies_outside_of_the_volume() {
+        let read = |options: &str| Settings::of(Vec::new(), options);
+        let settings = read("--innodb-log-file-size=1g\n--ssl\n--innodb_log_file_size=4097K\n--log-bin\n").unwrap();
+        assert_eq!((settings.log_file_bytes, settings.needs_certificate), (4 << 20, true));
+        assert!(!read("--ssl=ON\n--skip-ssl\n").unwrap().needs_certificate);
+        assert!(!read("--ssl=ON\n--ssl-cert=/etc/own.crt\n").unwrap().needs_certificate);
+        for refused in [
+            "--innodb_log_file_size=1M",
+            "--innodb_log_file_size=big",
+            "--log_bin=/var/log/bin",
+        ] {
+            assert!(read(refused).is_err(), "{refused}");
+        }
+    }
+}
