@@ -1,6 +1,7 @@
 //! One client, from its first message to its end.
 
 mod lending;
+mod mysql;
 mod routing;
 
 use std::convert::Infallible;
@@ -20,7 +21,7 @@ use crate::backend::{Backend, First};
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
 use crate::handover::{Handovers, Introduced, Wanted};
 use crate::loan::{Loan, Notes};
-use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, refused};
+use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, refused};
 use crate::passage::OneWay;
 use crate::pool::{Pools, Seat};
 use crate::postmaster::Postmasters;
@@ -37,8 +38,19 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 /// How long one instance may take for a request to cancel a query.
 const CANCEL_LIMIT: Duration = Duration::from_secs(1);
 
+/// What clients speak.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Protocol {
+    /// They are lent to backends, and taken back.
+    #[default]
+    Postgresql,
+    /// They are handed to the server for good.
+    Mysql,
+}
+
 /// What the endpoint's clients share.
 pub(crate) struct Endpoint {
+    pub(crate) protocol: Protocol,
     pub(crate) writer: watch::Receiver<Option<Instance>>,
     /// `None`: it is the cluster endpoint, whose clients go to the writer.
     pub(crate) spread: Option<Spread>,
@@ -69,6 +81,9 @@ enum Beginning<'a> {
 impl Endpoint {
     /// Serves a client to its end. One without a place may cancel a query, and is refused otherwise.
     pub(crate) async fn serve(&self, client: TcpStream, has_place: bool) -> Result<(), StartupError> {
+        if self.protocol == Protocol::Mysql {
+            return Ok(Box::pin(self.serve_mysql(client, has_place)).await?);
+        }
         // A client that was let in keeps no memory of that.
         match Box::pin(self.admit(client, has_place)).await? {
             Some((lent, loan)) => self.watch(lent, loan).await,
@@ -104,11 +119,7 @@ impl Endpoint {
         }
         // A query can be cancelled also when every place is taken.
         if !has_place && !startup.is_cancel() {
-            let refusal = Refusal {
-                reason: Reason::NoPlace,
-                text: "the cluster endpoint has no place for another connection".to_owned(),
-            };
-            return self.refuse(client, &startup, refusal).await;
+            return self.refuse(client, &startup, Refusal::without_place()).await;
         }
         if let Some(key) = startup.cancel_key()
             && self.handovers.loans.cancel(key)?

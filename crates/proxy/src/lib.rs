@@ -4,7 +4,7 @@
 //! one. What passes is not looked at beyond the first messages, so handshake and authentication are between the client and PostgreSQL. A client that is
 //! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
-//! proxy.
+//! proxy. Clients of MariaDB are held and cut, too, but never taken back (`client/mysql.rs`).
 
 mod backend;
 mod client;
@@ -20,6 +20,7 @@ mod seats;
 mod spread;
 mod startup;
 
+pub use client::Protocol;
 pub use loan::LentClient;
 pub use spread::Members;
 
@@ -77,6 +78,9 @@ pub struct ProxyConfig {
     /// The folder of the instances, by whose files the writer's PostgreSQL is known. Not a setting.
     #[serde(skip)]
     pub instances: PathBuf,
+    /// What clients speak. Not a setting.
+    #[serde(skip)]
+    pub protocol: Protocol,
     /// Connections at once.
     #[serde(default = "default_connections")]
     pub connections_max: usize,
@@ -166,6 +170,7 @@ pub async fn run(
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
     let serve = |listener, spread| {
         let endpoint = Endpoint {
+            protocol: config.protocol,
             writer: writer.clone(),
             spread,
             postmasters: Postmasters::new(config.instances.clone()),

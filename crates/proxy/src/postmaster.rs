@@ -59,11 +59,12 @@ impl Postmasters {
 
     /// Whether an instance takes no writes. One that was named the writer is a reader until it is promoted.
     pub(crate) fn is_reader(&self, instance: &Instance) -> bool {
-        self.instances
-            .join(&instance.name)
-            .join("data")
-            .join(READER_FILE)
-            .exists()
+        self.folder(instance).join("data").join(READER_FILE).exists()
+    }
+
+    /// Where an instance has its files.
+    pub(crate) fn folder(&self, instance: &Instance) -> PathBuf {
+        self.instances.join(&instance.name)
     }
 
     /// The instances that have got clients.
@@ -76,7 +77,7 @@ impl Postmasters {
     }
 
     fn get_to_know(&self, instance: &Instance, listener: Listener) -> io::Result<()> {
-        let data = self.instances.join(&instance.name).join("data");
+        let data = self.folder(instance).join("data");
         let checked = check(&data, listener);
         let mut seen = self.seen();
         match &checked {

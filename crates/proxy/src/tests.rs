@@ -70,6 +70,7 @@ impl Instances {
     /// An endpoint that holds clients for so many milliseconds while there is no writer.
     fn endpoint(&self, writer: watch::Receiver<Option<Instance>>, hold_ms: u64) -> Arc<Endpoint> {
         Arc::new(Endpoint {
+            protocol: crate::Protocol::Postgresql,
             writer,
             spread: None,
             postmasters: Postmasters::new(self.0.clone()),
@@ -248,6 +249,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
         listen: address.clone(),
         control_socket: folder.join("nobody.sock"),
         cluster_key: None,
+        protocol: crate::Protocol::Postgresql,
         instances: instances.0.clone(),
         connections_max: 1,
         hold_ms_max: 10_000,

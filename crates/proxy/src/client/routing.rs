@@ -16,8 +16,8 @@ use crate::seats::{Class, Grant};
 use crate::startup::{Startup, StartupError, fatal};
 
 /// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
+pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A held client tries by itself after so long in line: the first one may be one that no server answers.
 const LINE_LIMIT: Duration = Duration::from_secs(1);
 
@@ -55,6 +55,15 @@ pub(super) enum Found {
 pub(super) struct Refusal {
     pub(super) reason: Reason,
     pub(super) text: String,
+}
+
+impl Refusal {
+    pub(super) fn without_place() -> Refusal {
+        Refusal {
+            reason: Reason::NoPlace,
+            text: "the cluster endpoint has no place for another connection".to_owned(),
+        }
+    }
 }
 
 enum Step {
@@ -199,7 +208,7 @@ impl Endpoint {
     }
 
     /// Returns once this instance takes no new clients of the endpoint any more.
-    async fn unfit(&self, instance: &Instance) {
+    pub(super) async fn unfit(&self, instance: &Instance) {
         match &self.spread {
             Some(spread) => spread.left(instance).await,
             None => self.replaced(instance).await,
@@ -217,7 +226,7 @@ impl Endpoint {
         }
     }
 
-    fn without_server(&self) -> Refusal {
+    pub(super) fn without_server(&self) -> Refusal {
         let text = match self.spread {
             Some(_) => "no instance of this endpoint is available",
             None => "there is no writer: a failover takes longer than the endpoint holds connections",
@@ -230,7 +239,7 @@ impl Endpoint {
 }
 
 /// Returns when the client has closed its connection; never if it says something instead.
-async fn gone(client: &TcpStream) {
+pub(super) async fn gone(client: &TcpStream) {
     let mut first = [0];
     if let Ok(1) = client.peek(&mut first).await {
         std::future::pending::<()>().await;

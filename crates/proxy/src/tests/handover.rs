@@ -38,6 +38,7 @@ impl Handing {
     /// What serves its clients, one writer after the other.
     fn endpoint(&self, writer: watch::Receiver<Option<Instance>>) -> Arc<Endpoint> {
         Arc::new(Endpoint {
+            protocol: crate::Protocol::Postgresql,
             writer,
             spread: None,
             postmasters: Postmasters::new(self.instances.0.clone()),

@@ -1,0 +1,111 @@
+//! Clients of MariaDB. Its server speaks first, so the endpoint holds a client without a word, and then hands its socket to the
+//! library in the writer (`mariadb_messages::socket::CLIENTS`). No byte of theirs passes through here, or reaches a port that
+//! another program may have.
+//!
+//! Invariant: a client is given to a second server only when the first one has dropped it unseen.
+
+use std::io;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsFd;
+
+use control_plane::message::Instance;
+use mariadb_messages::socket::CLIENTS;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
+use tokio::net::UnixStream;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Endpoint;
+use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
+use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
+
+/// MySQL's errors: `ER_CON_COUNT_ERROR` and `ER_SERVER_SHUTDOWN`.
+const TOO_MANY_CONNECTIONS: u16 = 1040;
+const NO_SERVER: u16 = 1053;
+
+impl Endpoint {
+    /// Serves a client to its end.
+    pub(super) async fn serve_mysql(&self, client: tokio::net::TcpStream, has_place: bool) -> io::Result<()> {
+        if !has_place {
+            return refuse(client, Refusal::without_place()).await;
+        }
+        let (came, mut client) = (Instant::now(), client);
+        loop {
+            let found = tokio::select! {
+                found = timeout_at(came + self.hold, self.ready_server()) => found,
+                () = gone(&client) => return Ok(()),
+            };
+            let Ok((instance, mut line)) = found else {
+                return refuse(client, self.without_server()).await;
+            };
+            // What the client sends from now on wakes nobody here.
+            let handed = client.into_std()?;
+            let was_taken = tokio::select! {
+                was_taken = hand_over(&mut line, &handed, came) => was_taken,
+                () = self.replaced(&instance) => {
+                    CUT.increment();
+                    true
+                }
+            };
+            if was_taken {
+                // A writer that sleeps still has the socket. One that the client has closed cannot be shut.
+                drop(handed.shutdown(Shutdown::Both));
+                return Ok(());
+            }
+            client = tokio::net::TcpStream::from_std(handed)?;
+            sleep(RETRY_PAUSE_MIN).await;
+        }
+    }
+
+    /// Waits until an instance of this endpoint says that it takes a client.
+    async fn ready_server(&self) -> (Instance, UnixStream) {
+        let (mut pause, _counted) = (RETRY_PAUSE_MIN, HELD.hold());
+        loop {
+            let named = match &self.spread {
+                Some(spread) => spread.next(),
+                None => self.writer.borrow().clone(),
+            };
+            if let Some(instance) = named {
+                let asking = async {
+                    let mut line = UnixStream::connect(self.postmasters.folder(&instance).join(CLIENTS)).await?;
+                    line.read_u8().await.map(|_| line)
+                };
+                tokio::select! {
+                    line = asking => match line {
+                        Ok(line) => return (instance, line),
+                        Err(error) => tracing::debug!(%error, writer = %instance.name, "proxy.hold"),
+                    },
+                    () = self.unfit(&instance) => continue,
+                }
+            }
+            sleep(pause).await;
+            pause = (pause + pause / 32).min(RETRY_PAUSE_MAX);
+        }
+    }
+}
+
+/// Returns when the server is done with the client. `false`: it has never had it.
+async fn hand_over(line: &mut UnixStream, client: &TcpStream, came: Instant) -> bool {
+    let send = || Ok(file_passing::send(&*line, &[0], &[client.as_fd()])?);
+    if line.async_io(Interest::WRITABLE, send).await.is_err() || line.read_u8().await.is_err() {
+        return false;
+    }
+    HANDED_OVER.increment();
+    HOLD_SECONDS.observe_duration(came.elapsed());
+    while line.read_u8().await.is_ok() {}
+    true
+}
+
+/// Sends an error in the place of the server's greeting.
+async fn refuse(mut client: tokio::net::TcpStream, Refusal { reason, text }: Refusal) -> io::Result<()> {
+    refused(reason);
+    let code = if matches!(reason, Reason::NoWriter) {
+        NO_SERVER
+    } else {
+        TOO_MANY_CONNECTIONS
+    };
+    let packet = [&[0xff][..], &code.to_le_bytes(), text.as_bytes()].concat();
+    // Three bytes of length, and the packet's number: 0.
+    client
+        .write_all(&[&(packet.len() as u32).to_le_bytes()[..], &packet].concat())
+        .await
+}
