@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use control_plane::Client;
 use control_plane::message::Heartbeat;
-use rustix::fs::statvfs;
-use storage_node::StorageConfig;
 use storage_node::load::{LOAD, SyncTimes};
+use storage_node::{DiskSpace, StorageConfig};
 
 /// How often. The control process calls a node away that it has not heard of for four times as long.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -36,10 +35,7 @@ pub async fn run(control: Client, config: StorageConfig) {
 
 /// Used and all bytes of the disk that a folder is on; zeros if it does not say.
 fn disk(folder: &Path) -> (u64, u64) {
-    statvfs(folder).map_or((0, 0), |disk| {
-        // What is reserved for root is not free for a storage node.
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-        (total.saturating_sub(free), total)
+    DiskSpace::of(folder).map_or((0, 0), |disk| {
+        (disk.total_bytes.saturating_sub(disk.free_bytes), disk.total_bytes)
     })
 }

@@ -9,6 +9,7 @@ the data. `borealis COMMAND --help` tells more of each.
 Names: storage-1, instance-1, reader-1 and so on, control, proxy; `writer` is the instance in that role.
 PostgreSQL's settings: DIR/postgresql.conf, or BOREALIS_PG_<SETTING> in the environment of `up`, such as
 BOREALIS_PG_SHARED_BUFFERS=1GB. PostgreSQL 15's programs: /usr/lib/postgresql/15/bin, or BOREALIS_POSTGRESQL_BIN.
+MariaDB's settings (`up --engine mariadb`): DIR/mariadb.cnf, or BOREALIS_MARIADB_<SETTING>.
 Exit codes: 0 done, 1 failed, 2 misused.";
 
 /// Of `up`.
@@ -24,6 +25,7 @@ crash.
 Examples:
   borealis up                                        in the default directory, on port 5433
   borealis up --dir ~/test --port 5611               another cluster
+  borealis up --engine mariadb                       MariaDB in the place of PostgreSQL, on port 3307
   borealis up --ports 20000-20099                    all daemons listen there, but for the cluster endpoint
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a setting of PostgreSQL, kept for the next `up`
   BOREALIS_PG_SSL=on borealis up                     with TLS; clients trust DIR/tls/ca.crt
@@ -195,6 +197,15 @@ Examples:
   borealis endpoint add reports reader-2 reader-3
   borealis endpoint add web --except reader-2 reader-3";
 
+/// Of `sql`.
+pub const SQL: &str = "\
+It connects as the account in the cluster's URL, with its first password, unless the client's own arguments name another.
+
+Examples:
+  borealis sql
+  borealis sql -- -c 'SELECT version()'     PostgreSQL
+  borealis sql -- -e 'SELECT version()'     MariaDB";
+
 /// Of `psql`.
 pub const PSQL: &str = "\
 It connects as the role postgres, with its first password, to the database postgres. PGUSER, PGPASSWORD and PGDATABASE name
@@ -207,7 +218,7 @@ Examples:
 
 /// Of `logs`.
 pub const LOGS: &str = "\
-PostgreSQL's own log is part of its instance's. The files are DIR/log/NAME.log, and NAME.log.1 to NAME.log.4, the older ones.
+The server's own log is part of its instance's. The files are DIR/log/NAME.log, and NAME.log.1 to NAME.log.4, the older ones.
 BOREALIS_LOG in the environment of `up` sets how much is logged: `info` (the default), `debug`, or `debug,page_store=warn`.
 
 Examples:

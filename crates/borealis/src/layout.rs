@@ -11,6 +11,7 @@ use compute::config::Readers;
 use node_link::Addresses;
 use serde::{Deserialize, Serialize};
 
+use crate::engine_name::EngineName;
 use crate::place::Place;
 #[cfg(test)]
 pub use further::CLUSTERS_MAX;
@@ -47,6 +48,9 @@ pub struct Cluster {
     pub format_version: u32,
     /// Identity of the cluster.
     pub cluster: String,
+    /// What it runs.
+    #[serde(default, skip_serializing_if = "EngineName::is_usual")]
+    pub engine: EngineName,
     /// Port of the cluster endpoint.
     pub port: u16,
     /// The storage nodes.
@@ -331,11 +335,6 @@ impl Layout {
         self.directory.join("config").join(format!("{name}.json"))
     }
 
-    /// PostgreSQL settings that came from the environment.
-    pub fn environment_settings(&self) -> PathBuf {
-        self.directory.join("config/postgresql-environment.conf")
-    }
-
     /// A daemon's log.
     pub fn log_file(&self, name: &str) -> PathBuf {
         self.directory.join("log").join(format!("{name}.log"))
@@ -396,11 +395,6 @@ impl Layout {
         self.directory.join("secrets").join(name)
     }
 
-    /// The library that PostgreSQL loads.
-    pub fn library(&self) -> PathBuf {
-        self.directory.join("lib/borealis.so")
-    }
-
     /// Where Debian keeps PostgreSQL's programs.
     pub const USUAL_POSTGRESQL_BIN: &str = "/usr/lib/postgresql/15/bin";
 
@@ -418,10 +412,7 @@ impl Layout {
 
     /// URL of an endpoint, password included. For people; a command line is readable by everybody on the machine.
     pub fn url(&self, port: u16) -> Result<String> {
-        Ok(format!(
-            "postgres://postgres:{}@127.0.0.1:{port}/postgres",
-            self.password()?
-        ))
+        Ok(Cluster::load(self)?.engine.url(Some(&self.password()?), port))
     }
 }
 

@@ -3,6 +3,7 @@
 //! | module | job |
 //! |---|---|
 //! | `layout` | what a cluster's directory looks like |
+//! | `engine_name`, `engines` | the database engines, and what they do differently |
 //! | `setup` | making one, and the configuration of its daemons |
 //! | `place` | which directory this is |
 //! | `role` | the daemons |
@@ -15,6 +16,8 @@ mod agent;
 mod asking;
 mod backup;
 mod command;
+mod engine_name;
+mod engines;
 mod files;
 mod heartbeat;
 mod help;
@@ -35,11 +38,12 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser, Subcommand};
 
+use crate::engine_name::Feature;
 use crate::surface::daemon::Kind;
 use crate::surface::order::Verb;
-use layout::Layout;
+use layout::{Cluster, Layout};
 
-/// PostgreSQL on a six-way replicated, log-structured storage volume.
+/// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
 #[command(version = env!("BOREALIS_VERSION"), after_help = help::ALL)]
 struct Arguments {
@@ -67,7 +71,7 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Kill a process with SIGKILL; it is started again. `kill writer` hits the postmaster, `kill instance-1` its
+    /// Kill a process with SIGKILL; it is started again. `kill writer` hits the server, `kill instance-1` its
     /// instance process.
     #[command(after_help = help::KILL)]
     Kill {
@@ -172,6 +176,13 @@ enum Command {
         #[arg(long, value_name = "NAME")]
         to: Option<String>,
     },
+    /// Run the engine's client on the cluster endpoint: psql, or mariadb.
+    #[command(after_help = help::SQL)]
+    Sql {
+        /// Arguments for the client, behind `--`.
+        #[arg(last = true)]
+        arguments: Vec<String>,
+    },
     /// Run psql on the cluster endpoint.
     #[command(after_help = help::PSQL)]
     Psql {
@@ -202,6 +213,23 @@ enum Command {
         /// Its name.
         name: String,
     },
+}
+
+impl Command {
+    /// What it needs of the cluster's engine.
+    fn feature(&self) -> Option<Feature> {
+        match self {
+            Command::Psql { .. } => Some(Feature::Psql),
+            Command::Reader { .. } => Some(Feature::Readers),
+            Command::Clients { .. } => Some(Feature::LentClients),
+            Command::Log { .. } => Some(Feature::LogExport),
+            Command::Settings { .. } => Some(Feature::SettingsHistory),
+            Command::Snapshot {
+                what: command::snapshot::SnapshotCommand::Export(_),
+            } => Some(Feature::SnapshotExport),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -255,6 +283,9 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
     let directory = arguments.dir.map_or_else(default_directory, Ok)?;
     let home = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
     let layout = home.named(arguments.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
+    if let Some(feature) = arguments.command.feature() {
+        Cluster::load(&layout)?.engine.require(feature)?;
+    }
     match arguments.command {
         Command::Up(_) | Command::Down | Command::Agent if !layout.is_home() => bail!(
             "that is for all clusters of the directory\nhint:  `borealis cluster start {0}` and `borealis cluster stop {0}` are for one",
@@ -285,7 +316,7 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Clients { tied, json } => command::clients::run(&layout, tied, json),
         Command::Endpoint { what } => command::endpoint::run(&layout, what),
         Command::Failover { to } => command::reader::failover(&layout, to.as_deref()),
-        Command::Psql { arguments } => command::psql::run(&layout, &arguments),
+        Command::Sql { arguments } | Command::Psql { arguments } => command::sql::run(&layout, &arguments),
         Command::Logs { follow, name } => command::logs(&layout, &name, follow),
         Command::Version => command::version(),
         Command::Agent => agent::run(&layout),

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -14,7 +13,7 @@ use crate::backup::ways::NodeArchives;
 use crate::layout::{Cluster, Layout};
 use crate::setup::configuration;
 use crate::surface::daemon::Kind;
-use crate::{heartbeat, members};
+use crate::{engines, heartbeat, members};
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
@@ -109,7 +108,7 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
 }
 
 fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
-    // One thread: PostgreSQL must be started from the main one, and the work of each daemon's network is small.
+    // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
     let served = local.block_on(&runtime, async {
@@ -126,7 +125,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 let archives = NodeArchives::new(layout.home(), config.directory.clone());
                 apart(storage_node::run(
                     config,
-                    vec![Arc::new(redo::PostgreSql)],
+                    engines::redo(),
                     Box::new(archives),
                     metrics,
                     stop,
@@ -146,7 +145,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             Kind::Backup => crate::backup::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
-                match apart(compute_postgresql::run(config, metrics, stop)).await {
+                match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {
                     Ok(()) => {}
                     Err(compute::InstanceError::Replaced(why)) => {
                         eprintln!("error: {why}");

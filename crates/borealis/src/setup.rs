@@ -8,7 +8,7 @@ pub mod ports;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -19,7 +19,9 @@ use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::files::{remove_file, remove_folder};
+use crate::engine_name::{EngineName, Feature};
+use crate::engines;
+use crate::files::{make_folder, remove_file, remove_folder};
 use crate::layout::{Cluster, FORMAT_VERSION, Further, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
 
@@ -38,24 +40,6 @@ const FOLDERS: [&str; 8] = [
     "instances",
     "secrets",
 ];
-
-const HBA: &str = "\
-# Who may connect to PostgreSQL. Kept across restarts; see PostgreSQL's manual, chapter 21.
-# The unix socket can be reached by the user only that PostgreSQL runs as. Borealis itself needs no line here.
-local all         all              trust
-local replication all              trust
-host  all         all 127.0.0.1/32 scram-sha-256
-host  all         all ::1/128      scram-sha-256
-# Refused by the Borealis library, which says why.
-host  replication all 127.0.0.1/32 scram-sha-256
-host  replication all ::1/128      scram-sha-256
-";
-const SETTINGS: &str = "\
-# PostgreSQL's settings. Kept across restarts; `ALTER SYSTEM` works, too, and wins over this file.
-# What Borealis owns (fsync, wal_level, synchronous_standby_names ...) stands on PostgreSQL's command line and cannot be
-# changed here.
-#shared_buffers = 128MB
-";
 
 fn random_hex(bytes: usize) -> Result<String> {
     let mut random = vec![0; bytes];
@@ -88,16 +72,11 @@ pub fn write_secret(path: &Path, text: &str) -> Result<()> {
     write().with_context(|| format!("write {}", path.display()))
 }
 
-/// Makes a folder that only its user enters, unless it is there.
-fn make_folder(folder: &Path) -> Result<()> {
-    let mut builder = fs::DirBuilder::new();
-    let made = builder.recursive(true).mode(0o700).create(folder);
-    made.with_context(|| format!("make {}", folder.display()))
-}
-
-/// How a new volume is divided, as far as it is not as usual.
+/// What a new volume is like, as far as it is not as usual.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Division {
+pub struct NewVolume {
+    /// Whose log it keeps.
+    pub engine: EngineName,
     /// Size of a protection group.
     pub group_bytes: Option<u64>,
     /// Size of a stripe.
@@ -111,6 +90,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
     Cluster {
         format_version: FORMAT_VERSION,
         cluster: identity,
+        engine: EngineName::default(),
         port,
         storage: Vec::new(),
         instances: Vec::new(),
@@ -132,7 +112,7 @@ pub fn create(
     port: u16,
     ports: Option<Ports>,
     initdb_arguments: &[String],
-    division: Division,
+    volume: NewVolume,
     restored: Option<Further>,
 ) -> Result<Cluster> {
     let directory = layout.directory();
@@ -146,10 +126,11 @@ pub fn create(
         .try_for_each(|folder| make_folder(&directory.join(folder)))?;
     write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
     write_secret(&layout.secret_file("password"), &random_hex(12)?)?;
-    fs::write(directory.join("pg_hba.conf"), HBA)?;
-    fs::write(directory.join("pg_ident.conf"), "")?;
-    fs::write(directory.join("postgresql.conf"), SETTINGS)?;
+    for (name, text) in engines::of(volume.engine).first_files() {
+        fs::write(directory.join(name), text)?;
+    }
     let mut cluster = Cluster {
+        engine: volume.engine,
         place: Some(Place::of(directory)?),
         further: restored,
         ..without_daemons(random_hex(16)?, port, ports)
@@ -165,7 +146,7 @@ pub fn create(
     for entry in &cluster.storage {
         configure_storage(layout, entry)?;
     }
-    add_instance(layout, &mut cluster, initdb_arguments, division)?;
+    add_instance(layout, &mut cluster, initdb_arguments, volume)?;
     configure_proxy(layout)?;
     // Last: a directory without it holds no cluster.
     cluster.store(layout)?;
@@ -272,6 +253,7 @@ pub fn configure_successor(layout: &Layout, cluster: &Cluster, old: &str) -> Res
 
 /// One more reader, with the writer's settings. The cluster has to be stored after that.
 pub fn add_reader(layout: &Layout, cluster: &mut Cluster, tier: Option<u8>) -> Result<InstanceEntry> {
+    cluster.engine.require(Feature::Readers)?;
     if READERS_MAX <= cluster.readers().count() {
         bail!(
             "the cluster has {READERS_MAX} readers, and cannot have more\nhint:  `borealis reader remove NAME` removes one"
@@ -329,17 +311,17 @@ fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
 }
 
 /// Adds an instance, which is to be the writer. The cluster has to be stored after that.
-fn add_instance(layout: &Layout, cluster: &mut Cluster, initdb_arguments: &[String], division: Division) -> Result<()> {
+fn add_instance(layout: &Layout, cluster: &mut Cluster, initdb_arguments: &[String], volume: NewVolume) -> Result<()> {
     let entry = next_instance(cluster, "instance")?;
     let settings = serde_json::json!({
         "name": entry.name,
         "listen_address": "127.0.0.1",
         "initdb_arguments": initdb_arguments,
-        "group_bytes": division.group_bytes,
-        "stripe_bytes": division.stripe_bytes,
+        "group_bytes": volume.group_bytes,
+        "stripe_bytes": volume.stripe_bytes,
     });
     let settings = InstanceConfig {
-        segments: division.segments,
+        segments: volume.segments,
         ..serde_json::from_value(settings)?
     };
     configuration::store(layout, &entry.name, &settings)?;
@@ -367,7 +349,7 @@ mod tests {
             last: 14_099,
         };
         let mut cluster =
-            create(&layout, 5433, Some(ports), &[], Division::default(), None).expect("an empty directory");
+            create(&layout, 5433, Some(ports), &[], NewVolume::default(), None).expect("an empty directory");
         let chosen = ports::of(&cluster);
         assert!(
             chosen
@@ -389,7 +371,7 @@ mod tests {
     #[test]
     fn a_new_cluster_has_ports_of_its_own_and_secrets_that_only_its_user_reads() {
         let layout = layout("new");
-        let cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
+        let cluster = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
         let all = ports::of(&cluster);
         assert_eq!(all.len(), 8, "six nodes, the writer, the endpoint");
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
@@ -408,7 +390,7 @@ mod tests {
     #[test]
     fn a_storage_node_is_added_where_fewest_are_and_leaves_nothing_behind() {
         let layout = layout("added");
-        let mut cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
+        let mut cluster = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
         let mut add = |zone: &str| add_storage(&layout, &mut cluster, zone).expect("a free port");
         assert_eq!((add("b").name.as_str(), add("b").zone.as_str()), ("storage-7", "b"));
         assert_eq!(add("").zone, "a");
@@ -423,7 +405,7 @@ mod tests {
     #[test]
     fn what_a_daemon_is_told_follows_from_the_directory_and_from_its_settings() {
         let layout = layout("told");
-        let mut cluster = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
+        let mut cluster = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
         let settings: ProxyConfig = configuration::read(&layout, "proxy").expect("settings");
         let changed = ProxyConfig {
             connections_max: 7,
@@ -454,13 +436,13 @@ mod tests {
     #[test]
     fn what_a_broken_off_up_left_is_made_anew_and_what_is_not_ours_is_refused() {
         let layout = layout("unfinished");
-        let first = create(&layout, 5433, None, &[], Division::default(), None).expect("an empty directory");
+        let first = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
         fs::remove_file(layout.cluster_file()).expect("as if it broke off before the last step");
-        let refused = create(&layout, 5433, None, &[], Division::default(), None)
+        let refused = create(&layout, 5433, None, &[], NewVolume::default(), None)
             .expect_err("the mark is gone: it may be anything");
         assert!(refused.to_string().contains("is not empty"), "{refused}");
         fs::write(layout.directory().join(UNFINISHED), "").expect("the mark");
-        let second = create(&layout, 5433, None, &[], Division::default(), None).expect("it may begin again");
+        let second = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("it may begin again");
         assert_ne!(first.cluster, second.cluster);
         fs::remove_dir_all(layout.directory()).expect("it is ours");
     }

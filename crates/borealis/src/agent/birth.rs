@@ -1,5 +1,5 @@
 //! The first start of a further cluster. Its database has the original's superuser: before any client gets in, that gets a password of
-//! its own.
+//! its own. MariaDB's instance sees to that by itself, and has no inherited rules.
 
 use std::cell::RefCell;
 use std::process::Stdio;
@@ -9,22 +9,19 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use compute::pin::Pin;
 use compute::status::InstanceState;
-use rustix::process::Signal;
 use supervision::Process;
 use tokio::io::AsyncWriteExt;
 
 use super::Agent;
 use super::orders::Shared;
 use crate::asking::instance_status;
+use crate::engines::postgresql::{NO_CONNECTION, inherited_hba};
 use crate::layout::{Cluster, InstanceEntry, Layout, Stage};
-use crate::setup::further::inherited_hba;
 
 const POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Its owner may have dropped either.
 const DATABASES: [&str; 2] = ["postgres", "template1"];
-/// With which psql ends if it is not let in.
-const NO_CONNECTION: i32 = 2;
 /// Whatever the database or the role have as their defaults.
 const OPTIONS: &str = "-c default_transaction_read_only=off -c statement_timeout=0 -c log_statement=none";
 
@@ -65,7 +62,9 @@ async fn finish(agent: &Shared) -> Result<()> {
         }
         std::fs::rename(inherited_hba(&layout), layout.directory().join("pg_hba.conf"))?;
     }
-    Process::of(pid).context("PostgreSQL has ended")?.signal(Signal::HUP)?;
+    if let Some(signal) = cluster.engine.facts().reload_signal {
+        Process::of(pid).context("the server has ended")?.signal(signal)?;
+    }
     let pin = Pin::take(&layout.feed_socket(&writer.name)).await?;
     let ready = |cluster: &mut Cluster| {
         if let Some(further) = cluster

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::{Agent, backup, failover, readers, storage};
 use crate::asking::instance_status;
+use crate::engine_name::Facts;
 use crate::surface::daemon::{Kind, Listed};
 use crate::surface::order::{Answer, Order, Verb};
 
@@ -124,12 +125,14 @@ async fn kill(agent: &Shared, name: &str) -> Result<Answer> {
         let status = instance_status(&layout, &resolved)
             .await
             .with_context(|| format!("{resolved} does not answer\nhint:  `borealis logs {resolved}` shows why"))?;
+        let Facts { title, process, .. } = agent.borrow().cluster.engine.facts();
+        let hint = "hint:  `borealis status` shows what it is doing";
         let pid = status
             .postmaster_pid
-            .context("its PostgreSQL is not running\nhint:  `borealis status` shows what it is doing")?;
-        let postmaster = Process::of(pid).context("its PostgreSQL is gone")?;
-        postmaster.signal(Signal::KILL)?;
-        return Ok(Answer::Done(format!("killed the postmaster of {resolved} (pid {pid})")));
+            .with_context(|| format!("its {title} is not running\n{hint}"))?;
+        let server = Process::of(pid).with_context(|| format!("its {title} is gone"))?;
+        server.signal(Signal::KILL)?;
+        return Ok(Answer::Done(format!("killed the {process} of {resolved} (pid {pid})")));
     }
     if running.is_stopped() {
         // What is frozen below it would not notice its death.

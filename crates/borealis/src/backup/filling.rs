@@ -12,12 +12,13 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use archive::{ArchiveError, Gathering, ObjectName, Part, Parts, Plan, Settings, read, read_each, read_outlines};
 use compute::fork::Forking;
 use compute::state::said;
+use compute_mariadb::settings::ENVIRONMENT_FILE;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
-use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS};
+use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
 use object_store::Store;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use units::{ByteCount, EngineId, GroupId, SegmentId, VolumeId};
+use units::{ByteCount, GroupId, SegmentId, VolumeId};
 use volume::descriptor::{OpenedTimeline, Seal};
 use volume::fork::FILLED_COPIES_MIN;
 use volume::placement::{DISK_FREE_BYTES_MIN, StorageNode};
@@ -27,6 +28,8 @@ use wire_format::versions::{Outline, Run};
 use wire_format::{Member, Request, Response};
 
 use super::{explain, ways};
+use crate::engine_name::EngineName;
+use crate::engines::{self, Files};
 use crate::layout::{Cluster, Layout};
 
 /// How long a node may take to write one part.
@@ -68,15 +71,10 @@ enum Fetched {
 }
 
 impl Filling {
-    /// The settings files of that time, by their names.
-    pub fn settings(&self) -> Result<Vec<(String, Vec<u8>)>> {
-        let engine = &self.plan.shape.engine;
-        if *engine != EngineId::POSTGRESQL_15 {
-            let (name, version) = (engine.name(), engine.major_version());
-            bail!("the backup is one of {name} {version}\nhint:  use the build that wrote it");
-        }
+    /// The engine, and its settings files of that time.
+    pub fn settings(&self) -> Result<(EngineName, Files)> {
         let Settings { files } = read(&*self.store, &self.plan.settings).map_err(explain)?;
-        let mut kept: BTreeMap<String, Vec<u8>> = AUTHENTICATION.map(|name| (name.to_owned(), Vec::new())).into();
+        let mut kept = BTreeMap::new();
         for (name, text) in files {
             match is_free(&name) {
                 true => drop(kept.insert(name, text.into())),
@@ -85,7 +83,15 @@ impl Filling {
                 }
             }
         }
-        Ok(kept.into_iter().collect())
+        Ok((self.engine()?, kept.into_iter().collect()))
+    }
+
+    fn engine(&self) -> Result<EngineName> {
+        let engine = &self.plan.shape.engine;
+        EngineName::of(engine).with_context(|| {
+            let (name, version) = (engine.name(), engine.major_version());
+            format!("the backup is one of {name} {version}\nhint:  use the build that wrote it")
+        })
     }
 
     /// Whether it has objects that are worth leaving in the archive.
@@ -148,7 +154,7 @@ impl Filling {
             give_part(forking, &mut copies, &part).await?;
         }
         for copy in copies.values().flatten() {
-            fork.filled(copy.segment, compute_postgresql::log_needed_from(cut.lsn));
+            fork.filled(copy.segment, engines::of(self.engine()?).log_needed_from(cut.lsn));
         }
         forking.adopt(fork, None).await?;
         Ok(left_bytes)
@@ -221,7 +227,7 @@ fn is_free(name: &str) -> bool {
     let is_own = parts
         .next()
         .is_some_and(|first| !RESERVED.iter().any(|name| first.as_os_str() == *name));
-    is_plain && (is_own || name == ENVIRONMENT_SETTINGS)
+    is_plain && (is_own || [ENVIRONMENT_SETTINGS, ENVIRONMENT_FILE].contains(&name))
 }
 
 /// The storage nodes, once the control process has heard of all of them, or of those that it does in time.

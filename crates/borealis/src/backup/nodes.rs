@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Look, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
-use compute_postgresql::settings_files::{AUTHENTICATION, SettingsFiles};
 use control_plane::message::BackupHold;
 use node_link::Credentials;
 use tokio::runtime::Runtime;
@@ -20,6 +19,7 @@ use wire_format::{Request, Response};
 
 use super::{config, metrics, ways};
 use crate::asking::{ask_node, ask_node_within, credentials, descriptor};
+use crate::engines::{self, Engine};
 use crate::layout::{Cluster, Layout};
 use crate::surface::backup::BackupSettings;
 
@@ -35,6 +35,7 @@ const FIRST_HOLD_PAUSE: Duration = Duration::from_millis(1200);
 
 pub(super) struct Nodes {
     layout: Layout,
+    engine: &'static dyn Engine,
     settings: BackupSettings,
     credentials: Credentials,
     runtime: Runtime,
@@ -50,12 +51,14 @@ fn of_source(error: anyhow::Error) -> ArchiveError {
 
 impl Nodes {
     pub(super) fn new(layout: &Layout, settings: &BackupSettings) -> Result<Nodes> {
+        let cluster = Cluster::load(layout)?;
         Ok(Nodes {
             layout: layout.clone(),
+            engine: engines::of(cluster.engine),
             settings: settings.clone(),
             credentials: Credentials {
                 name: super::NAME.to_owned(),
-                ..credentials(layout, &Cluster::load(layout)?)?
+                ..credentials(layout, &cluster)?
             },
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
             descriptor: None,
@@ -243,21 +246,8 @@ impl Nodes {
     }
 
     fn settings_files(&self) -> Result<Settings> {
-        let directory = self.layout.directory();
-        let within = |(path, text): (std::path::PathBuf, Vec<u8>)| {
-            Some((path.strip_prefix(directory).ok()?.to_str()?.to_owned(), text.into()))
-        };
-        let files: Vec<_> = SettingsFiles::read(directory)
-            .files
-            .into_iter()
-            .filter_map(within)
-            .collect();
-        if let Some(name) = AUTHENTICATION
-            .iter()
-            .find(|name| !files.iter().any(|(file, _)| file == *name))
-        {
-            tracing::warn!(name, "backup.settings: the file cannot be read, and is left out");
-        }
+        let files = self.engine.settings_files(&self.layout)?;
+        let files = files.into_iter().map(|(name, text)| (name, text.into())).collect();
         Ok(Settings { files })
     }
 }
@@ -315,7 +305,7 @@ impl Source for Nodes {
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {
-        compute_postgresql::log_needed_from(cut)
+        self.engine.log_needed_from(cut)
     }
 
     fn hold(&mut self, position: Position) -> Result<(), ArchiveError> {

@@ -9,9 +9,10 @@ use compute::fork::Forking;
 use compute::status::InstanceState;
 use units::Epoch;
 
-use super::psql::answers;
 use super::{block_on, done, order, reader};
 use crate::asking::{caller, instance_status, instance_status_blocking};
+use crate::engine_name::EngineName;
+use crate::engines::{self, Files};
 use crate::layout::{Cluster, Layout, Stage};
 use crate::surface::order::{NewCluster, Order, Verb};
 use crate::surface::status::{ClusterState, ListedCluster};
@@ -98,18 +99,21 @@ pub fn run(layout: &Layout, what: ClusterCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes a further cluster with the settings of `like`, or these `files`.
+/// Makes a further cluster with the engine and the settings of `like`, or those that were `archived`.
 /// `fork` gives it its volume; if that fails, nothing of the cluster is left.
 /// `origin` completes "a cluster of its own, as …".
 pub async fn make(
     like: &Layout,
     arguments: &MakingArguments,
     origin: String,
-    files: Option<Vec<(String, Vec<u8>)>>,
+    archived: Option<(EngineName, Files)>,
     fork: impl AsyncFnOnce(&mut Forking<'_>) -> Result<()>,
 ) -> Result<()> {
     let (home, name) = (like.home(), arguments.name.as_str());
+    let (engine, files) = archived.unzip();
+    let engine = engine.map_or_else(|| Cluster::load(like).map(|like| like.engine), Ok)?;
     let new = Some(NewCluster {
+        engine,
         like: like.name().to_owned(),
         origin: origin.clone(),
         with_jobs: arguments.with_jobs,
@@ -143,7 +147,10 @@ pub async fn make(
     }
     let cluster = start(&layout)?;
     let jobs = if arguments.with_jobs { "on" } else { "off" };
-    println!("{name} is a cluster of its own, as {origin}, with subscriptions and pg_cron {jobs}");
+    println!(
+        "{name} is a cluster of its own, as {origin}, with {} {jobs}",
+        engine.facts().jobs
+    );
     if cluster.further.is_some_and(|further| further.has_old_password) {
         println!("it lets no role postgres in, and so all passwords are the original's");
     }
@@ -169,7 +176,9 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
         let is_there = match wanted {
             // It is stopped all the same while too few storage nodes answer.
             ClusterState::Stopped => status.state == InstanceState::Stopped || KEEPER_LIMIT < began.elapsed(),
-            _ => state_of(&cluster, Some(status.state)) == wanted && answers(cluster.port)?,
+            _ => {
+                state_of(&cluster, Some(status.state)) == wanted && engines::of(cluster.engine).answers(cluster.port)?
+            }
         };
         if is_there {
             return Ok(cluster);

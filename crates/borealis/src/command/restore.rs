@@ -18,6 +18,8 @@ use super::stores::{AccessArguments, progress};
 use crate::backup::filling::Filling;
 use crate::backup::questions::ask;
 use crate::backup::{config, explain, random};
+use crate::engine_name::EngineName;
+use crate::engines::{self, Files};
 use crate::layout::{Cluster, Layout};
 use crate::setup::further::check_name;
 use crate::surface::backup::{ArchiveWay, Question, Way};
@@ -26,7 +28,7 @@ use crate::surface::order::{Order, Verb};
 const HELP: &str = "\
 The new cluster has everything that was committed by then, and the settings of that time; unlogged tables are empty. It answers
 before its data is here: pages are read from the store until everything is fetched, and `borealis status` shows how far that is.
-It has an endpoint and a superuser's password of its own, and no backup; the archive is only read.
+It has an endpoint and a superuser's password of its own, and no backup; it writes nothing to the store but a lease.
 
 Examples:
   borealis restore before --at '2026-12-16 09:00'
@@ -71,8 +73,9 @@ pub(super) struct Found {
     way: Option<Way>,
     /// Completes "a cluster of its own, as …".
     pub(super) origin: String,
+    pub(super) engine: EngineName,
     /// Its settings files.
-    pub(super) files: Vec<(String, Vec<u8>)>,
+    pub(super) files: Files,
 }
 
 impl StateArguments {
@@ -91,12 +94,14 @@ impl StateArguments {
             }
             _ => self.find_in_store(layout, from.map(str::parse).transpose().map_err(anyhow::Error::msg)?)?,
         };
-        let files = filling.settings()?;
+        let (engine, files) = filling.settings()?;
+        engines::of(engine).check_programs()?;
         let way = Some(way).filter(|_| !self.fetch_first && filling.has_large_objects());
         Ok(Found {
             filling,
             way,
             origin,
+            engine,
             files,
         })
     }
@@ -231,7 +236,7 @@ impl Found {
         };
         let shown = done(&layout.home(), &order).inspect_err(|error| {
             eprintln!(
-                "warning: everything is fetched first, since the storage nodes do not reach the store: {error:#}"
+                "warning: everything is fetched first, since the storage nodes cannot rely on the store: {error:#}"
             );
         });
         Ok(shown.ok().map(|_| archive))
@@ -257,8 +262,8 @@ pub fn run(layout: &Layout, arguments: RestoreArguments) -> Result<ExitCode> {
             left = found.fill(&layout.named(&arguments.making.name)?, forking).await?;
             Ok(())
         };
-        let (origin, files) = (found.origin.clone(), Some(found.files.clone()));
-        cluster::make(layout, &arguments.making, origin, files, fill).await
+        let (origin, archived) = (found.origin.clone(), Some((found.engine, found.files.clone())));
+        cluster::make(layout, &arguments.making, origin, archived, fill).await
     })?;
     left.inspect(|left| println!("{left}"));
     Ok(ExitCode::SUCCESS)

@@ -98,6 +98,7 @@ impl Known<'_> {
         Ok(Status {
             volume: Volume {
                 id: descriptor.as_ref().map(|descriptor| descriptor.volume.to_string()),
+                engine: self.cluster.engine,
                 groups: descriptor.as_ref().map_or(0, |descriptor| descriptor.groups.len()),
                 segments: descriptor.as_ref().map(|descriptor| descriptor.segments),
                 quorum: quorums(descriptor.as_ref(), &counting, missing),

@@ -1,9 +1,11 @@
 //! `borealis up`.
 
+mod account;
+mod arguments;
+mod environment;
 mod foreground;
 mod installation;
 mod owner;
-mod postgresql;
 mod restoring;
 mod signals;
 mod systemd;
@@ -16,23 +18,22 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
-use compute::config::READERS_MAX;
 use compute::status::InstanceState;
 use rustix::process::Signal;
 use supervision::Process;
-use volume::SegmentKinds;
 
 use super::reader;
 use crate::asking::instance_status_blocking;
-use crate::command::psql::answers;
-use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
-use crate::command::{ask_agent, environment};
+use crate::command::ask_agent;
+use crate::command::values::ReplaceAfter;
+use crate::engine_name::Feature;
+use crate::engines;
 use crate::files::remove_file;
-use crate::layout::{Cluster, Layout, POSTGRESQL_BIN, Ports};
+use crate::layout::{Cluster, Layout, POSTGRESQL_BIN};
 use crate::setup::arrival::{self, Arrival};
-use crate::setup::{self, Division, ports};
+use crate::setup::{self, ports};
 use crate::surface::order::{Answer, Verb};
+pub use arguments::UpArguments;
 
 /// How long a start may go on without a word of what it is doing now.
 const READY_LIMIT: Duration = Duration::from_secs(120);
@@ -46,88 +47,8 @@ const ATTEMPTS_MAX: u32 = 5;
 const LOG_LINES: usize = 8;
 const POLL: Duration = Duration::from_millis(50);
 
-/// Arguments of `borealis up`.
-#[derive(Args)]
-#[command(after_help = crate::help::UP)]
-pub struct UpArguments {
-    /// Port of the cluster endpoint, on the loopback address.
-    #[arg(long, value_name = "PORT")]
-    port: Option<u16>,
-    /// Where the daemons' own ports are chosen, such as 20000-20099 [default: from 15000 on]
-    #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
-    ports: Option<Ports>,
-    /// Add readers until the cluster has so many, 15 at most [default: as before, or 1]
-    #[arg(long, value_name = "N")]
-    readers: Option<usize>,
-    /// Silence after which a storage node's copies are made anew: 90s, 10m, 2h, never [default: 10m]
-    #[arg(long, value_name = "TIME", value_parser = replace_after)]
-    replace_after: Option<ReplaceAfter>,
-    /// Whether copies move away from full and slow disks by themselves: on, off [default: on]
-    #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
-    heat: Option<bool>,
-    /// For how long old versions of pages, and the log, are kept: 10m, 72h, 0 [default: as before, or 1h]
-    #[arg(long, value_name = "TIME", value_parser = retention)]
-    retention: Option<u64>,
-    /// Disk for the writer's page cache beside its memory, such as 100GB [default: as before, or 0]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    cache_disk: Option<u64>,
-    /// Start a copy that is refused otherwise: its files are of one moment, and nobody else's.
-    #[arg(long)]
-    trust_copy: bool,
-    /// Stay in the foreground, for systemd and containers; SIGTERM or Ctrl-C stops everything.
-    #[arg(long)]
-    foreground: bool,
-    /// One more argument for initdb, used when the cluster is made.
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
-    initdb_arg: Vec<String>,
-    /// Size of the volume's protection groups, such as 10GiB, used when the cluster is made.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    group_size: Option<u64>,
-    /// Size of its stripes, runs of a file that stay in one group, such as 8MiB, used then as well.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    stripe_size: Option<u64>,
-    /// Which segments have pages, for good: full-and-tail (half), full (all)
-    #[arg(long, value_name = "KINDS", default_value = "full-and-tail")]
-    segments: SegmentKinds,
-    #[command(flatten)]
-    restoring: restoring::RestoringArguments,
-}
-
-/// As much as the library takes (`owned_settings::library::CACHE_DISK_MIB`).
-const CACHE_DISK_BYTES_MAX: u64 = 64 << 40;
-/// What a new volume is divided into, in bytes. Smaller groups are possible, and are of use for tests.
-const STRIPE_BYTES_MIN: u64 = 64 << 10;
-const STRIPE_BYTES_MAX: u64 = 1 << 30;
-const STRIPES_PER_GROUP_MIN: u64 = 4;
-
-impl UpArguments {
-    fn division(&self) -> Result<Division> {
-        let stripe = self.stripe_size.unwrap_or(8 << 20);
-        let group = self.group_size.unwrap_or(10 << 30);
-        let page = units::PAGE_BYTES as u64;
-        if !(STRIPE_BYTES_MIN..=STRIPE_BYTES_MAX).contains(&stripe) || !stripe.is_multiple_of(page) {
-            bail!("--stripe-size: from 64KiB to 1GiB, whole pages of 8 KiB");
-        }
-        if group < STRIPES_PER_GROUP_MIN * stripe || !group.is_multiple_of(stripe) {
-            bail!("--group-size: a multiple of --stripe-size, at least {STRIPES_PER_GROUP_MIN} times as much");
-        }
-        Ok(Division {
-            group_bytes: self.group_size,
-            stripe_bytes: self.stripe_size,
-            segments: self.segments,
-        })
-    }
-}
-
-/// Makes what is missing, starts everything, and returns when PostgreSQL answers.
+/// Makes what is missing, starts everything, and returns when the server answers.
 pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
-    if arguments.cache_disk.is_some_and(|bytes| CACHE_DISK_BYTES_MAX < bytes) {
-        bail!("--cache-disk: at most 64TiB");
-    }
-    if Some(READERS_MAX) < arguments.readers {
-        bail!("--readers: at most {READERS_MAX}");
-    }
-    postgresql::check(&Layout::postgresql_bin())?;
     layout.check_name()?;
     if let Err(error) = layout.cluster_file().try_exists()
         && error.kind() == ErrorKind::PermissionDenied
@@ -135,10 +56,17 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         bail!(layout.of_somebody_else());
     }
     arguments.restoring.make_way(layout)?;
+    let made = layout.cluster_file().exists() && !arguments.restoring.is_wanted();
+    let made = made.then(|| Cluster::load(layout)).transpose()?;
+    let mut engine = arguments.engine(made.map(|cluster| cluster.engine))?;
+    // An archive tells its engine only once it is read.
+    if !arguments.restoring.is_wanted() {
+        engines::of(engine).check_programs()?;
+    }
     if let Some(agent) = Process::from_file(&layout.pid_file("agent"), layout.directory()) {
         if !arguments.foreground && is_starting(layout) {
             println!("an earlier `up` has begun to start the cluster: waiting for it");
-            environment::keep(layout, environment::settings()?)?;
+            environment::keep(layout, engines::of(engine).environment()?)?;
             try_again(layout)?;
             wait_until_ready(layout, || false)?;
             println!("cluster endpoint: {}", layout.url(Cluster::load(layout)?.port)?);
@@ -150,14 +78,18 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
             agent.pid()
         );
     }
-    let environment = environment::settings()?;
+    let mut environment = engines::of(engine).environment()?;
     if rustix::process::geteuid().is_root() {
-        return postgresql::as_postgres(layout);
+        return account::as_postgres(layout);
     }
     let restoring = arguments.restoring.find(layout)?;
+    if let Some(restoring) = &restoring {
+        engine = arguments.engine(Some(restoring.engine()))?;
+        environment = engines::of(engine).environment()?;
+    }
     let is_new = !layout.cluster_file().exists();
     let mut cluster = if is_new {
-        let port = arguments.port.unwrap_or(5433);
+        let port = arguments.port.unwrap_or(engine.facts().usual_port);
         check_port(port)?;
         println!("making a cluster in {}", layout.directory().display());
         setup::create(
@@ -165,7 +97,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
             port,
             arguments.ports,
             &arguments.initdb_arg,
-            arguments.division()?,
+            arguments.new_volume(engine)?,
             restoring.as_ref().map(restoring::Restoring::unfinished),
         )?
     } else {
@@ -174,7 +106,8 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     restoring
         .iter()
         .try_for_each(|restoring| restoring.bring_settings(layout))?;
-    environment::check_file(&layout.directory().join("postgresql.conf"))?;
+    environment::keep(layout, environment)?;
+    engines::of(engine).check_settings(layout)?;
     if arguments.replace_after.is_some() || arguments.heat.is_some() {
         setup::configure_control(layout, |config| {
             if let Some(ReplaceAfter { seconds }) = arguments.replace_after {
@@ -191,7 +124,6 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
             end_at_once(process)?;
         }
     }
-    environment::keep(layout, environment)?;
     if std::env::var_os(POSTGRESQL_BIN).is_some() {
         setup::configure_instances(layout, &cluster, |config| {
             config.postgresql_bin = Layout::postgresql_bin()
@@ -200,7 +132,8 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     if let Some(bytes) = arguments.cache_disk {
         setup::configure_instances(layout, &cluster, |config| config.cache_disk_bytes = bytes)?;
     }
-    while cluster.readers().count() < arguments.readers.unwrap_or(usize::from(is_new)) {
+    let usual_readers = usize::from(is_new && engine.require(Feature::Readers).is_ok());
+    while cluster.readers().count() < arguments.readers.unwrap_or(usual_readers) {
         setup::add_reader(layout, &mut cluster, None)?;
         cluster.store(layout)?;
     }
@@ -391,7 +324,7 @@ pub fn start_agent(layout: &Layout) -> Result<std::process::Child> {
     Ok(child)
 }
 
-/// Tells what goes on until PostgreSQL answers at the cluster endpoint, or until it is `interrupted`: then `false`.
+/// Tells what goes on until the server answers at the cluster endpoint, or until it is `interrupted`: then `false`.
 fn wait_until_ready(layout: &Layout, interrupted: impl Fn() -> bool) -> Result<bool> {
     let mut deadline = Instant::now() + READY_LIMIT;
     let mut told = String::new();
@@ -420,7 +353,7 @@ fn wait_until_ready(layout: &Layout, interrupted: impl Fn() -> bool) -> Result<b
                 println!("{0} is stopped until `borealis cluster start {0}`", layout.name());
                 return Ok(true);
             }
-            if status.state == InstanceState::Available && answers(cluster.port)? {
+            if status.state == InstanceState::Available && engines::of(cluster.engine).answers(cluster.port)? {
                 return Ok(true);
             }
         }

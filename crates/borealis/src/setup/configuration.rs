@@ -135,6 +135,7 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),
+        protocol: cluster.engine.facts().protocol,
         writer_file: within(settings.writer_file),
         handover_socket: within(settings.handover_socket),
         ..settings

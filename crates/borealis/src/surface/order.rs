@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::{ArchiveWay, BackupSettings};
 use super::daemon::Listed;
+use crate::engine_name::EngineName;
 use crate::layout::Selection;
 
 /// An order. Agents of earlier builds read the same two fields, so that a new `borealis down` stops an old cluster.
@@ -41,6 +42,9 @@ pub struct Order {
 pub struct NewCluster {
     /// The cluster whose settings it gets.
     pub like: String,
+    /// What it runs.
+    #[serde(default, skip_serializing_if = "EngineName::is_usual")]
+    pub engine: EngineName,
     /// What it is made of, in words.
     pub origin: String,
     /// Its subscriptions and scheduled jobs run.

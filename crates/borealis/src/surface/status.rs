@@ -10,6 +10,7 @@ use volume::SegmentKinds;
 
 use super::backup::{Backup, Unfetched};
 use super::daemon::State;
+use crate::engine_name::EngineName;
 
 /// The whole cluster.
 #[derive(Default, Debug, Serialize)]
@@ -63,6 +64,7 @@ pub enum ClusterState {
 #[derive(Default, Debug, Serialize)]
 pub struct Volume {
     pub id: Option<String>,
+    pub engine: EngineName,
     pub epoch: Option<u64>,
     pub durable_lsn: Option<String>,
     pub size_bytes: Option<u64>,
@@ -135,7 +137,7 @@ pub struct Scrub {
 pub struct Instance {
     pub name: String,
     pub role: Option<Role>,
-    /// PostgreSQL's postmaster.
+    /// PostgreSQL's postmaster, or mariadbd.
     pub pid: Option<u32>,
     pub process_pid: Option<u32>,
     pub state: State,

@@ -106,11 +106,12 @@ fn cache(name: &str, cache: &CacheStatus) -> String {
 pub(super) fn of(status: &Status) -> String {
     let volume = &status.volume;
     let mut out = format!(
-        "volume {}  epoch {}  durable {}  {} MiB\n",
+        "volume {}  epoch {}  durable {}  {} MiB  {}\n",
         word(&volume.id),
         word(&volume.epoch),
         word(&volume.durable_lsn),
         volume.size_bytes.unwrap_or(0) >> 20,
+        volume.engine.facts().title,
     );
     let quorum = &volume.quorum;
     let missing = &quorum.missing;

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::{POLL, signals, start_agent, systemd, wait_until_ready};
 use crate::command::down;
-use crate::layout::Layout;
+use crate::layout::{Cluster, Layout};
 
 /// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
 /// else's `down` did. An agent that dies is started again.
@@ -22,9 +22,10 @@ pub(super) fn run(layout: &Layout, port: u16, retention: Option<u64>) -> Result<
             }
             match systemd::keeps_output() {
                 // Others than the owner may read it.
-                true => println!(
-                    "cluster endpoint: postgres://postgres@127.0.0.1:{port}/postgres (`borealis psql` knows the password)"
-                ),
+                true => {
+                    let url = Cluster::load(layout)?.engine.url(None, port);
+                    println!("cluster endpoint: {url} (`borealis sql` knows the password)");
+                }
                 false => println!("cluster endpoint: {}", layout.url(port)?),
             }
             systemd::tell_ready();

@@ -1,24 +1,32 @@
-//! What a cluster runs: this program and its library for PostgreSQL, as copies in the cluster's directory. They stay as they are when
+//! What a cluster runs: this program and its libraries for the engines, as copies in the cluster's directory. They stay as they are when
 //! another version is installed, so that daemons that start again meet their like, until the next `up`.
 
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use clap::ValueEnum;
 
+use crate::engine_name::EngineName;
+use crate::engines;
 use crate::layout::{Layout, write_atomically};
-
-/// What PostgreSQL loads. It travels inside the program, so that neither ever meets another version of the other.
-static LIBRARY: &[u8] = shipped_library::bytes!(borealis_postgresql);
 
 /// The program that a cluster's daemons are.
 pub(super) fn program(layout: &Layout) -> PathBuf {
     layout.directory().join("bin/borealis")
 }
 
-/// Puts both into the cluster's directory.
+fn libraries() -> impl Iterator<Item = (&'static str, &'static [u8])> {
+    EngineName::value_variants()
+        .iter()
+        .map(|name| engines::of(*name).library())
+}
+
+/// Puts them into the cluster's directory. Its further clusters may have any engine.
 pub(super) fn install(layout: &Layout) -> Result<()> {
-    write_atomically(&layout.library(), LIBRARY)?;
+    for (path, library) in libraries() {
+        write_atomically(&layout.directory().join(path), library)?;
+    }
     let running = std::env::current_exe().context("the program's own path")?;
     let program = program(layout);
     if running == program {
@@ -34,7 +42,7 @@ pub(super) fn install(layout: &Layout) -> Result<()> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_program_has_a_shared_library_inside() {
-        assert_eq!(super::LIBRARY.first_chunk(), Some(b"\x7fELF"));
+    fn the_program_has_shared_libraries_inside() {
+        assert!(super::libraries().all(|(_, library)| library.starts_with(b"\x7fELF")));
     }
 }

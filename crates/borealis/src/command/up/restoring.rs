@@ -12,6 +12,8 @@ use units::Epoch;
 use crate::asking::caller;
 use crate::command::restore::{Found, StateArguments};
 use crate::command::{block_on, done, down};
+use crate::engine_name::EngineName;
+use crate::engines;
 use crate::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};
 use crate::setup;
 use crate::surface::order::{Order, Verb};
@@ -27,7 +29,7 @@ pub(super) struct RestoringArguments {
     /// Make the cluster from this archive, or from a link on standard input (-).
     #[arg(long, value_name = "URL")]
     restore: Option<String>,
-    /// Let its subscriptions and pg_cron's jobs run: the original is no more.
+    /// Let its subscriptions, replication and scheduled jobs run: the original is no more.
     #[arg(long, requires = "restore")]
     with_jobs: bool,
     #[command(flatten)]
@@ -47,9 +49,13 @@ fn stage(layout: &Layout) -> Result<Option<Stage>> {
 }
 
 impl RestoringArguments {
+    pub(super) fn is_wanted(&self) -> bool {
+        self.restore.is_some()
+    }
+
     /// Refuses a restore over a cluster, and a start of one that is not restored yet. Stops what an earlier attempt has left running.
     pub(super) fn make_way(&self, layout: &Layout) -> Result<()> {
-        let (directory, is_wanted) = (layout.directory().display(), self.restore.is_some());
+        let (directory, is_wanted) = (layout.directory().display(), self.is_wanted());
         ensure!(
             is_wanted || !self.state.are_given(),
             "--at and --snapshot are for a restore\nhint:  name the archive with --restore URL"
@@ -79,6 +85,10 @@ impl RestoringArguments {
 }
 
 impl Restoring {
+    pub(super) fn engine(&self) -> EngineName {
+        self.found.engine
+    }
+
     /// What the new cluster's file says of it.
     pub(super) fn unfinished(&self) -> Further {
         Further::unfinished(FIRST_NAME, String::new(), &self.found.origin)
@@ -86,7 +96,7 @@ impl Restoring {
 
     /// Writes the settings files of that time.
     pub(super) fn bring_settings(&self, layout: &Layout) -> Result<()> {
-        setup::further::inherit_settings(layout, layout, self.with_jobs, Some(&self.found.files))
+        engines::of(self.engine()).inherit_settings(layout, layout, self.with_jobs, Some(&self.found.files))
     }
 
     /// Makes the volume, while the agent runs. That goes on running only after a success, and if it is to stay in the background.
@@ -107,7 +117,8 @@ impl Restoring {
         }
         let left = filled?;
         let (origin, jobs) = (&self.found.origin, if self.with_jobs { "on" } else { "off" });
-        println!("{FIRST_NAME} is restored as {origin}, with subscriptions and pg_cron {jobs}, and has no backup yet");
+        let what = self.engine().facts().jobs;
+        println!("{FIRST_NAME} is restored as {origin}, with {what} {jobs}, and has no backup yet");
         left.inspect(|left| println!("{left}"));
         Ok(())
     }

@@ -1,32 +1,20 @@
 //! PostgreSQL's settings as a person gives them: `BOREALIS_PG_<SETTING>` in the environment of `up`, and
 //! `DIR/postgresql.conf` with what that includes. What Borealis owns is refused in both, with the reason.
 
-use std::io::Write;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use compute_postgresql::settings::{LIBRARY_SETTINGS, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
 
-use crate::layout::{Layout, write_atomically};
+use crate::engines::{environment_text, variables};
 
 const PREFIX: &str = "BOREALIS_PG_";
 const LIBRARY_PREFIX: &str = "borealis_";
 /// Settings in the environment, as lines of PostgreSQL's configuration; `None`: there are none, and what an earlier `up` was
 /// given stays.
-pub fn settings() -> Result<Option<String>> {
-    let named = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.into_string().ok()?;
-        name.starts_with(PREFIX).then_some((name, value))
-    });
-    let named = named.map(|(name, value)| match value.into_string() {
-        Ok(value) => Ok((name, value)),
-        Err(_) => bail!("{name}: its value is not UTF-8"),
-    });
-    from_variables(&named.collect::<Result<Vec<_>>>()?)
+pub(super) fn from_environment() -> Result<Option<String>> {
+    from_variables(&variables(PREFIX)?)
 }
 
 fn from_variables(variables: &[(String, String)]) -> Result<Option<String>> {
@@ -52,44 +40,7 @@ fn from_variables(variables: &[(String, String)]) -> Result<Option<String>> {
         }
         lines.push(format!("{setting} = {}", quoted(variable, value)?));
     }
-    if lines.is_empty() {
-        return Ok(None);
-    }
-    lines.sort();
-    Ok(Some(format!(
-        "# From the environment of the last `borealis up` that named any.\n{}\n",
-        lines.join("\n")
-    )))
-}
-
-/// Writes the settings where PostgreSQL reads them, if there are any. Root leaves that to the user whom the cluster belongs to, so that
-/// no link planted in its directory leads root anywhere.
-pub fn keep(layout: &Layout, settings: Option<String>) -> Result<()> {
-    const SCRIPT: &str = r#"umask 077 && cat >"$1.next" && sync "$1.next" && mv -f "$1.next" "$1""#;
-    let Some(settings) = settings else {
-        return Ok(());
-    };
-    let file = layout.environment_settings();
-    let owner = std::fs::metadata(layout.directory()).context("whose directory it is")?;
-    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
-        return write_atomically(&file, settings.as_bytes());
-    }
-    let mut shell = Command::new("/bin/sh")
-        .args(["-c", SCRIPT, "keep"])
-        .arg(&file)
-        .current_dir("/")
-        .stdin(Stdio::piped())
-        .uid(owner.uid())
-        .gid(owner.gid())
-        .spawn()
-        .context("start /bin/sh")?;
-    let input = shell.stdin.take().context("standard input was asked for as a pipe")?;
-    let written = { input }.write_all(settings.as_bytes());
-    let ended = shell.wait()?;
-    if !ended.success() {
-        bail!("{} cannot be written ({ended})", file.display());
-    }
-    written.with_context(|| format!("write {}", file.display()))
+    Ok(environment_text(lines))
 }
 
 fn check(place: &str, setting: &str) -> Result<()> {
@@ -108,8 +59,7 @@ fn quoted(variable: &str, value: &str) -> Result<String> {
 }
 
 /// Refuses a settings file that sets what Borealis owns, or includes one that does.
-pub fn check_file(file: &Path) -> Result<()> {
-    let directory = file.parent().unwrap_or(file);
+pub(super) fn check_files(directory: &Path) -> Result<()> {
     check_settings(directory, &SettingsFiles::read(directory))
 }
 

@@ -1,0 +1,138 @@
+//! The database engines by name, and what is simply so of each. What they do differently stands in `engines`.
+
+use anyhow::{Result, bail};
+use clap::ValueEnum;
+use rustix::process::Signal;
+use serde::{Deserialize, Serialize};
+use units::EngineId;
+
+/// A cluster keeps its engine for good.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum EngineName {
+    #[default]
+    #[value(alias = "postgres")]
+    Postgresql,
+    #[value(alias = "mysql")]
+    Mariadb,
+}
+
+/// What not every engine has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Feature {
+    Readers,
+    Psql,
+    Initdb,
+    CacheDisk,
+    LentClients,
+    LogExport,
+    SnapshotExport,
+    SettingsHistory,
+}
+
+/// What is simply so of an engine.
+pub struct Facts {
+    /// As people write it.
+    pub title: &'static str,
+    pub id: EngineId,
+    /// What `kill writer` hits.
+    pub process: &'static str,
+    pub usual_port: u16,
+    pub protocol: proxy::Protocol,
+    /// A URL is the first of these, a password, a host and the second.
+    url: [&'static str; 2],
+    /// What a clone must not do a second time.
+    pub jobs: &'static str,
+    /// What has a server read its rules for clients anew, if those are a file.
+    pub reload_signal: Option<Signal>,
+    /// With what to say about each.
+    lacks: &'static [(Feature, &'static str)],
+}
+
+static POSTGRESQL: Facts = Facts {
+    title: "PostgreSQL",
+    id: EngineId::POSTGRESQL_15,
+    process: "postmaster",
+    usual_port: 5433,
+    protocol: proxy::Protocol::Postgresql,
+    url: ["postgres://postgres", "/postgres"],
+    jobs: "subscriptions and pg_cron",
+    reload_signal: Some(Signal::HUP),
+    lacks: &[],
+};
+
+static MARIADB: Facts = Facts {
+    title: "MariaDB",
+    id: EngineId::MARIADB_10_11,
+    process: "mariadbd",
+    usual_port: 3307,
+    protocol: proxy::Protocol::Mysql,
+    url: ["mysql://admin", "/"],
+    jobs: "replication and the event scheduler",
+    reload_signal: None,
+    lacks: &[
+        (
+            Feature::Readers,
+            "which has no readers\nhint:  `borealis clone NAME` makes a cluster to read from",
+        ),
+        (Feature::Psql, "not PostgreSQL\nhint:  `borealis sql` runs its client"),
+        (Feature::Initdb, "which has no initdb\nhint:  leave --initdb-arg away"),
+        (
+            Feature::CacheDisk,
+            "which has no page cache\nhint:  innodb_buffer_pool_size in mariadb.cnf sets its memory",
+        ),
+        (
+            Feature::LentClients,
+            "which keeps its clients for itself\nhint:  `borealis sql -- -e 'SHOW PROCESSLIST'` shows them",
+        ),
+        (
+            Feature::LogExport,
+            "whose log cannot be exported\nhint:  `log_bin` in mariadb.cnf has it write a binlog",
+        ),
+        (
+            Feature::SnapshotExport,
+            "whose snapshots cannot be exported\nhint:  restore the snapshot, and use mariadb-dump",
+        ),
+        (
+            Feature::SettingsHistory,
+            "whose settings are not remembered\nhint:  they stand in mariadb.cnf; `borealis status` tells what is wrong with them",
+        ),
+    ],
+};
+
+impl EngineName {
+    pub fn facts(self) -> &'static Facts {
+        match self {
+            EngineName::Postgresql => &POSTGRESQL,
+            EngineName::Mariadb => &MARIADB,
+        }
+    }
+
+    /// That of a volume; `None` if this build has none such.
+    pub fn of(id: &EngineId) -> Option<EngineName> {
+        EngineName::value_variants()
+            .iter()
+            .copied()
+            .find(|name| name.facts().id == *id)
+    }
+
+    /// Files of clusters that have it do not name it: earlier builds read them.
+    pub fn is_usual(&self) -> bool {
+        *self == EngineName::default()
+    }
+
+    /// Fails with a hint if the engine lacks it.
+    pub fn require(self, feature: Feature) -> Result<()> {
+        let Facts { title, lacks, .. } = self.facts();
+        match lacks.iter().find(|(lacking, _)| *lacking == feature) {
+            Some((_, what)) => bail!("the cluster runs {title}, {what}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Of an endpoint, for the account that every new cluster has.
+    pub fn url(self, password: Option<&str>, port: u16) -> String {
+        let ([start, end], colon) = (self.facts().url, password.map_or("", |_| ":"));
+        format!("{start}{colon}{}@127.0.0.1:{port}{end}", password.unwrap_or_default())
+    }
+}

@@ -1,0 +1,128 @@
+//! What the engines do differently, behind one trait. [`of`] is the one place that chooses.
+
+mod mariadb;
+pub mod postgresql;
+
+use std::fs::{File, Permissions};
+use std::io::Write;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail};
+use compute::InstanceError;
+use compute_postgresql::config::InstanceConfig;
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::sync::watch;
+use units::Lsn;
+
+use crate::engine_name::EngineName;
+use crate::layout::{Cluster, Layout};
+
+/// Settings files, by their names in a cluster's directory.
+pub type Files = Vec<(String, Vec<u8>)>;
+/// An instance process, to its end.
+pub type Running = Pin<Box<dyn Future<Output = Result<(), InstanceError>>>>;
+
+/// An engine's own client, ready to run.
+pub struct Client {
+    pub command: Command,
+    /// It has the password, and lives as long as the client needs it.
+    _file: File,
+}
+
+pub trait Engine: Sync {
+    /// Refuses to begin without programs that Borealis knows.
+    fn check_programs(&self) -> Result<()>;
+
+    /// Where in a cluster's directory the library goes that the server loads, and its bytes. It travels inside the program, so that
+    /// neither ever meets another version of the other.
+    fn library(&self) -> (&'static str, &'static [u8]);
+
+    /// The settings files of a new cluster.
+    fn first_files(&self) -> &'static [(&'static str, &'static str)];
+
+    /// Where settings from the environment of `up` are kept, and those of this process's; `None`: it has none.
+    fn environment(&self) -> Result<Option<(&'static str, String)>>;
+
+    /// Refuses settings files that set what Borealis owns.
+    fn check_settings(&self, layout: &Layout) -> Result<()>;
+
+    /// Those that lie in the cluster's directory, for its archive.
+    fn settings_files(&self, layout: &Layout) -> Result<Files>;
+
+    /// Gives a cluster the settings of the one that it is made `like`. Files that were `archived` take the place of all of them.
+    fn inherit_settings(&self, like: &Layout, layout: &Layout, with_jobs: bool, archived: Option<&Files>)
+    -> Result<()>;
+
+    /// A reign that begins at `cut` needs the log above this.
+    fn log_needed_from(&self, cut: Lsn) -> Lsn;
+
+    /// An instance of the cluster, until `stop` says so.
+    fn run(
+        &self,
+        cluster: &Cluster,
+        config: InstanceConfig,
+        metrics: Option<SocketAddr>,
+        stop: watch::Receiver<bool>,
+    ) -> Running;
+
+    /// Whether the server takes connections at this port. A refusal is an answer: who may connect is its owner's business.
+    fn answers(&self, port: u16) -> Result<bool>;
+
+    /// Its client for this port, as the account that every new cluster has unless the `arguments` name another.
+    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client>;
+
+    /// What to tell a person whose client has ended with this code.
+    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
+}
+
+pub fn of(name: EngineName) -> &'static dyn Engine {
+    match name {
+        EngineName::Postgresql => &postgresql::PostgreSql,
+        EngineName::Mariadb => &mariadb::MariaDb,
+    }
+}
+
+/// What a storage node makes pages with. It serves volumes of all engines.
+pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
+    vec![Arc::new(redo::PostgreSql), Arc::new(innodb_redo::MariaDb)]
+}
+
+/// What to do without a connection to a server that does not answer.
+const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` starts the cluster";
+
+/// The variables of this process's environment whose names begin so.
+fn variables(prefix: &str) -> Result<Vec<(String, String)>> {
+    let named = std::env::vars_os().filter_map(|(name, value)| {
+        let name = name.into_string().ok()?;
+        name.starts_with(prefix).then_some((name, value))
+    });
+    let named = named.map(|(name, value)| match value.into_string() {
+        Ok(value) => Ok((name, value)),
+        Err(_) => bail!("{name}: its value is not UTF-8"),
+    });
+    named.collect()
+}
+
+/// The file for these lines of settings from the environment; `None` if there are none.
+fn environment_text(mut lines: Vec<String>) -> Option<String> {
+    lines.sort();
+    let heading = "# From the environment of the last `borealis up` that named any.";
+    (!lines.is_empty()).then(|| format!("{heading}\n{}\n", lines.join("\n")))
+}
+
+/// A file that only this process and its client have, with its path for both: nobody reads a password in a list of processes.
+fn private_file(text: &str) -> Result<(File, PathBuf)> {
+    let file = memfd_create("password", MemfdFlags::empty()).context("make a file for the password")?;
+    let mut file = File::from(file);
+    // Otherwise clients refuse it.
+    file.set_permissions(Permissions::from_mode(0o600))?;
+    writeln!(file, "{text}")?;
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    Ok((file, path.into()))
+}

@@ -1,0 +1,189 @@
+//! MariaDB, as commands and the agent see it.
+
+use std::io::{ErrorKind, Read};
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use compute::InstanceError;
+use compute_mariadb::config::{ACCOUNT, Config, LIBRARY};
+use compute_mariadb::programs;
+use compute_mariadb::settings::{ENVIRONMENT_FILE, FILE, Settings, refusal};
+use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
+use tokio::sync::watch;
+use units::Lsn;
+
+use super::{Client, Engine, Files, NO_SERVER, Running, environment_text, private_file, variables};
+use crate::files::make_folder;
+use crate::layout::{Cluster, Layout, Stage, write_atomically};
+
+const PREFIX: &str = "BOREALIS_MARIADB_";
+const SETTINGS: &str = "\
+# MariaDB's settings, which it reads when it starts: `borealis kill writer` is the quickest way there.
+# What Borealis owns (innodb_flush_log_at_trx_commit, datadir, port ...) cannot be changed here.
+[mariadbd]
+#innodb_buffer_pool_size = 128M
+#ssl = on
+";
+/// What a copy of a database must not do a second time. It stands last in both files: `up` may replace the second.
+const WITHOUT_JOBS: &str =
+    "\n[mariadbd]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_slave_start = ON\n";
+/// How long the server may take for its first word.
+const GREETING_LIMIT: Duration = Duration::from_secs(3);
+
+pub(super) struct MariaDb;
+
+impl Engine for MariaDb {
+    fn check_programs(&self) -> Result<()> {
+        programs::check().map_err(anyhow::Error::msg)
+    }
+
+    fn library(&self) -> (&'static str, &'static [u8]) {
+        (LIBRARY, shipped_library::bytes!(borealis_mariadb))
+    }
+
+    fn first_files(&self) -> &'static [(&'static str, &'static str)] {
+        &[(FILE, SETTINGS)]
+    }
+
+    fn environment(&self) -> Result<Option<(&'static str, String)>> {
+        let lines = variables(PREFIX)?.iter().map(line).collect::<Result<_>>()?;
+        Ok(environment_text(lines).map(|text| (ENVIRONMENT_FILE, text)))
+    }
+
+    fn check_settings(&self, layout: &Layout) -> Result<()> {
+        Settings::read(layout.directory()).map(drop).map_err(anyhow::Error::msg)
+    }
+
+    fn settings_files(&self, layout: &Layout) -> Result<Files> {
+        let read = |name: &str| match std::fs::read(layout.directory().join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            text => Some(
+                text.map(|text| (name.to_owned(), text))
+                    .with_context(|| format!("read {name}")),
+            ),
+        };
+        [FILE, ENVIRONMENT_FILE].into_iter().filter_map(read).collect()
+    }
+
+    fn inherit_settings(
+        &self,
+        like: &Layout,
+        layout: &Layout,
+        with_jobs: bool,
+        archived: Option<&Files>,
+    ) -> Result<()> {
+        let files = archived.cloned().map_or_else(|| self.settings_files(like), Ok)?;
+        make_folder(&layout.directory().join("config"))?;
+        for name in [FILE, ENVIRONMENT_FILE] {
+            let text = files.iter().find(|(file, _)| file == name).map(|(_, text)| &text[..]);
+            let text = with_or_without_jobs(text.unwrap_or_default(), with_jobs);
+            write_atomically(&layout.directory().join(name), &text)?;
+        }
+        Ok(())
+    }
+
+    fn log_needed_from(&self, cut: Lsn) -> Lsn {
+        cut
+    }
+
+    fn run(
+        &self,
+        cluster: &Cluster,
+        config: InstanceConfig,
+        metrics: Option<SocketAddr>,
+        stop: watch::Receiver<bool>,
+    ) -> Running {
+        let (instance, certificates) = (config.instance(), config.directory.join(CERTIFICATES_FOLDER));
+        let config = Config {
+            name: config.name,
+            directory: config.directory,
+            listen_address: config.listen_address,
+            port: config.port,
+            password_file: config.password_file,
+            renews_password: cluster.stage() == Stage::Newborn,
+            certificate_file: certificates.join(CERTIFICATE_FILE),
+            certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
+        };
+        Box::pin(
+            async move { compute_mariadb::run(instance.map_err(InstanceError::Fatal)?, config, metrics, stop).await },
+        )
+    }
+
+    fn answers(&self, port: u16) -> Result<bool> {
+        let Ok(mut server) = TcpStream::connect(("127.0.0.1", port)) else {
+            return Ok(false);
+        };
+        server.set_read_timeout(Some(GREETING_LIMIT))?;
+        // The endpoint's own refusals come later than that.
+        Ok(server.read_exact(&mut [0]).is_ok())
+    }
+
+    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client> {
+        let password = quoted(password);
+        let settings = format!("[client]\nhost = 127.0.0.1\nport = {port}\nuser = {ACCOUNT}\npassword = {password}");
+        let (file, path) = private_file(&settings)?;
+        let mut command = Command::new(programs::CLIENT);
+        command
+            .arg(format!("--defaults-file={}", path.display()))
+            .args(arguments);
+        Ok(Client { command, _file: file })
+    }
+
+    /// The client ends with the same code for a wrong statement as without a connection.
+    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
+        Ok((code != 0 && TcpStream::connect(("127.0.0.1", port)).is_err()).then_some(NO_SERVER))
+    }
+}
+
+/// A variable as a line of MariaDB's settings.
+fn line((variable, value): &(String, String)) -> Result<String> {
+    let name = variable[PREFIX.len()..].to_ascii_lowercase();
+    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    ensure!(is_name, "{variable}: no setting of MariaDB has such a name");
+    ensure!(!value.contains(['\n', '\r']), "{variable}: a setting is one line");
+    match refusal(&name) {
+        Some(reason) => Err(anyhow!(
+            "{variable}: {name} is set by Borealis: {reason}\nhint:  leave it away"
+        )),
+        None => Ok(format!("{name} = {}", quoted(value))),
+    }
+}
+
+fn quoted(value: &str) -> String {
+    format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+fn with_or_without_jobs(text: &[u8], with_jobs: bool) -> Vec<u8> {
+    let own = text.strip_suffix(WITHOUT_JOBS.as_bytes()).unwrap_or(text);
+    [own, if with_jobs { b"" } else { WITHOUT_JOBS.as_bytes() }].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_variable_stays_one_value_and_what_borealis_owns_is_refused() {
+        let given = |name: &str, value: &str| line(&(format!("{PREFIX}{name}"), value.to_owned()));
+        assert_eq!(
+            given("INIT_CONNECT", r#"a "b" # \"#).unwrap(),
+            r#"init_connect = "a \"b\" # \\""#
+        );
+        for (name, value, said) in [
+            ("INNODB_FLUSH_LOG_AT_TRX_COMMIT", "0", "a commit returns"),
+            ("SQL_MODE", "a\nport = 1", "one line"),
+            ("A B", "1", "such a name"),
+        ] {
+            assert!(given(name, value).unwrap_err().to_string().contains(said), "{name}");
+        }
+    }
+
+    #[test]
+    fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_by_wish() {
+        let clone = with_or_without_jobs(b"event_scheduler = ON", false);
+        assert_eq!(with_or_without_jobs(&clone, false), clone);
+        assert_eq!(with_or_without_jobs(&clone, true), b"event_scheduler = ON");
+    }
+}

@@ -1,0 +1,149 @@
+//! PostgreSQL, as commands and the agent see it.
+
+mod inheritance;
+mod programs;
+mod settings;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result};
+use compute_postgresql::config::InstanceConfig;
+use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS, SettingsFiles};
+use tokio::sync::watch;
+use units::Lsn;
+
+use super::{Client, Engine, Files, NO_SERVER, Running, private_file};
+use crate::layout::{Cluster, Layout};
+pub use inheritance::inherited_hba;
+
+/// Role and database where nobody names others: those that every new cluster has.
+const USUAL_NAME: &str = "postgres";
+/// With which psql ends if it has no connection (any more).
+pub const NO_CONNECTION: i32 = 2;
+
+const HBA: &str = "\
+# Who may connect to PostgreSQL. Kept across restarts; see PostgreSQL's manual, chapter 21.
+# The unix socket can be reached by the user only that PostgreSQL runs as. Borealis itself needs no line here.
+local all         all              trust
+local replication all              trust
+host  all         all 127.0.0.1/32 scram-sha-256
+host  all         all ::1/128      scram-sha-256
+# Refused by the Borealis library, which says why.
+host  replication all 127.0.0.1/32 scram-sha-256
+host  replication all ::1/128      scram-sha-256
+";
+const SETTINGS: &str = "\
+# PostgreSQL's settings. Kept across restarts; `ALTER SYSTEM` works, too, and wins over this file.
+# What Borealis owns (fsync, wal_level, synchronous_standby_names ...) stands on PostgreSQL's command line and cannot be
+# changed here.
+#shared_buffers = 128MB
+";
+
+pub(super) struct PostgreSql;
+
+impl Engine for PostgreSql {
+    fn check_programs(&self) -> Result<()> {
+        programs::check(&Layout::postgresql_bin())
+    }
+
+    fn library(&self) -> (&'static str, &'static [u8]) {
+        ("lib/borealis.so", shipped_library::bytes!(borealis_postgresql))
+    }
+
+    fn first_files(&self) -> &'static [(&'static str, &'static str)] {
+        &[
+            ("pg_hba.conf", HBA),
+            ("pg_ident.conf", ""),
+            ("postgresql.conf", SETTINGS),
+        ]
+    }
+
+    fn environment(&self) -> Result<Option<(&'static str, String)>> {
+        Ok(settings::from_environment()?.map(|text| (ENVIRONMENT_SETTINGS, text)))
+    }
+
+    fn check_settings(&self, layout: &Layout) -> Result<()> {
+        settings::check_files(layout.directory())
+    }
+
+    fn settings_files(&self, layout: &Layout) -> Result<Files> {
+        let directory = layout.directory();
+        let within = |(path, text): (PathBuf, _)| Some((path.strip_prefix(directory).ok()?.to_str()?.to_owned(), text));
+        let files: Files = SettingsFiles::read(directory)
+            .files
+            .into_iter()
+            .filter_map(within)
+            .collect();
+        if let Some(name) = AUTHENTICATION
+            .iter()
+            .find(|name| !files.iter().any(|(file, _)| file == *name))
+        {
+            tracing::warn!(name, "backup.settings: the file cannot be read, and is left out");
+        }
+        Ok(files)
+    }
+
+    fn inherit_settings(
+        &self,
+        like: &Layout,
+        layout: &Layout,
+        with_jobs: bool,
+        archived: Option<&Files>,
+    ) -> Result<()> {
+        inheritance::inherit_settings(like, layout, with_jobs, archived)
+    }
+
+    fn log_needed_from(&self, cut: Lsn) -> Lsn {
+        compute_postgresql::log_needed_from(cut)
+    }
+
+    fn run(
+        &self,
+        _: &Cluster,
+        config: InstanceConfig,
+        metrics: Option<SocketAddr>,
+        stop: watch::Receiver<bool>,
+    ) -> Running {
+        Box::pin(compute_postgresql::run(config, metrics, stop))
+    }
+
+    fn answers(&self, port: u16) -> Result<bool> {
+        let output = Command::new(Layout::postgresql_bin().join("pg_isready"))
+            .args(["-q", "-h", "127.0.0.1", "-U", USUAL_NAME, "-d", USUAL_NAME, "-p"])
+            .arg(port.to_string())
+            .stdin(Stdio::null())
+            .output()
+            .context("start pg_isready")?;
+        Ok(output.status.success())
+    }
+
+    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client> {
+        let password = password.replace('\\', "\\\\").replace(':', "\\:");
+        // So psql gives it to no other server, and for no other role.
+        let (file, path) = private_file(&format!("127.0.0.1:*:*:{USUAL_NAME}:{password}"))?;
+        let mut command = Command::new(Layout::postgresql_bin().join("psql"));
+        command
+            .args(arguments)
+            .env("PGHOST", "127.0.0.1")
+            .env("PGPORT", port.to_string())
+            .env("PGPASSFILE", path);
+        for unset in ["PGSERVICE", "PGHOSTADDR", "PGOPTIONS"] {
+            command.env_remove(unset);
+        }
+        for variable in ["PGUSER", "PGDATABASE"] {
+            if std::env::var_os(variable).is_none_or(|value| value.is_empty()) {
+                command.env(variable, USUAL_NAME);
+            }
+        }
+        Ok(Client { command, _file: file })
+    }
+
+    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
+        let refused = "without other names this is the role postgres, its first password and the database postgres. PGUSER, PGPASSWORD \
+                       and PGDATABASE name others, or `borealis psql -- -U ROLE -d DATABASE`";
+        let answers = (code == NO_CONNECTION).then(|| self.answers(port)).transpose()?;
+        Ok(answers.map(|answers| if answers { refused } else { NO_SERVER }))
+    }
+}
