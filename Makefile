@@ -9,8 +9,8 @@ linker:
 
 dependencies: linker ; @cargo xtask dependencies
 build: dependencies ; @cargo xtask build
-up: linker ; @cargo xtask up
-down: ; @cargo xtask down
+up: linker ; @cargo xtask up $(ARGUMENTS)
+down: ; @cargo xtask down $(ARGUMENTS)
 package: linker ; @cargo xtask package
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check

@@ -12,6 +12,7 @@ mod clients;
 mod failovers;
 mod latency;
 mod machine;
+mod mariadb;
 mod memory;
 mod opening;
 mod plan;
@@ -87,6 +88,8 @@ enum Command {
     Clients(clients::Sizes),
     /// What a retention window and a backup cost, and how long clones, backtracks and restores take.
     Time(time::Sizes),
+    /// MariaDB beside stock MariaDB, alone and with semi-synchronous replicas.
+    Mariadb(mariadb::Sizes),
 }
 
 /// Where `--tmpfs` puts everything.
@@ -103,6 +106,7 @@ fn main() -> Result<()> {
         Some(Command::Failovers(sizes)) => return failovers::run(sizes),
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
+        Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),
         None => {}
     }
     if arguments.tmpfs && std::env::temp_dir() != Path::new(TMPFS) {

@@ -37,7 +37,8 @@ fn figure(value: f64) -> String {
     }
 }
 
-fn cell(values: &[f64]) -> String {
+/// The median, with the least and the most.
+pub fn cell(values: &[f64]) -> String {
     match spread(values) {
         None => "–".to_owned(),
         Some(only) if values.len() == 1 => figure(only.median),
@@ -71,7 +72,8 @@ fn speeds(measurement: Option<&Measurement>, peer: &str) -> String {
     }
 }
 
-fn table(text: &mut String, head: &[String], rows: &[Vec<String>]) -> Result<()> {
+/// Appends a table of Markdown.
+pub fn table(text: &mut String, head: &[String], rows: &[Vec<String>]) -> Result<()> {
     writeln!(text, "| {} |\n|{}", head.join(" | "), "---|".repeat(head.len()))?;
     for row in rows {
         writeln!(text, "| {} |", row.join(" | "))?;

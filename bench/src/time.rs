@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
-use system_tests::{Cluster, Session};
+use system_tests::{Cluster, Session, endpoint};
 
 use crate::clients::transactions_a_second;
 use crate::machine::Machine;
@@ -75,12 +75,6 @@ fn half_rate(cluster: &Cluster) -> Result<String> {
 fn timed(cluster: &Cluster, command: &[&str]) -> Result<(String, f64)> {
     let began = Instant::now();
     Ok((cluster.borealis(command)?, began.elapsed().as_secs_f64()))
-}
-
-/// The endpoint that a command has printed.
-fn endpoint(said: &str) -> Result<&str> {
-    let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
-    url.with_context(|| format!("no endpoint in: {said}"))
 }
 
 /// Milliseconds that the server takes for one page of a table, without planning.

@@ -8,6 +8,7 @@
 //! Most of what we read carries a checksum, which no mutation survives. The targets *seal* such input: they put the right
 //! checksum on whatever bytes they are given, so that what lies behind the checksum is reached.
 
+mod innodb;
 mod input;
 mod log;
 pub mod mutation;
@@ -58,6 +59,9 @@ pub const TARGETS: &[Target] = &[
     target_of("store-pieces", store::pieces),
     target_of("store-manifest", store::manifest),
     target_of("archive-object", objects::object),
+    target_of("innodb-redo", |data| _ = innodb::redo(data)),
+    target_of("innodb-tail", innodb::tail),
+    target_of("mariadb-messages", innodb::messages),
     target_of("replication", protocol::replication),
 ];
 

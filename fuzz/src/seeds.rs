@@ -45,6 +45,9 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "store-pieces" => vec![store::piece_list(1), store::piece_list(u32::MAX)],
         "store-manifest" => store::manifest_seeds(),
         "archive-object" => crate::objects::seeds(),
+        "innodb-redo" => crate::innodb::redo_seeds(),
+        "innodb-tail" => vec![crate::innodb::tail_seed()],
+        "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "replication" => vec![messages::walsender()],
         other => unreachable!("there is no target {other}"),
     }

@@ -5,7 +5,7 @@ use std::process::{Child, ExitStatus};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 use crate::PAUSE;
 
@@ -58,4 +58,10 @@ pub fn end_of(child: &mut Child, what: &str, limit: Duration) -> Result<ExitStat
         }
         std::thread::sleep(PAUSE);
     }
+}
+
+/// The endpoint that a command has printed.
+pub fn endpoint(said: &str) -> Result<&str> {
+    let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
+    url.with_context(|| format!("no endpoint in: {said}"))
 }

@@ -46,6 +46,20 @@ const PROGRAM: &[Need] = &[
     },
 ];
 
+/// What `up --engine mariadb` runs. Neither package starts a service.
+const MARIADB: &[Need] = &[
+    Need {
+        what: "MariaDB's server",
+        files: &["/usr/sbin/mariadbd"],
+        package: "mariadb-server-core",
+    },
+    Need {
+        what: "MariaDB's client",
+        files: &["/usr/bin/mariadb"],
+        package: "mariadb-client-core",
+    },
+];
+
 /// What the tests need beside.
 const TESTS: &[Need] = &[
     Need {
@@ -91,7 +105,7 @@ const FRESH: &[Need] = &[
     },
 ];
 
-/// What `bench` measures with beside; it goes on without.
+/// What `bench` measures with beside, and goes on without; the tests of MariaDB need it.
 const BENCH: &[Need] = &[Need {
     what: "sysbench, whose transactions are measured beside those of pgbench",
     files: &["/usr/bin/sysbench"],
@@ -133,9 +147,19 @@ pub fn install_for_program() -> Result<()> {
     install_all(&[PROGRAM])
 }
 
+/// The second engine.
+pub fn install_mariadb() -> Result<()> {
+    install_all(&[MARIADB])
+}
+
+/// What its long tests and its bench need.
+pub fn install_for_mariadb_tests() -> Result<()> {
+    install_all(&[PROGRAM, MARIADB, BENCH])
+}
+
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
-    install_all(&[PROGRAM, TESTS])?;
+    install_all(&[PROGRAM, MARIADB, BENCH, TESTS])?;
     install_s3_server()
 }
 

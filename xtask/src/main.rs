@@ -48,10 +48,12 @@ usage: cargo xtask COMMAND
                  (--source DIR: a source tree of PostgreSQL 15, if apt has none; --compare: also every page; SUITE …: only these)
   extensions     build, then extensions that users bring, on a cluster: create, load, index, evict, restart, change, check
                  (EXTENSION …: only these; those that are packages of their own are installed first)
-  up             build the program and nothing else, install it where cargo puts programs, then `borealis up`
+  up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
   package        the Debian package, into target/debian
-  fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)";
+  fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)
+
+oracle, regression, chaos and soak do the like for MariaDB if `--engine mariadb` comes first (--help behind that tells more)";
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -63,6 +65,15 @@ fn main() -> Result<()> {
         ["tidy"] => tidy::check(),
         ["test"] => suite::run(),
         ["test-long"] => suite::run_long(),
+        [
+            trial @ ("oracle" | "regression" | "chaos" | "soak"),
+            "--engine",
+            "mariadb",
+            options @ ..,
+        ] => {
+            dependencies::install_for_mariadb_tests()?;
+            steps::build().and_then(|()| steps::built("mariadb-trials", &[&[*trial], options].concat()))
+        }
         ["sim", options @ ..] => steps::package("sim", options),
         ["oracle", options @ ..] => steps::package("oracle", options),
         ["instructions"] => steps::build().and_then(|()| instructions::run(false)),
@@ -87,8 +98,8 @@ fn main() -> Result<()> {
         ["extensions", options @ ..] => dependencies::install_extensions()
             .and_then(|()| steps::build())
             .and_then(|()| steps::built("extensions", options)),
-        ["up"] => up::run(),
-        ["down"] => steps::built("borealis", &["down"]),
+        ["up", options @ ..] => up::run(options),
+        ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
         ["package"] => package::make(),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),
@@ -97,6 +108,9 @@ fn main() -> Result<()> {
 
 fn bench(options: &[&str]) -> Result<()> {
     dependencies::install_for_bench()?;
+    if options.first() == Some(&"mariadb") {
+        dependencies::install_for_mariadb_tests()?;
+    }
     steps::build()?;
     steps::built("bench", options)
 }

@@ -9,8 +9,14 @@ use anyhow::{Context, Result};
 use crate::{dependencies, steps};
 
 /// Builds, installs and runs `borealis up`. The last line says what PATH lacks, if `borealis` cannot be typed after that.
-pub fn run() -> Result<()> {
+pub fn run(options: &[&str]) -> Result<()> {
     dependencies::install_for_program()?;
+    if options
+        .iter()
+        .any(|option| ["mariadb", "mysql"].contains(&option.trim_start_matches("--engine=")))
+    {
+        dependencies::install_mariadb()?;
+    }
     steps::run(
         &[],
         "cargo",
@@ -26,7 +32,7 @@ pub fn run() -> Result<()> {
         "crates/borealis",
     ];
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
-    steps::built("borealis", &["up"])?;
+    steps::built("borealis", &[&["up"], options].concat())?;
     let built = fs::canonicalize(steps::program("borealis")).context("find the program that was built")?;
     if !is_typed(&built)? {
         // Where it could not be installed, as cargo has said, it runs from where it was built.

@@ -8,7 +8,7 @@ use parquet::file::reader::SerializedFileReader;
 use parquet::record::Field;
 use serde_json::Value;
 use system_tests::exposition::scrape;
-use system_tests::{Cluster, SOON, Session, new_directory};
+use system_tests::{Cluster, SOON, Session, endpoint, new_directory};
 use units::Lsn;
 
 const GROUPS: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
@@ -89,12 +89,6 @@ pub fn check(url: &str, noted: &Noted) -> Result<()> {
     assert_eq!(session.sql(CHECKSUM)?, noted.checksum, "as of {}", noted.at);
     session.sql("SELECT bt_index_parent_check('t_pkey', true, true); INSERT INTO t (filler) VALUES ('new')")?;
     Ok(())
-}
-
-/// The endpoint that a command has printed.
-pub fn endpoint(said: &str) -> Result<&str> {
-    let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
-    url.with_context(|| format!("no endpoint in: {said}"))
 }
 
 /// Restores beside the cluster, compares, and removes what was restored.

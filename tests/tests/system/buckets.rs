@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::SOON;
 use system_tests::bucket::{KEY, Relay, SECRET, Server, command};
 use system_tests::exposition::get;
+use system_tests::{SOON, endpoint};
 
-use crate::backups::{Shelf, change, check, check_restore, endpoint, refused, with_table};
+use crate::backups::{Shelf, change, check, check_restore, refused, with_table};
 use crate::restores::ways;
 
 fn succeeds(command: &mut Command) -> Result<String> {

@@ -1,0 +1,208 @@
+//! MariaDB on a cluster beside stock MariaDB: (a) alone, (b) with one semi-synchronous replica, (c) with six.
+
+mod redo;
+mod starts;
+
+use std::fmt::Write;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Args, ValueEnum};
+use mariadb_tests::sysbench::Sysbench;
+use mariadb_tests::{Address, Stock, up};
+use system_tests::Cluster;
+
+use crate::machine::Machine;
+use crate::report::{cell, table};
+use crate::spread::median;
+
+/// The peers, with their replicas.
+const PEERS: [(&str, usize); 3] = [("(a) alone", 0), ("(b) one replica", 1), ("(c) six replicas", 6)];
+const WRITING: [&str; 2] = ["oltp_write_only", "oltp_read_write"];
+const READING: &str = "oltp_point_select";
+const CLIENTS_COUNTS: [u32; 3] = [1, 8, 32];
+/// A commit that returns is in the binlog, as Borealis's default has it where there is one.
+const PRIMARY: [&str; 4] = [
+    "log_bin=binlog",
+    "sync_binlog=1",
+    "server_id=100",
+    "rpl_semi_sync_master_enabled=ON",
+];
+const REPLICA: &str = "rpl_semi_sync_slave_enabled=ON";
+/// What Debian's own settings file has, and a cluster, too.
+const DEBIAN: &str = "character_set_server=utf8mb4";
+
+/// How much.
+#[derive(Args)]
+pub struct Sizes {
+    /// Only this part.
+    #[arg(long)]
+    only: Option<Part>,
+    /// Of each measurement.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Of each round.
+    #[arg(long, default_value_t = 2)]
+    seconds: u32,
+    /// Of each of four tables, some 230 bytes each.
+    #[arg(long, default_value_t = 150_000)]
+    rows: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    Speed,
+    Starts,
+    Redo,
+}
+
+/// A stock server, then its replicas.
+fn peer(replicas_count: usize) -> Result<Vec<Stock>> {
+    let primary: &[&str] = if replicas_count == 0 { &[] } else { &PRIMARY };
+    let mut servers = vec![Stock::up("bench", &[primary, &[DEBIAN]].concat())?];
+    let port = servers[0].address().port;
+    for number in 1..=replicas_count {
+        let replica = Stock::up("bench-replica", &[REPLICA, DEBIAN, &format!("server_id={number}")])?;
+        let source = format!("master_host = '127.0.0.1', master_port = {port}, master_user = 'root'");
+        replica
+            .address()
+            .sql(&format!("CHANGE MASTER TO {source}; START SLAVE"))?;
+        servers.push(replica);
+    }
+    Ok(servers)
+}
+
+/// Waits until the replicas have applied everything: else they would take the processors from the next system.
+fn settle(peers: &[Vec<Stock>]) -> Result<()> {
+    for (primary, replicas) in peers.iter().filter_map(|servers| servers.split_first()) {
+        let position = primary.address().sql("SELECT @@gtid_binlog_pos")?;
+        for replica in replicas {
+            let waited = replica
+                .address()
+                .sql(&format!("SELECT MASTER_GTID_WAIT('{position}', 600)"))?;
+            ensure!(waited == "0", "a replica does not catch up");
+        }
+    }
+    Ok(())
+}
+
+/// A row of the report: the values of each system, then how many times as fast as each peer the cluster is.
+fn row(name: &str, values: &[Vec<f64>], is_more_better: bool) -> Vec<String> {
+    let speed = |peer: &Vec<f64>| {
+        let ratios = values[0]
+            .iter()
+            .zip(peer)
+            .map(|(ours, peer)| if is_more_better { ours / peer } else { peer / ours });
+        format!("**{:.2}**", median(&ratios.collect::<Vec<_>>()))
+    };
+    let blanks = || std::iter::repeat_n("–".to_owned(), 1 + PEERS.len() - values.len());
+    let cells = values.iter().map(|values| cell(values)).chain(blanks());
+    [name.to_owned()]
+        .into_iter()
+        .chain(cells)
+        .chain(values[1..].iter().map(speed))
+        .chain(blanks())
+        .collect()
+}
+
+/// Bytes that InnoDB has written to its log, and that were sent to all storage nodes.
+fn log_bytes(cluster: &Cluster) -> Result<[f64; 2]> {
+    let volume = &cluster.status()?["volume"];
+    let [received, shipped] =
+        ["log_bytes_received", "log_bytes_shipped"].map(|name| volume[name].as_f64().context(name));
+    Ok([received?, shipped?])
+}
+
+/// Measures, and publishes the report.
+pub fn run(sizes: &Sizes) -> Result<()> {
+    let (machine, mut text) = (Machine::observe()?, String::new());
+    for part in Part::value_variants()
+        .iter()
+        .filter(|part| sizes.only.is_none_or(|only| only == **part))
+    {
+        match part {
+            Part::Speed => text += &speed(sizes)?,
+            Part::Starts => {
+                let head = ["from `kill -9` of `mariadbd` to the next commit", "seconds"].map(str::to_owned);
+                table(&mut text, &head, &starts::rows(sizes.rounds)?)?;
+            }
+            Part::Redo => writeln!(
+                text,
+                "One core redoes {:.1} million changes of pages a second.",
+                redo::changes_a_second()? / 1e6
+            )?,
+        }
+        text.push('\n');
+    }
+    machine.publish("MariaDB beside stock MariaDB", &format!("{}\n", text.trim_end()))
+}
+
+fn speed(sizes: &Sizes) -> Result<String> {
+    let cluster = up("bench", &[], &[])?;
+    let peers: Vec<Vec<Stock>> = PEERS.iter().map(|(_, count)| peer(*count)).collect::<Result<_>>()?;
+    let mut addresses = vec![Address::of(cluster.url())?];
+    addresses.extend(peers.iter().map(|servers| servers[0].address()));
+    let (mut loaded, mut seconds) = (Vec::new(), vec![Vec::new(); 2]);
+    for _ in 0..sizes.rounds {
+        loaded.clear();
+        for (address, seconds) in addresses.iter().zip(&mut seconds) {
+            let began = Instant::now();
+            loaded.push(Sysbench::load(address, sizes.rows)?);
+            seconds.push(began.elapsed().as_secs_f64());
+        }
+    }
+    for address in &addresses[loaded.len()..] {
+        loaded.push(Sysbench::load(address, sizes.rows)?);
+    }
+    settle(&peers)?;
+    let (mut rows, before) = (vec![row("load, s", &seconds, false)], log_bytes(&cluster)?);
+    // Each round takes the systems in turn, so that the machine's moods hit all of them.
+    let measure = |script: &str, clients_count, systems: &[Sysbench]| -> Result<[Vec<Vec<f64>>; 2]> {
+        let [mut rates, mut latencies] = [(); 2].map(|()| vec![Vec::new(); systems.len()]);
+        for at in (0..sizes.rounds).flat_map(|_| 0..systems.len()) {
+            let measured = systems[at].run(script, clients_count, sizes.seconds)?;
+            rates[at].push(measured.rate);
+            latencies[at].push(measured.latency_ms);
+            settle(&peers[at.saturating_sub(1)..at])?;
+        }
+        Ok([rates, latencies])
+    };
+    for (script, systems) in [(READING, &loaded[..2])]
+        .into_iter()
+        .chain(WRITING.map(|script| (script, &loaded[..])))
+    {
+        for clients_count in CLIENTS_COUNTS {
+            let [rates, _] = measure(script, clients_count, systems)?;
+            rows.push(row(
+                &format!("`{script}`, {clients_count} at once, a second"),
+                &rates,
+                true,
+            ));
+        }
+    }
+    let after = log_bytes(&cluster)?;
+    rows.push(row(
+        "commit of one row, ms",
+        &measure("oltp_update_non_index", 1, &loaded)?[1],
+        false,
+    ));
+
+    let names = PEERS.iter().map(|(name, _)| (*name).to_owned());
+    let head = ["".to_owned(), "ours".to_owned()].into_iter().chain(names.clone());
+    let head: Vec<String> = head
+        .chain(names.map(|name| format!("against {}", &name[..3])))
+        .collect();
+    let mut text = format!(
+        "sysbench on four tables of {} rows, each side with its own defaults. Median (least to most) of {} rounds of {} s; in bold how many \
+         times as fast as the peer Borealis is. A semi-synchronous primary waits for one replica, however many it has, and not for its \
+         disk: less than Borealis promises. Replicas catch up between rounds.\n\n",
+        sizes.rows, sizes.rounds, sizes.seconds
+    );
+    table(&mut text, &head, &rows)?;
+    let share = (after[1] - before[1]) / 6.0 / (after[0] - before[0]);
+    writeln!(
+        text,
+        "\nIn these transactions each storage node was sent {share:.2} times the redo that InnoDB wrote."
+    )?;
+    Ok(text)
+}

@@ -1,0 +1,61 @@
+//! Clusters of MariaDB under load, kills and MariaDB's own suites, beside stock servers.
+//!
+//! `tests/mariadb` has the short forms, which `make test` runs; the program `mariadb-trials` has the long ones.
+
+pub mod kills;
+mod ledger;
+pub mod oracle;
+pub mod regression;
+mod session;
+mod stock;
+pub mod sysbench;
+
+use anyhow::{Context, Result, ensure};
+use system_tests::{Cluster, SOON};
+
+pub use ledger::Ledger;
+pub use session::{Address, Session};
+pub use stock::Stock;
+
+/// The smallest buffer pool that MariaDB takes: nearly every page comes from the volume.
+pub const SMALLEST_POOL: &str = "innodb_buffer_pool_size=6M";
+
+/// `borealis up --engine mariadb` with these settings (`name=value`) and further arguments.
+pub fn up(name: &str, settings: &[&str], arguments: &[&str]) -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(name, &[])?;
+    let port = cluster.port().to_string();
+    let mut command = cluster.borealis_command(&[&["up", "--engine", "mariadb", "--port", &port], arguments].concat());
+    for setting in settings {
+        let (name, value) = setting.split_once('=').context("a setting reads name=value")?;
+        command.env(format!("BOREALIS_MARIADB_{}", name.to_ascii_uppercase()), value);
+    }
+    let output = command.output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    cluster.connect()?;
+    Ok(cluster)
+}
+
+/// Runs statements at the cluster endpoint. The rows of all, with tabs between their fields.
+pub fn sql(cluster: &Cluster, statements: &str) -> Result<String> {
+    Address::of(cluster.url())?.sql(statements)
+}
+
+/// Gives an order that ends the writer's reign, and waits until one of a later epoch answers.
+pub fn replace_writer(cluster: &Cluster, order: &[&str]) -> Result<()> {
+    let epoch = cluster.epoch()?;
+    cluster.borealis(order)?;
+    let answers = |cluster: &Cluster| Ok(epoch < cluster.epoch()? && sql(cluster, "SELECT 1")? == "1");
+    cluster.wait_for("a writer of a later epoch", SOON, answers).map(drop)
+}
+
+/// Insists that every table of a database is sound, and answers with their checksums.
+pub fn checked(address: &Address, database: &str) -> Result<String> {
+    let tables = address.sql(&format!(
+        "SELECT CONCAT('`{database}`.`', table_name, '`') FROM information_schema.tables \
+         WHERE table_schema = '{database}' AND table_type = 'BASE TABLE' ORDER BY 1"
+    ))?;
+    let tables = tables.replace('\n', ", ");
+    let said = address.sql(&format!("CHECK TABLE {tables} EXTENDED"))?;
+    ensure!(said.lines().all(|line| line.ends_with("status\tOK")), "{said}");
+    address.sql(&format!("CHECKSUM TABLE {tables}"))
+}

@@ -1,0 +1,25 @@
+//! Whole clusters of MariaDB: real processes, the stock server, real kill -9.
+
+mod commands;
+mod faults;
+mod pages;
+mod time;
+
+use anyhow::Result;
+use system_tests::Cluster;
+
+/// The error of what has to fail.
+fn error_of<T: std::fmt::Debug>(result: Result<T>) -> String {
+    format!("{:#}", result.expect_err("it is refused"))
+}
+
+/// `borealis sql -- -Ne …`, as people type it.
+fn typed(cluster: &Cluster, name: &str, statements: &str) -> Result<String> {
+    let mut command = std::process::Command::new(system_tests::program());
+    command
+        .args(["sql", "--cluster", name, "--dir"])
+        .arg(cluster.directory());
+    let output = command.args(["--", "-Ne", statements]).output()?;
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
+}

@@ -1,0 +1,127 @@
+//! What the volume gives back is what MariaDB wrote.
+
+use std::os::unix::fs::MetadataExt;
+
+use anyhow::Result;
+use mariadb_tests::sysbench::Sysbench;
+use mariadb_tests::{Address, SMALLEST_POOL, Session, checked, oracle, replace_writer, sql, up};
+
+use crate::error_of;
+
+#[test]
+fn every_kind_of_record_makes_the_page_that_innodb_writes_in_many_groups_and_laps_of_the_log() -> Result<()> {
+    let division = ["--group-size", "32MiB", "--stripe-size", "1MiB", "--retention", "0"];
+    let mut cluster = up("m-oracle", &oracle::SETTINGS, &division)?;
+    let address = Address::of(cluster.url())?;
+    oracle::work(&cluster)?;
+    Sysbench::load(&address, 5000)?.run("oltp_read_write", 8, 3)?;
+    let before = checked(&address, "workload")?;
+    assert!(Some(1) < cluster.status()?["volume"]["groups"].as_u64());
+    let data = cluster.directory().join("instances/instance-1/data");
+    for tablespace in ["ibdata1", "undo001", "workload/dynamic_rows.ibd", "sbtest/sbtest1.ibd"] {
+        assert_eq!(
+            data.join(tablespace).metadata()?.blocks(),
+            0,
+            "{tablespace} has no page here"
+        );
+    }
+
+    let counts = oracle::counts(&cluster)?;
+    // All but FREE_PAGE and TRIM_PAGES, which change no page, and OPTION, which only builds for debugging write.
+    assert_eq!(
+        counts.values().filter(|of| 0 < of.compared).count(),
+        14,
+        "{}",
+        oracle::table(&counts)
+    );
+    assert!(!data.exists(), "everything local is disposable");
+    cluster.start()?;
+    assert!(
+        address
+            .sql("SHOW PROCEDURE STATUS WHERE db = 'workload'")?
+            .contains("churn")
+    );
+    assert_eq!(checked(&address, "workload")?, before);
+    assert_eq!(
+        sql(
+            &cluster,
+            "SELECT COUNT(*) FROM workload.texts WHERE MATCH (body) AGAINST ('word7')"
+        )?,
+        "14"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_start_has_every_file_and_prepared_transaction_and_nothing_that_was_in_flight() -> Result<()> {
+    let cluster = up("m-start", &[SMALLEST_POOL, "log_bin=binlog"], &[])?;
+    let address = Address::of(cluster.url())?;
+    address.sql(
+        "CREATE DATABASE shop; USE shop; CREATE TABLE t (n INT PRIMARY KEY, k INT) AS SELECT seq AS n, 0 AS k FROM seq_1_to_20000;
+         CREATE TABLE packed (n INT PRIMARY KEY, body TEXT) PAGE_COMPRESSED = 1 AS SELECT n, REPEAT('p', 500) AS body FROM t;
+         CREATE TABLE booked (n INT); CREATE TABLE of_aria ENGINE = Aria AS SELECT n FROM t; CREATE TABLE of_myisam (n INT) ENGINE = MyISAM;
+         CREATE TRIGGER doubled BEFORE INSERT ON booked FOR EACH ROW SET NEW.n = 2 * NEW.n; CREATE USER reader IDENTIFIED BY 'secret'",
+    )?;
+    let (mut prepared, mut in_flight) = (Session::open(&address)?, Session::open(&address)?);
+    prepared.sql("XA START 'kept'; INSERT INTO shop.booked VALUES (21); XA END 'kept'; XA PREPARE 'kept'")?;
+    in_flight.sql("BEGIN; UPDATE shop.t SET k = 1")?;
+    let position = address.sql("INSERT INTO shop.of_myisam VALUES (7); SELECT @@gtid_binlog_pos")?;
+
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert!(error_of(in_flight.sql("COMMIT")).contains("ERROR 20"));
+    assert_eq!(address.sql("SELECT @@gtid_binlog_pos")?, position);
+    assert!(
+        address
+            .sql("SHOW BINLOG EVENTS IN 'binlog.000001'")?
+            .contains("INSERT INTO shop.of_myisam")
+    );
+    let found = address.sql(
+        "USE shop; XA COMMIT 'kept'; SELECT n FROM booked; SELECT COUNT(*), SUM(k) FROM t; SELECT SUM(LENGTH(body)) FROM packed;
+         SELECT COUNT(*) FROM of_aria; SELECT n FROM of_myisam; SELECT COUNT(*) FROM mysql.user WHERE user = 'reader'",
+    )?;
+    assert_eq!(found, "42\n20000\t0\n10000000\n20000\n7\n1");
+    assert!(!cluster.log("instance-1")?.contains("InnoDB: Starting crash recovery"));
+    Ok(())
+}
+
+#[test]
+fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
+    let cluster = up("m-refused", &[SMALLEST_POOL], &[])?;
+    sql(
+        &cluster,
+        "CREATE DATABASE shop; CREATE TABLE shop.t (n INT PRIMARY KEY); CREATE TABLE shop.u LIKE shop.t",
+    )?;
+    let (epoch, data) = (cluster.epoch()?, cluster.directory().join("instances/instance-1/data"));
+    let compressed = "CREATE TABLE shop.c (n INT) ROW_FORMAT = COMPRESSED";
+    for (statement, said) in [
+        (compressed, "refuses to write tables with ROW_FORMAT=COMPRESSED"),
+        ("CREATE TABLE shop.e (n INT) ENCRYPTED = YES", "Wrong create options"),
+        ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "SUPER"),
+        ("SET GLOBAL innodb_log_file_size = 8388608", "SUPER"),
+    ] {
+        assert!(error_of(sql(&cluster, statement)).contains(said), "{statement}");
+    }
+    sql(&cluster, "ALTER TABLE shop.u DISCARD TABLESPACE")?;
+    std::fs::write(data.join("shop/u.ibd"), [1; 4 << 14])?;
+    error_of(sql(&cluster, "ALTER TABLE shop.u IMPORT TABLESPACE"));
+
+    // An owner who takes SUPER all the same.
+    sql(
+        &cluster,
+        "UPDATE mysql.global_priv SET priv = JSON_SET(priv, '$.access', (1 << 39) - 1) WHERE user = 'admin'; FLUSH PRIVILEGES",
+    )?;
+    error_of(sql(
+        &cluster,
+        &format!("SET GLOBAL innodb_read_only_compressed = OFF; {compressed}"),
+    ));
+    error_of(sql(&cluster, "SET GLOBAL innodb_log_file_size = 33554432"));
+    let log = cluster.log("instance-1")?;
+    for said in ["from outside", "compressed rows", "the log keeps its size"] {
+        assert!(log.contains(said), "{said}");
+    }
+    sql(&cluster, "INSERT INTO shop.t VALUES (1); DROP TABLE shop.u")?;
+    assert_eq!(cluster.epoch()?, epoch);
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(sql(&cluster, "SHOW TABLES FROM shop; SELECT n FROM shop.t")?, "t\n1");
+    Ok(())
+}
