@@ -1,6 +1,6 @@
 //! Redo against the pages that InnoDB would write: each of them is what the storage nodes must have made.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use innodb_log::PageId;
 use innodb_log::page::{self, Page};
@@ -11,6 +11,8 @@ use innodb_redo::{KINDS, VolumeRecord, kinds};
 pub(crate) struct Comparison {
     /// What has changed each page since it was compared.
     waiting: BTreeMap<PageId, [u32; KINDS.len()]>,
+    /// InnoDB goes on writing pages of a tablespace until the record that deletes it is durable.
+    deleted: BTreeSet<u32>,
     seen: [u64; KINDS.len()],
     compared: [u64; KINDS.len()],
     /// Those of the compared ones whose page differs.
@@ -33,9 +35,14 @@ impl Comparison {
         }
     }
 
+    /// A record that deletes a tablespace is on its way: the volume has no pages of that any more.
+    pub(crate) fn note_deleted(&mut self, space: u32) {
+        self.deleted.insert(space);
+    }
+
     /// Compares the volume's page with InnoDB's. One that it has freed or compressed is none to compare with.
     pub(crate) fn compare(&mut self, id: PageId, mut made: Page, written: &[u8]) {
-        if written.iter().all(|byte| *byte == 0) || page::is_compressed(written) {
+        if written.iter().all(|byte| *byte == 0) || page::is_compressed(written) || self.deleted.contains(&id.space) {
             return;
         }
         page::seal(&mut made);
@@ -57,6 +64,25 @@ impl Comparison {
         for (at, kind) in KINDS.iter().enumerate().filter(|(at, _)| self.seen[*at] != 0) {
             let (seen, compared, different) = (self.seen[at], self.compared[at], self.different[at]);
             tracing::info!(%kind, seen, compared, different, "compare.count");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_that_is_not_the_volumes_differs_unless_its_tablespace_is_deleted() {
+        let (mut comparison, id) = (Comparison::default(), PageId { space: 5, block: 3 });
+        let (lsn, records) = (20_000, &[0x34, 5, 3, 40, 1][..]);
+        for is_deleted in [false, true] {
+            comparison.note(&VolumeRecord::Redo { lsn, id, records });
+            if is_deleted {
+                comparison.note_deleted(id.space);
+            }
+            comparison.compare(id, [0; page::PAGE_BYTES], &[1; page::PAGE_BYTES]);
+            assert_eq!(comparison.different.iter().sum::<u64>(), 1);
         }
     }
 }

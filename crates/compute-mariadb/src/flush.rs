@@ -255,6 +255,9 @@ impl FlushBuilder {
                 FileChange::Create(_) => self.records.resize(FileId::Tablespace(space), Some(FIRST_BLOCKS)),
                 FileChange::Delete => {
                     self.deleted.insert(space);
+                    self.comparison
+                        .iter()
+                        .for_each(|comparison| comparison.borrow_mut().note_deleted(space));
                     self.records.resize(FileId::Tablespace(space), None);
                 }
                 FileChange::Rename(_) | FileChange::Nothing => {}

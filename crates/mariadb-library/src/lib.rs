@@ -35,7 +35,8 @@ static BEGIN: extern "C" fn() = begin;
 
 extern "C" fn begin() {
     let Some(setup) = std::env::var(Setup::VARIABLE).ok().as_deref().and_then(Setup::decode) else {
-        calls::end("this library works in a server that `borealis up` has started, and in no other program");
+        // In any other program every call is passed on.
+        return;
     };
     // SAFETY: the process has one thread yet. Programs that MariaDB starts run without the library.
     unsafe {

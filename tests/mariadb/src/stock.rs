@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -68,6 +68,7 @@ impl Stock {
             .args(&self.arguments)
             .args(["--bind-address=127.0.0.1", &format!("--port={}", self.ports.endpoint())])
             .arg(format!("--socket={}/socket", self.folder.display()))
+            .stdout(Stdio::null())
             .stderr(File::create(&log)?)
             .spawn();
         let (address, began) = (self.address(), Instant::now());

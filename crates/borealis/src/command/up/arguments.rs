@@ -15,8 +15,8 @@ use crate::setup::NewVolume;
 #[derive(Args)]
 #[command(after_help = crate::help::UP)]
 pub struct UpArguments {
-    /// What the cluster runs, for good [default: as before, or postgresql]
-    #[arg(long, value_name = "ENGINE")]
+    /// What the cluster runs, for good: postgresql, mariadb [default: as before, or postgresql]
+    #[arg(long, value_name = "ENGINE", hide_possible_values = true)]
     engine: Option<EngineName>,
     /// Port of the cluster endpoint, on the loopback address.
     #[arg(long, value_name = "PORT")]
