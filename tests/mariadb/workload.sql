@@ -41,6 +41,9 @@ INSERT INTO old_places SELECT * FROM places;
 CREATE TABLE parted (n INT AUTO_INCREMENT PRIMARY KEY, twice INT AS (2 * k) VIRTUAL, k INT, KEY (twice)) PARTITION BY HASH (n) PARTITIONS 3;
 INSERT INTO parted (k) SELECT seq FROM seq_1_to_3000;
 ALTER TABLE parted ADD PARTITION PARTITIONS 1;
+-- The checksum of a table with a virtual column differs from one server to the next, also between stock ones.
+ALTER TABLE parted DROP KEY twice;
+ALTER TABLE parted DROP COLUMN twice;
 
 CREATE TABLE rebuilt LIKE dynamic_rows;
 INSERT INTO rebuilt SELECT * FROM dynamic_rows;
