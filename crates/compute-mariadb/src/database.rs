@@ -1,7 +1,8 @@
 //! MariaDB on this host: its settings, and the data directory that each reign begins with.
 
 use std::cell::{Cell, RefCell};
-use std::io::{self, Write};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::process::Command;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -17,7 +18,6 @@ use compute::task::Task;
 use compute::{Ended, broken};
 use innodb_log::LogFile;
 use mariadb_messages::{DATA, Setup, socket};
-use supervision::{kill_until_gone, working_in};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
 use volume::FlushParts;
@@ -27,7 +27,7 @@ use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
 use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
-use crate::process::{Mariadbd, path_argument};
+use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
@@ -35,8 +35,6 @@ use crate::{import, programs};
 
 /// How often the settings files are looked at while MariaDB does not start with them.
 const SETTINGS_POLL: Duration = Duration::from_millis(200);
-/// How long an earlier MariaDB may take to be gone.
-const KILL_LIMIT: Duration = Duration::from_secs(30);
 
 /// What outlives each run of MariaDB.
 pub(crate) struct MariaDb {
@@ -130,8 +128,9 @@ impl Database for MariaDb {
         self.settings
             .replace(Some(Settings::read(directory).map_err(Ended::Refused)?));
         // The loader would only warn, and InnoDB would call its files damaged.
-        match std::fs::read(directory.join(LIBRARY)) {
-            Ok(library) if library.starts_with(b"\x7fELF") => Ok(()),
+        let mut magic = [0; 4];
+        match File::open(directory.join(LIBRARY)).and_then(|mut library| library.read_exact(&mut magic)) {
+            Ok(()) if magic == *b"\x7fELF" => Ok(()),
             _ => Err(Ended::Refused(format!(
                 "{} is missing or no library: `borealis down` and `borealis up` put it there",
                 directory.join(LIBRARY).display()
@@ -154,7 +153,7 @@ impl Database for MariaDb {
         let directory = Rc::new(RefCell::new(directory));
         if !self.has_ever_started.get() {
             // It dies with the instance process before this one, and holds its port until then.
-            kill_until_gone("an earlier MariaDB", KILL_LIMIT, || working_in(&folder.join(DATA)))
+            kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
         let local = Local::begin(&folder, opened.path.epoch(), directory.clone(), log);

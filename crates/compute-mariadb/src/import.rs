@@ -6,7 +6,6 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use bytes::Bytes;
 use compute::catalog::Catalog;
@@ -14,7 +13,6 @@ use compute::database::FirstContents;
 use innodb_log::page::{self, PAGE_BYTES};
 use innodb_redo::FileId;
 use mariadb_messages::{DATA, LOG_FILE};
-use supervision::{kill_until_gone, working_in};
 use units::Lsn;
 use wire_format::SentPage;
 
@@ -22,13 +20,12 @@ use crate::config::{ACCOUNT, Config};
 use crate::directory::{Entry, value_name};
 use crate::flush::{blocks_of, encode_marks};
 use crate::local::{make_file, make_folder, remove_folder};
-use crate::process::path_argument;
+use crate::process::{kill_left_in, path_argument};
 use crate::programs::{SERVER, STATEMENTS};
 use crate::settings::UNDO_TABLESPACES;
 
 /// Where the volume's own log begins: above the LSNs that the first pages take.
 const FIRST_LSN: u64 = 1 << 20;
-const KILL_LIMIT: Duration = Duration::from_secs(30);
 
 /// MariaDB's own statements for a new directory, in their order. The tables stay Aria's: see
 /// `docs/decisions/0009-mariadb-behind-its-system-calls.md`.
@@ -60,7 +57,7 @@ const LEFT_OUT: [&str; 2] = [LOG_FILE, "ib_buffer_pool"];
 pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
     let scratch = config.folder().join("import");
     let data = scratch.join(DATA);
-    kill_until_gone("a first MariaDB that was left alone", KILL_LIMIT, || working_in(&data))?;
+    kill_left_in(&data, "a first MariaDB that was left alone")?;
     remove_folder(&scratch)?;
     make_folder(&data)?;
     let contents = make(config, &scratch).and_then(|()| read(&data));

@@ -1,5 +1,5 @@
 //! The data directory on the local disk. A reign begins with its folders; a file appears when MariaDB first asks for its
-//! name, and gets its bytes when MariaDB opens it. So a start takes as long with ten thousand tables as with none.
+//! name, and gets its bytes when MariaDB opens it. So a start makes no file for a table that nobody uses.
 //!
 //! Invariant: a tablespace's file has its length and no bytes.
 

@@ -5,8 +5,10 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use supervision::{kill_until_gone, working_in};
 use tokio::net::UnixDatagram;
 
 /// In an instance's folder.
@@ -15,6 +17,13 @@ const STATE_SOCKET: &str = "sockets/state";
 const LINE_BYTES_MAX: u64 = 16 << 10;
 /// Errors that are remembered, for a server that does not start.
 const ERRORS_MAX: usize = 5;
+/// How long a server that was left behind may take to be gone.
+const KILL_LIMIT: Duration = Duration::from_secs(30);
+
+/// Kills what still works in a data directory; an error calls it `whose`.
+pub(crate) fn kill_left_in(data: &Path, whose: &str) -> io::Result<()> {
+    kill_until_gone(whose, KILL_LIMIT, || working_in(data))
+}
 
 /// `--name=path`.
 pub(crate) fn path_argument(name: &str, path: &Path) -> OsString {

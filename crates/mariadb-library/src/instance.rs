@@ -5,7 +5,7 @@
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -23,7 +23,7 @@ static INSTANCE: OnceLock<Instance> = OnceLock::new();
 
 pub(crate) struct Instance {
     pub(crate) setup: Setup,
-    /// The data directory, as MariaDB is told and as the kernel names it.
+    /// The data directory, as the kernel names it and as MariaDB is told; both are [`plain`].
     pub(crate) data: [PathBuf; 2],
     changes: UnixStream,
     /// The order's lock, with memory for a message.
@@ -60,10 +60,22 @@ pub(crate) fn instance() -> Option<&'static Instance> {
     INSTANCE.get()
 }
 
+/// Without `.` and `..`.
+pub(crate) fn plain(mut base: PathBuf, path: &Path) -> PathBuf {
+    for component in path.components() {
+        match component {
+            Component::CurDir => {}
+            Component::ParentDir => drop(base.pop()),
+            name => base.push(name),
+        }
+    }
+    base
+}
+
 pub(crate) fn connect(setup: Setup) -> io::Result<()> {
     let data = setup.folder.join(DATA);
     let instance = Instance {
-        data: [data.canonicalize()?, data],
+        data: [data.canonicalize()?, plain(PathBuf::new(), &data)],
         changes: UnixStream::connect(setup.folder.join(socket::CHANGES))?,
         setup,
         order: Mutex::default(),

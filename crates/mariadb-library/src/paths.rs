@@ -2,9 +2,9 @@
 
 use std::ffi::{CStr, OsStr, c_char, c_int};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
-use crate::instance::{Instance, instance};
+use crate::instance::{Instance, instance, plain};
 
 /// The path as the data directory has it, if it lies there. It is relative to `folder`, as for `openat`.
 ///
@@ -26,21 +26,6 @@ pub(crate) unsafe fn within(folder: c_int, path: *const c_char) -> Option<(&'sta
         .into(),
     };
     let whole = plain(base, path);
-    let within = instance
-        .data
-        .iter()
-        .find_map(|data| whole.strip_prefix(plain(PathBuf::new(), data)).ok())?;
+    let within = instance.data.iter().find_map(|data| whole.strip_prefix(data).ok())?;
     Some((instance, within.as_os_str().to_owned().into_vec()))
-}
-
-/// Without `.` and `..`.
-fn plain(mut base: PathBuf, path: &Path) -> PathBuf {
-    for component in path.components() {
-        match component {
-            Component::CurDir => {}
-            Component::ParentDir => drop(base.pop()),
-            name => base.push(name),
-        }
-    }
-    base
 }
