@@ -329,12 +329,15 @@ impl Cluster {
 
     /// Gives an order that ends the writer's reign, and waits until one of a later epoch answers.
     pub fn replace_writer(&self, order: &[&str]) -> Result<()> {
+        self.replace_writer_asking(order, |query| self.sql(query))
+    }
+
+    /// The same, with another client than psql.
+    pub fn replace_writer_asking(&self, order: &[&str], sql: impl Fn(&str) -> Result<String>) -> Result<()> {
         let epoch = self.epoch()?;
         self.borealis(order)?;
-        self.wait_for("a writer of a later epoch", SOON, |cluster| {
-            Ok(epoch < cluster.epoch()? && cluster.sql("SELECT 1")? == "1")
-        })?;
-        Ok(())
+        let answers = |cluster: &Cluster| Ok(epoch < cluster.epoch()? && sql("SELECT 1")? == "1");
+        self.wait_for("a writer of a later epoch", SOON, answers).map(drop)
     }
 
     /// Kills PostgreSQL with all it holds in memory, and waits for the next epoch.

@@ -11,7 +11,7 @@ mod stock;
 pub mod sysbench;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use system_tests::Cluster;
 
 pub use ledger::Ledger;
 pub use session::{Address, Session};
@@ -42,10 +42,7 @@ pub fn sql(cluster: &Cluster, statements: &str) -> Result<String> {
 
 /// Gives an order that ends the writer's reign, and waits until one of a later epoch answers.
 pub fn replace_writer(cluster: &Cluster, order: &[&str]) -> Result<()> {
-    let epoch = cluster.epoch()?;
-    cluster.borealis(order)?;
-    let answers = |cluster: &Cluster| Ok(epoch < cluster.epoch()? && sql(cluster, "SELECT 1")? == "1");
-    cluster.wait_for("a writer of a later epoch", SOON, answers).map(drop)
+    cluster.replace_writer_asking(order, |query| sql(cluster, query))
 }
 
 /// Insists that every table of a database is sound, and answers with their checksums.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
-use system_tests::{Cluster, SOON, end_of, new_directory};
+use system_tests::{Cluster, end_of, new_directory};
 
 use crate::stock::run as run_program;
 use crate::{Address, SMALLEST_POOL, Stock, sql, up};
@@ -247,11 +247,7 @@ impl Suites {
         )?;
         let tested = self.prepare(&root, cluster.directory().join("instances/instance-1/sockets/mariadb"))?;
         // A server reads the leap seconds when it starts.
-        let epoch = cluster.epoch()?;
-        cluster.borealis(&["kill", "writer"])?;
-        cluster.wait_for("the next writer", SOON, |cluster| {
-            Ok(epoch < cluster.epoch()? && root.sql("SELECT 1")? == "1")
-        })?;
+        cluster.replace_writer_asking(&["kill", "writer"], |query| root.sql(query))?;
         Ok((cluster, tested))
     }
 
