@@ -123,10 +123,11 @@ impl Database for MariaDb {
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;
-        self.checked.replace(Some(settings::text(directory)));
+        let text = settings::text(directory, None);
+        self.checked.replace(Some(text.clone()));
         programs::check_series(&self.program).map_err(Ended::Refused)?;
-        self.settings
-            .replace(Some(Settings::read(directory).map_err(Ended::Refused)?));
+        let settings = text.and_then(|text| Settings::read(directory, text));
+        self.settings.replace(Some(settings.map_err(Ended::Refused)?));
         // The loader would only warn, and InnoDB would call its files damaged.
         let mut magic = [0; 4];
         match File::open(directory.join(LIBRARY)).and_then(|mut library| library.read_exact(&mut magic)) {
@@ -156,7 +157,7 @@ impl Database for MariaDb {
             kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
-        let local = Local::begin(&folder, opened.path.epoch(), directory.clone(), log);
+        let local = Local::begin(&folder, directory.clone(), log);
         let local = local.map_err(|error| broken("write the data directory", &error))?;
         let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
         let flush = first.take_even_if_empty(now_us().unsigned_abs());
@@ -212,7 +213,7 @@ impl Database for MariaDb {
 
     async fn settings_changed(&self) {
         let checked = self.checked.take();
-        while checked == Some(settings::text(&self.config.directory)) {
+        while checked == Some(settings::text(&self.config.directory, None)) {
             tokio::time::sleep(SETTINGS_POLL).await;
         }
     }

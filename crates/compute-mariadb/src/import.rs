@@ -10,6 +10,7 @@ use std::process::Command;
 use bytes::Bytes;
 use compute::catalog::Catalog;
 use compute::database::FirstContents;
+use compute::files;
 use innodb_log::page::{self, PAGE_BYTES};
 use innodb_redo::FileId;
 use mariadb_messages::{DATA, LOG_FILE};
@@ -19,7 +20,7 @@ use wire_format::SentPage;
 use crate::config::{ACCOUNT, Config};
 use crate::directory::{Entry, value_name};
 use crate::flush::{blocks_of, encode_marks};
-use crate::local::{make_file, make_folder, remove_folder};
+use crate::local::make_file;
 use crate::process::{kill_left_in, path_argument};
 use crate::programs::{SERVER, STATEMENTS};
 use crate::settings::UNDO_TABLESPACES;
@@ -58,10 +59,11 @@ pub(crate) fn first_contents(config: &Config) -> io::Result<FirstContents> {
     let scratch = config.folder().join("import");
     let data = scratch.join(DATA);
     kill_left_in(&data, "a first MariaDB that was left alone")?;
-    remove_folder(&scratch)?;
-    make_folder(&data)?;
+    files::remove(&scratch)?;
+    files::make(&data)?;
     let contents = make(config, &scratch).and_then(|()| read(&data));
-    remove_folder(&scratch).and(contents)
+    files::remove(&scratch)?;
+    contents
 }
 
 fn make(config: &Config, scratch: &Path) -> io::Result<()> {

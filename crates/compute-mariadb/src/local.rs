@@ -6,13 +6,15 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use compute::discarded::Discarded;
+use compute::files;
 use compute::pages::PageSource;
 use innodb_log::page::PAGE_BYTES;
 use innodb_log::{LogFile, RECORDS_OFFSET};
@@ -20,21 +22,16 @@ use innodb_redo::FileId;
 use mariadb_messages::{Answer, DATA, LOG_FILE, Need, PAGES_MAX};
 use rustix::io::Errno;
 use tokio::sync::OnceCell;
-use units::Epoch;
 
 use crate::directory::Directory;
 use crate::{pages, unsettled};
 
 /// In an instance's folder: MariaDB's temporary files,
 pub(crate) const TEMPORARY: &str = "temporary";
-/// the sockets,
+/// and the sockets.
 pub(crate) const SOCKETS: &str = "sockets";
-/// and what earlier reigns have left of these.
-const DISCARDED: &str = "discarded";
-
-pub(crate) fn make_folder(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
-}
+/// All that a reign makes there.
+const FOLDERS: [&str; 3] = [DATA, TEMPORARY, SOCKETS];
 
 /// Makes an empty file that only its user reads.
 pub(crate) fn make_file(path: &Path) -> io::Result<File> {
@@ -46,26 +43,10 @@ pub(crate) fn make_file(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-fn unless_missing(done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|error| {
-        if error.kind() == ErrorKind::NotFound {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
-}
-
-/// Removes a folder with all that is in it, if it is there.
-pub(crate) fn remove_folder(folder: &Path) -> io::Result<()> {
-    unless_missing(fs::remove_dir_all(folder))
-}
-
 /// Removes what reigns have made in an instance's folder.
 pub(crate) fn remove_all(folder: &Path) -> io::Result<()> {
-    [DATA, TEMPORARY, SOCKETS, DISCARDED]
-        .iter()
-        .try_for_each(|name| remove_folder(&folder.join(name)))
+    FOLDERS.iter().try_for_each(|name| files::remove(&folder.join(name)))?;
+    Ok(Discarded::remove_now(folder)?)
 }
 
 /// What a file lacks on the local disk.
@@ -88,28 +69,19 @@ pub(crate) struct Local {
 
 impl Local {
     /// Puts what an earlier reign has left in the instance's `folder` out of the way, and makes what MariaDB starts on.
-    pub(crate) fn begin(
-        folder: &Path,
-        epoch: Epoch,
-        directory: Rc<RefCell<Directory>>,
-        log: LogFile,
-    ) -> io::Result<Local> {
-        let discarded = folder.join(DISCARDED);
-        make_folder(&discarded)?;
-        for name in [DATA, TEMPORARY, SOCKETS] {
-            unless_missing(fs::rename(folder.join(name), discarded.join(format!("{name}-{epoch}"))))?;
-            make_folder(&folder.join(name))?;
-        }
-        let left: Vec<_> = fs::read_dir(discarded)?.collect::<io::Result<_>>()?;
-        std::thread::spawn(move || {
-            if let Err(error) = left.iter().try_for_each(|entry| remove_folder(&entry.path())) {
-                tracing::warn!(%error, "directory.discard: the rest is removed at the next start");
+    pub(crate) fn begin(folder: &Path, directory: Rc<RefCell<Directory>>, log: LogFile) -> io::Result<Local> {
+        let mut discarded = Discarded::of(folder)?;
+        for path in FOLDERS.map(|name| folder.join(name)) {
+            if path.try_exists()? {
+                discarded.add(&path)?;
             }
-        });
+            files::make(&path)?;
+        }
+        discarded.remove()?;
         let (data, mut lacking) = (folder.join(DATA), BTreeMap::new());
         for (file, entry) in directory.borrow().entries() {
             match entry.is_folder {
-                true => make_folder(&data.join(OsStr::from_bytes(&entry.path)))?,
+                true => files::make(&data.join(OsStr::from_bytes(&entry.path)))?,
                 false => drop(lacking.insert(*file, Lack::default())),
             }
         }

@@ -134,10 +134,12 @@ pub struct Settings {
 }
 
 /// What people have set in the cluster's directory, as one file. Neither of the two needs a first line that names a group.
-pub(crate) fn text(directory: &Path) -> Result<Vec<u8>, String> {
+/// A new `environment` takes the place of that which was kept.
+pub fn text(directory: &Path, environment: Option<&str>) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
-    for path in [FILE, ENVIRONMENT_FILE].map(|name| directory.join(name)) {
-        let file = match std::fs::read(&path) {
+    for (name, given) in [(FILE, None), (ENVIRONMENT_FILE, environment)] {
+        let path = directory.join(name);
+        let file = match given.map_or_else(|| std::fs::read(&path), |given| Ok(given.into())) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             file => file.map_err(|error| format!("{}: {error}", path.display()))?,
         };
@@ -151,9 +153,8 @@ pub(crate) fn text(directory: &Path) -> Result<Vec<u8>, String> {
 }
 
 impl Settings {
-    /// Reads them as MariaDB will, with all that they include. The error says what a person has to change.
-    pub fn read(directory: &Path) -> Result<Settings, String> {
-        let own = text(directory)?;
+    /// Reads their [`text`] as MariaDB will, with all that it includes. The error says what a person has to change.
+    pub fn read(directory: &Path, own: Vec<u8>) -> Result<Settings, String> {
         let options = options(directory, &own).map_err(|error| format!("{FILE} cannot be read: {error}"))?;
         Settings::of(own, &options).map_err(|error| format!("{}: {error}", directory.join(FILE).display()))
     }

@@ -14,9 +14,9 @@ use wire_format::broker::TABLESPACE_LOCATIONS;
 use wire_format::reign::{REIGN_FILE, Reign};
 
 use crate::config::InstanceConfig;
-use crate::files::{DirectoryError, at, make};
 use crate::memory::MemorySettings;
 use crate::{inheritance, user_settings};
+use compute::files::{DirectoryError, at, make};
 
 /// Writes the skeleton of a volume that was opened at `last`, the end of its last flush, around what stays of the data directory
 /// that was there, which refers to the settings that users made, with notes of the locations that they named for tablespaces.

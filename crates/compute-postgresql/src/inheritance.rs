@@ -22,8 +22,8 @@ use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
 use crate::config::InstanceConfig;
-use crate::discarded::{Discarded, is_discarded};
-use crate::files::{DirectoryError, at, make, replace};
+use compute::discarded::{Discarded, is_discarded};
+use compute::files::{DirectoryError, at, make, remove, replace};
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";
@@ -264,13 +264,6 @@ fn remove_when_left(mut directories: Vec<PathBuf>) {
             })
         });
         std::thread::sleep(PAUSE);
-    }
-}
-
-fn remove(data: &Path) -> Result<(), DirectoryError> {
-    match fs::remove_dir_all(data) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(data)(error)),
-        _ => Ok(()),
     }
 }
 

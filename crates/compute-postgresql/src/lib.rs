@@ -12,8 +12,6 @@
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
 //! | `data_directory`, `inheritance` | the skeleton on disk, and what one data directory leaves to the next |
-//! | `discarded` | what is left of a data directory, removed behind the scenes |
-//! | `files` | steps on files, whose errors say what they were about |
 //! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
 //! | `postgresql`, `postgresql_log`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | `replication` | the connection to the walsender |
@@ -25,8 +23,6 @@ mod chain;
 pub mod config;
 mod data_directory;
 mod database;
-mod discarded;
-mod files;
 mod first_contents;
 mod first_flush;
 mod flush;

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use compute::server_log::read_lines;
+
 use crate::redaction::Redaction;
 
-/// The longest line in our log; what is longer is broken into several. Clients decide how long a statement is.
-const LINE_BYTES_MAX: u64 = 16 << 10;
 /// What is remembered of a start, at most.
 const FIRST_WORDS_MAX: usize = 50;
 /// How long the end of the log may take once PostgreSQL is gone.
@@ -68,28 +68,25 @@ fn locked<T>(words: &Mutex<T>) -> MutexGuard<'_, T> {
     words.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Takes the log apart: lines of a bounded length. Clients write into it, and not all of them write UTF-8.
-fn forward_lines(mut log: impl BufRead, mut line: impl FnMut(&str)) -> io::Result<()> {
-    let mut bytes = Vec::new();
+/// Takes the log apart: lines of a bounded length, without passwords.
+fn forward_lines(log: impl BufRead, mut line: impl FnMut(&str)) -> io::Result<()> {
     let mut redaction = Redaction::default();
     let mut is_within_line = false;
-    loop {
-        bytes.clear();
-        if log.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes)? == 0 {
-            return Ok(());
-        }
+    read_lines(log, |bytes| {
         if !is_within_line && !bytes.starts_with(b"\t") {
             redaction.begin();
         }
         is_within_line = !bytes.ends_with(b"\n");
-        let shown = redaction.show(&bytes);
+        let shown = redaction.show(bytes);
         let text = shown.strip_suffix(b"\n").unwrap_or(&shown);
         line(&String::from_utf8_lossy(text));
-    }
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use compute::server_log::LINE_BYTES_MAX;
+
     use super::*;
 
     fn lines(log: &[u8]) -> Vec<String> {

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::files::{DirectoryError, at, replace};
 use crate::settings_files::{SettingsFiles, Source};
+use compute::files::{DirectoryError, at, replace};
 
 /// The file that they are kept in, in the cluster's directory.
 const FILE: &str = "config/settings-that-worked.json";

@@ -20,6 +20,7 @@
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
 //! | [`topology`] | the cluster as statements see it |
+//! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what reigns leave there, what its server says |
 //! | [`memory`] | how much of it the host has |
 //! | `floor` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
@@ -31,12 +32,14 @@ pub mod config;
 mod copies;
 mod creation;
 pub mod database;
+pub mod discarded;
 pub mod drain;
 mod ended;
 mod epoch;
 #[cfg(test)]
 mod fake_node;
 mod feed;
+pub mod files;
 pub mod fleet;
 mod floor;
 mod following;
@@ -61,6 +64,7 @@ mod reign;
 mod replay;
 pub mod route;
 mod sampling;
+pub mod server_log;
 mod shipping;
 pub mod socket;
 pub mod state;

@@ -108,11 +108,9 @@ fn open(instance: &Instance, path: &[u8], flags: c_int, call: impl Fn(c_int) -> 
 }
 
 /// Makes a call that changes a name, and tells of it.
-fn changed(instance: &Instance, paths: &[&[u8]], change: Change<'_>, call: impl FnOnce() -> c_int) -> c_int {
+fn changed(instance: &Instance, path: &[u8], change: Change<'_>, call: impl FnOnce() -> c_int) -> c_int {
     let changing = || {
-        paths
-            .iter()
-            .try_for_each(|path| instance.prepare(path, Need::Name).map(drop))?;
+        instance.prepare(path, Need::Name)?;
         let mut order = instance.order();
         checked(call()).inspect(|_| order.tell_of_name(change))
     };
@@ -124,7 +122,7 @@ unsafe extern "C" fn mkdir(path: *const c_char, mode: mode_t) -> c_int {
     // SAFETY: the arguments are the caller's.
     let (found, call) = unsafe { (within(AT_FDCWD, path), || calls::mkdir(path, mode)) };
     match &found {
-        Some((instance, path)) => changed(instance, &[path], Change::FolderMade { path }, call),
+        Some((instance, path)) => changed(instance, path, Change::FolderMade { path }, call),
         None => call(),
     }
 }
@@ -152,7 +150,7 @@ unsafe extern "C" fn unlinkat(folder: c_int, path: *const c_char, flags: c_int) 
     {
         return told(Err(errno), -1);
     }
-    changed(instance, &[path], Change::Removed { path }, call)
+    changed(instance, path, Change::Removed { path }, call)
 }
 
 #[unsafe(no_mangle)]
@@ -165,7 +163,10 @@ unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     };
     match &found {
         [Some((instance, from)), Some((_, to))] => {
-            let is_tablespace = matches!(instance.prepare(from, Need::Name), Ok(Answer::Tablespace(_)));
+            let is_tablespace = match instance.prepare(from, Need::Name) {
+                Ok(answer) => matches!(answer, Answer::Tablespace(_)),
+                Err(errno) => return told(Err(errno), -1),
+            };
             let renaming = || match checked(call()) {
                 // The volume has followed InnoDB's log already, and the next server finds it so.
                 Err(errno) if is_tablespace => {
@@ -173,7 +174,7 @@ unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
                 }
                 renamed => told(renamed, -1),
             };
-            changed(instance, &[from, to], Change::Renamed { from, to }, renaming)
+            changed(instance, to, Change::Renamed { from, to }, renaming)
         }
         [None, None] => call(),
         _ => told(Err(Errno::XDEV), -1),

@@ -1,6 +1,6 @@
 //! What the next data directory has no use for: out of the way at once, and removed behind the scenes.
 //!
-//! A load leaves gigabytes of PostgreSQL's own log in its data directory. Removing them takes seconds; renaming them takes none,
+//! A load leaves gigabytes of the server's own log in its data directory. Removing them takes seconds; renaming them takes none,
 //! and so a writer that died after a load is back as soon as an idle one.
 //!
 //! Invariants:
@@ -21,16 +21,16 @@ use crate::files::{DirectoryError, at, make};
 const PREFIX: &str = "borealis_discarded.";
 /// With less room than this on the disk, the next reign waits for what it gets back.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
-/// How much the removing thread yields to others (nice level): PostgreSQL starts meanwhile.
+/// How much the removing thread yields to others (nice level): the server starts meanwhile.
 const NICE: i32 = 10;
 
 /// Whether the file or folder with this path, relative to the data directory, was discarded before.
-pub(crate) fn is_discarded(path: &str) -> bool {
+pub fn is_discarded(path: &str) -> bool {
     path.starts_with(PREFIX)
 }
 
 /// What one reign discards.
-pub(crate) struct Discarded {
+pub struct Discarded {
     data: PathBuf,
     folder: PathBuf,
     count: usize,
@@ -38,7 +38,7 @@ pub(crate) struct Discarded {
 
 impl Discarded {
     /// Nothing yet.
-    pub(crate) fn of(data: &Path) -> Result<Discarded, DirectoryError> {
+    pub fn of(data: &Path) -> Result<Discarded, DirectoryError> {
         // No other reign's, also not one whose thread still removes it.
         let mut name = [0; 8];
         getrandom::fill(&mut name).map_err(|error| at(data)(io::Error::other(error)))?;
@@ -52,7 +52,7 @@ impl Discarded {
     }
 
     /// Discards a file, or a folder with all that is in it.
-    pub(crate) fn add(&mut self, path: &Path) -> Result<(), DirectoryError> {
+    pub fn add(&mut self, path: &Path) -> Result<(), DirectoryError> {
         self.count += 1;
         match fs::rename(path, self.folder.join(self.count.to_string())) {
             // Folders that came with a container's image cannot be renamed. They are small.
@@ -62,9 +62,14 @@ impl Discarded {
     }
 
     /// Removes it, and what is left of what was discarded before. Returns at once, unless the disk is short.
-    pub(crate) fn remove(self) -> Result<(), DirectoryError> {
+    pub fn remove(self) -> Result<(), DirectoryError> {
         let disk = statvfs(&self.data).map_err(|error| at(&self.data)(error.into()))?;
         self.remove_with_room(disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    /// Removes at once whatever reigns have discarded there.
+    pub fn remove_now(data: &Path) -> Result<(), DirectoryError> {
+        remove_folders(&discarded_folders(data)?, &|_| ())
     }
 
     fn remove_with_room(self, room_bytes: u64) -> Result<(), DirectoryError> {

@@ -13,21 +13,36 @@ pub struct DirectoryError {
     error: io::Error,
 }
 
-pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError + '_ {
+impl From<DirectoryError> for io::Error {
+    fn from(failed: DirectoryError) -> io::Error {
+        io::Error::new(failed.error.kind(), failed)
+    }
+}
+
+/// Says of an error that it is about this path.
+pub fn at(path: &Path) -> impl FnOnce(io::Error) -> DirectoryError + '_ {
     move |error| DirectoryError {
         path: path.to_owned(),
         error,
     }
 }
 
-/// Makes a folder and those above it. PostgreSQL refuses a data directory that others may look into.
-pub(crate) fn make(folder: &Path) -> Result<(), DirectoryError> {
+/// Makes a folder and those above it, for its user alone.
+pub fn make(folder: &Path) -> Result<(), DirectoryError> {
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true).mode(0o700).create(folder).map_err(at(folder))
 }
 
+/// Removes a folder with all in it, or a link to one, if it is there.
+pub fn remove(folder: &Path) -> Result<(), DirectoryError> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(folder)(error)),
+        _ => Ok(()),
+    }
+}
+
 /// Writes a file anew. It survives a power cut, as does its name: a cut in the middle leaves the old one or the new one.
-pub(crate) fn replace(path: &Path, text: &[u8]) -> Result<(), DirectoryError> {
+pub fn replace(path: &Path, text: &[u8]) -> Result<(), DirectoryError> {
     let mut next = path.as_os_str().to_owned();
     next.push(".next");
     let next = PathBuf::from(next);
