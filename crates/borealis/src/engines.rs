@@ -50,7 +50,8 @@ pub trait Engine: Sync {
     fn environment(&self) -> Result<Option<(&'static str, String)>>;
 
     /// Refuses settings files that set what Borealis owns.
-    fn check_settings(&self, layout: &Layout) -> Result<()>;
+    /// A new `environment` counts in the place of that which was kept.
+    fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()>;
 
     /// Those that lie in the cluster's directory, for its archive.
     fn settings_files(&self, layout: &Layout) -> Result<Files>;

@@ -55,10 +55,10 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     {
         bail!(layout.of_somebody_else());
     }
-    arguments.restoring.make_way(layout)?;
     let made = layout.cluster_file().exists() && !arguments.restoring.is_wanted();
     let made = made.then(|| Cluster::load(layout)).transpose()?;
     let mut engine = arguments.engine(made.map(|cluster| cluster.engine))?;
+    arguments.restoring.make_way(layout)?;
     // An archive tells its engine only once it is read.
     if !arguments.restoring.is_wanted() {
         engines::of(engine).check_programs()?;
@@ -106,8 +106,8 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     restoring
         .iter()
         .try_for_each(|restoring| restoring.bring_settings(layout))?;
+    engines::of(engine).check_settings(layout, environment.as_ref().map(|(_, text)| text.as_str()))?;
     environment::keep(layout, environment)?;
-    engines::of(engine).check_settings(layout)?;
     if arguments.replace_after.is_some() || arguments.heat.is_some() {
         setup::configure_control(layout, |config| {
             if let Some(ReplaceAfter { seconds }) = arguments.replace_after {

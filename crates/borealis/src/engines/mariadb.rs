@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use compute::InstanceError;
 use compute_mariadb::config::{ACCOUNT, Config, LIBRARY};
 use compute_mariadb::programs;
-use compute_mariadb::settings::{ENVIRONMENT_FILE, FILE, Settings, refusal};
+use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
 use tokio::sync::watch;
 use units::Lsn;
@@ -52,8 +52,10 @@ impl Engine for MariaDb {
         Ok(environment_text(lines).map(|text| (ENVIRONMENT_FILE, text)))
     }
 
-    fn check_settings(&self, layout: &Layout) -> Result<()> {
-        Settings::read(layout.directory()).map(drop).map_err(anyhow::Error::msg)
+    fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()> {
+        let directory = layout.directory();
+        let read = settings::text(directory, environment).and_then(|text| Settings::read(directory, text));
+        read.map(drop).map_err(anyhow::Error::msg)
     }
 
     fn settings_files(&self, layout: &Layout) -> Result<Files> {

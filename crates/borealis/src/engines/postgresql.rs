@@ -64,7 +64,8 @@ impl Engine for PostgreSql {
         Ok(settings::from_environment()?.map(|text| (ENVIRONMENT_SETTINGS, text)))
     }
 
-    fn check_settings(&self, layout: &Layout) -> Result<()> {
+    /// The environment was checked when it was read.
+    fn check_settings(&self, layout: &Layout, _: Option<&str>) -> Result<()> {
         settings::check_files(layout.directory())
     }
 
