@@ -110,6 +110,9 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
     restored.borealis(&["down"])?;
     give_up_everything(&original, &url)?;
     ensure!(object.exists(), "the backup has removed what the restore lacks");
+    // From here on no round comes that would give the sweep a turn.
+    original.borealis(&["backup", "to", &url, "--keep", "1s", "--every", "1h"])?;
+    original.borealis(&["backup", "now"])?;
     wait_for_backup_to_say(&original, "old objects stay: a restore has a lease")?;
 
     std::fs::write(&object, sound)?;

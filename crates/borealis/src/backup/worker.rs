@@ -28,6 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(30);
 const JOB_PATIENCE: Duration = Duration::from_secs(5);
 /// How often it looks whether restores still need the old objects.
 const SPARING_PAUSE: Duration = Duration::from_secs(2);
+/// The looks for a lease grow rarer up to this: each is a request to the store, and a lease may stay for days.
+const LEASE_PAUSE_MAX: Duration = Duration::from_secs(60);
 const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
 
 /// A question that takes work.
@@ -83,6 +85,8 @@ pub(super) struct Worker {
     due: BTreeMap<Task, Instant>,
     /// When the round began that has not ended.
     round_began: Option<Instant>,
+    /// Since when a lease puts the sweep off.
+    leased_since: Option<Instant>,
     jobs: Vec<Job>,
     troubles: BTreeMap<Task, Trouble>,
     /// The number of the list that was told of last.
@@ -110,6 +114,7 @@ impl Worker {
             every: Duration::from_secs(settings.every_seconds),
             due: [(Task::Round, Instant::now())].into(),
             round_began: None,
+            leased_since: None,
             jobs: Vec::new(),
             troubles: BTreeMap::new(),
             told_list: None,
@@ -156,6 +161,7 @@ impl Worker {
         self.note(task, stepped.as_ref().err());
         if task == Task::Sweep {
             self.note_sparing(self.archiver.leased().map(for_lease));
+            self.leased_since = self.archiver.leased().and(self.leased_since);
         }
         let now = Instant::now();
         match (stepped, task) {
@@ -166,6 +172,12 @@ impl Worker {
                 self.due.entry(Task::Beside).or_insert(now);
                 self.due.entry(Task::Sweep).or_insert(now);
                 self.end_served_jobs();
+            }
+            // No round need come when the lease goes.
+            (Ok(Progress::Done), Task::Sweep) if self.archiver.leased().is_some() => {
+                let waited = now - *self.leased_since.get_or_insert(now);
+                self.due
+                    .insert(task, now + (waited / 4).clamp(SPARING_PAUSE, LEASE_PAUSE_MAX));
             }
             (Ok(Progress::Done), _) => drop(self.due.remove(&task)),
             (Err(error), Task::Round) => {
