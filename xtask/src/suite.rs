@@ -21,6 +21,8 @@ const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "
 const SYSTEM: &str = "system";
 /// How the name of a test ends that needs the machine alone; `Cluster::up_alone` insists on it.
 const ALONE: &str = "_in_time";
+/// How the last line of a test program begins.
+const RESULT: &str = "test result: ";
 
 /// What one run of `cargo test` came to.
 struct Outcome {
@@ -28,6 +30,8 @@ struct Outcome {
     failed: u64,
     /// False also if a test program died without counting.
     succeeded: bool,
+    /// What the tests said that failed.
+    failures: Vec<String>,
 }
 
 /// Runs all of it. The last line counts the tests of all crates.
@@ -51,6 +55,9 @@ pub fn run() -> Result<()> {
     held_back.into_iter().for_each(show);
     outcomes.extend([system, others, cargo_test(&["--test", SYSTEM, ALONE], show)?]);
 
+    // Once more: of a long log people read the end.
+    let failures = outcomes.iter().flat_map(|outcome| &outcome.failures);
+    failures.for_each(|line| println!("{line}"));
     let passed: u64 = outcomes.iter().map(|outcome| outcome.passed).sum();
     let failed: u64 = outcomes.iter().map(|outcome| outcome.failed).sum();
     println!("{passed} passed, {failed} failed");
@@ -112,10 +119,13 @@ fn cargo_test(targets: &[&str], mut show: impl FnMut(String)) -> Result<Outcome>
         .spawn();
     let mut cargo = cargo.context("start cargo")?;
     let (mut passed, mut failed) = (0, 0);
+    let (mut failures, mut tells_of_failures) = (Vec::new(), false);
     for line in BufReader::new(output).split(b'\n') {
         let line = String::from_utf8_lossy(&line.context("read what the tests say")?).into_owned();
         passed += counted(&line, "passed");
         failed += counted(&line, "failed");
+        tells_of_failures = (tells_of_failures || line == "failures:") && !line.starts_with(RESULT);
+        failures.extend(tells_of_failures.then(|| line.clone()));
         show(line);
     }
     let succeeded = cargo.wait()?.success();
@@ -124,12 +134,13 @@ fn cargo_test(targets: &[&str], mut show: impl FnMut(String)) -> Result<Outcome>
         passed,
         failed,
         succeeded,
+        failures,
     })
 }
 
 /// The number before `word` in a line such as `test result: ok. 4 passed; 0 failed; …`; zero in any other line.
 fn counted(line: &str, word: &str) -> u64 {
-    let Some(result) = line.strip_prefix("test result: ") else {
+    let Some(result) = line.strip_prefix(RESULT) else {
         return 0;
     };
     let number = result.split([';', '.']).find_map(|part| part.trim().strip_suffix(word));
