@@ -6,16 +6,16 @@
 
 use std::ffi::c_void;
 use std::fs::{File, OpenOptions};
+use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::{io, ptr};
 
-use page_cache::{
-    Cuts, DiskPages, Header, Layout, NEIGHBOURS_BYTES, Noted, Part, Partition, PartitionHeader, PartitionParts,
-};
+use page_cache::{Cuts, DiskPages, Header, Layout, Noted, Part, Partition, PartitionHeader, PartitionParts};
 use units::{Lsn, PageKey};
 
+use crate::memory_access::map_shared;
 use crate::page::PageBytes;
 use crate::{errors, settings, shared_memory};
 
@@ -102,33 +102,12 @@ fn open(path: &str) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).open(path)
 }
 
-/// Addresses for so many bytes, of which the first is a multiple of [`NEIGHBOURS_BYTES`]: then Linux maps neighbours together.
-fn reserve(bytes: usize) -> io::Result<*mut c_void> {
-    let flags = libc::MAP_PRIVATE | libc::MAP_NORESERVE | libc::MAP_ANONYMOUS;
-    // SAFETY: a new mapping, at a place that the kernel chooses.
-    let start = unsafe { libc::mmap(ptr::null_mut(), bytes + NEIGHBOURS_BYTES, libc::PROT_NONE, flags, -1, 0) };
-    if start == libc::MAP_FAILED {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(start.map_addr(|address| address.next_multiple_of(NEIGHBOURS_BYTES)))
-}
-
 fn map(file: Option<&File>, bytes: usize) -> io::Result<*mut u8> {
-    let flags = match file {
-        Some(_) => libc::MAP_SHARED | libc::MAP_NORESERVE,
-        None => libc::MAP_SHARED | libc::MAP_NORESERVE | libc::MAP_ANONYMOUS,
-    };
-    let descriptor = file.map_or(-1, File::as_raw_fd);
-    let place = reserve(bytes)?;
-    // SAFETY: in place of addresses that are reserved for it; of which the descriptor stays open.
-    let start = unsafe {
-        let protection = libc::PROT_READ | libc::PROT_WRITE;
-        libc::mmap(place, bytes, protection, flags | libc::MAP_FIXED, descriptor, 0)
-    };
-    if start == libc::MAP_FAILED {
-        return Err(io::Error::last_os_error());
+    let flags = libc::MAP_SHARED | libc::MAP_NORESERVE;
+    match file {
+        Some(file) => map_shared(bytes, flags, file.as_raw_fd()),
+        None => map_shared(bytes, flags | libc::MAP_ANONYMOUS, -1),
     }
-    Ok(start.cast())
 }
 
 impl Mapped {
@@ -251,6 +230,12 @@ pub fn takes_over() -> bool {
 /// Whether some of the memory is not to be used now.
 pub fn is_short() -> bool {
     mapped().is_some_and(|mapped| mapped.header().ways() < page_cache::WAYS)
+}
+
+/// Its addresses, unless the host is short of memory.
+pub fn addresses() -> Option<Range<usize>> {
+    let Mapped { start, layout, .. } = mapped().filter(|_| !is_short())?;
+    Some(start.addr()..start.addr() + layout.bytes())
 }
 
 /// How many pages there is room for: in memory, and on disk.

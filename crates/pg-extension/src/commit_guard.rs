@@ -50,7 +50,8 @@ impl Signal {
         }
     }
 
-    /// Puts our handler before the process's own. Called before every commit, since a process may set its handlers late.
+    /// Puts our handler before the process's own. Called before every commit that may wait, since a process may set its
+    /// handlers late.
     fn wrap(&self) {
         // SAFETY: both calls get valid structures. The handler that is put in does only what a handler may; with the
         // mask and flags of the one it replaces.
@@ -111,7 +112,10 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE => {
             arm_again_once();
             subscriptions::watch();
-            hold();
+            match needs_no_wrapping() {
+                true => hold_as_wrapped(),
+                false => hold(),
+            }
         }
         XactEvent::XACT_EVENT_COMMIT | XactEvent::XACT_EVENT_PREPARE => {
             end_if_cut_short();
@@ -120,6 +124,14 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
         XactEvent::XACT_EVENT_ABORT => release(),
         _ => {}
     }
+}
+
+/// Whether this is a client's transaction that has only read, after an earlier one: a backend sets its handlers before its first.
+fn needs_no_wrapping() -> bool {
+    // SAFETY: plain variables of this process.
+    let (kind, id) = unsafe { (pg_sys::MyBackendType, pg_sys::GetTopTransactionIdIfAny()) };
+    let was_wrapped = |signal: &Signal| signal.previous.load(Ordering::Relaxed) != 0;
+    kind == pg_sys::BackendType::B_BACKEND && id == pg_sys::InvalidTransactionId && SIGNALS.iter().all(was_wrapped)
 }
 
 /// A background worker lets no client in: its first commit is where it is tied to the postmaster's life.
@@ -132,11 +144,15 @@ fn arm_again_once() {
 
 /// From here on a commit cannot be cut short. May raise an error: the last chance for a cancel that came before.
 pub fn hold() {
+    SIGNALS.iter().for_each(Signal::wrap);
+    hold_as_wrapped();
+}
+
+fn hold_as_wrapped() {
     if HELD.load(Ordering::SeqCst) {
         // What it was held for, the end of a prepared transaction, has no event of its own.
         end_if_cut_short();
     }
-    SIGNALS.iter().for_each(Signal::wrap);
     HELD.store(true, Ordering::SeqCst);
     // What arrived before must not be pending during the wait either.
     if is_interrupt_pending() {

@@ -23,19 +23,14 @@ use pgrx::pg_guard;
 use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, RelationKey};
 
-use crate::{broker_client, errors, memory_access, self_check, shared_memory, storage_manager};
+use crate::{broker_client, errors, self_check, shared_memory, storage_manager};
 
 /// `access` as the server calls it.
 type Access = unsafe extern "C-unwind" fn(*const c_char, c_int) -> c_int;
 
 /// Puts our function in place of the server's `access`; in the postmaster, so that every process has it.
 pub fn install() {
-    let slot = self_check::find_import("access", libc::access as *const () as usize);
-    memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
-    let ours: Access = access;
-    // SAFETY: the slot holds the address that the server calls, it was just made writable, and this process has one thread.
-    unsafe { slot.write(ours as usize) };
-    memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
+    self_check::replace_import("access", libc::access as _, access as Access as _);
     // SAFETY: the callback lives as long as the library, which is never unloaded.
     unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), ptr::null_mut()) };
 }

@@ -18,6 +18,7 @@ mod cache;
 mod cache_memory;
 mod final_pages;
 mod free_space;
+mod huge_pages;
 mod judge;
 mod last_words;
 mod last_written;
@@ -102,6 +103,7 @@ pub extern "C-unwind" fn _PG_init() {
     life::tie_to_instance_process();
     let table = self_check::find_storage_manager();
     overlay::create_spill_file();
+    huge_pages::install();
     hook_shared_memory();
     storage_manager::install(table);
     relation_bytes::install();

@@ -1,8 +1,12 @@
-//! Making the server's constant tables writable for a moment.
+//! The process's addresses: the server's constant tables are writable for a moment, and shared memory is mapped.
 
 use std::ffi::{c_int, c_void};
+use std::{io, ptr};
 
 use crate::errors;
+
+/// On x86-64.
+pub const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// The tables lie in memory that the loader made read-only after relocation. Before any child exists.
 pub fn make_writable(table: *mut c_void, bytes: usize, writable: bool) {
@@ -20,5 +24,28 @@ pub fn make_writable(table: *mut c_void, bytes: usize, writable: bool) {
             ),
             "",
         );
+    }
+}
+
+/// Maps shared memory of a file, or of none, at an address at which a huge page can begin.
+pub fn map_shared(bytes: usize, flags: c_int, file: c_int) -> io::Result<*mut u8> {
+    let checked = |start: *mut c_void| match start {
+        libc::MAP_FAILED => Err(io::Error::last_os_error()),
+        _ => Ok(start),
+    };
+    let reserving = libc::MAP_PRIVATE | libc::MAP_NORESERVE | libc::MAP_ANONYMOUS;
+    let access = libc::PROT_READ | libc::PROT_WRITE;
+    // SAFETY: addresses that the kernel chooses, and then a mapping in the place of most of them.
+    unsafe {
+        let room = checked(libc::mmap(
+            ptr::null_mut(),
+            bytes + HUGE_PAGE_BYTES,
+            libc::PROT_NONE,
+            reserving,
+            -1,
+            0,
+        ))?;
+        let place = room.map_addr(|address| address.next_multiple_of(HUGE_PAGE_BYTES));
+        Ok(checked(libc::mmap(place, bytes, access, flags | libc::MAP_FIXED, file, 0))?.cast())
     }
 }

@@ -11,8 +11,8 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
-use crate::errors;
 use crate::function_table::Table;
+use crate::{errors, memory_access};
 
 // The functions are never called by these declarations: they only name addresses.
 #[rustfmt::skip]
@@ -119,9 +119,13 @@ pub fn find_storage_manager() -> *mut Table {
     find_words("tables of storage manager functions", &functions).cast()
 }
 
-/// Where the server keeps the address of a function that it imports, by which it calls it. Ends the server if it keeps none.
-pub fn find_import(name: &str, function: usize) -> *mut usize {
-    find_words(&format!("addresses of {name}"), &[function])
+/// Has the server call `ours` for a function that it imports; in the postmaster. Ends the server if it keeps no address of that.
+pub fn replace_import(name: &str, stock: *const (), ours: *const ()) {
+    let slot = find_words(&format!("addresses of {name}"), &[stock as usize]);
+    memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
+    // SAFETY: the slot has the address of a function of this type, is writable, and the postmaster has one thread.
+    unsafe { *slot = ours as usize };
+    memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
 }
 
 /// The one place in the main program's data where these words stand.

@@ -18,7 +18,7 @@ use super::{loan, resumption, session, sharing, watch};
 use crate::client_socket::FeBeWaitSet;
 use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
-use crate::{drain, introduction, memory_access, self_check};
+use crate::{drain, introduction, self_check};
 
 /// What the functions answer when the client is gone.
 const EOF: c_int = -1;
@@ -51,18 +51,9 @@ static OURS: Methods = Methods {
 };
 
 pub(super) fn install() {
-    let replaced: [(_, *const (), *const ()); 3] = [
-        ("recv", libc::recv as _, recv as _),
-        ("SSL_read", SSL_read as _, read_decrypted as _),
-        ("SSL_get_error", SSL_get_error as _, explain as _),
-    ];
-    for (name, stock, ours) in replaced {
-        let slot = self_check::find_import(name, stock as usize);
-        memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
-        // SAFETY: the slot has the address of a function of this type, is writable, and this is the postmaster with its one thread.
-        unsafe { *slot = ours as usize };
-        memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
-    }
+    self_check::replace_import("recv", libc::recv as _, recv as _);
+    self_check::replace_import("SSL_read", SSL_read as _, read_decrypted as _);
+    self_check::replace_import("SSL_get_error", SSL_get_error as _, explain as _);
 }
 
 pub(super) fn begin(socket: c_int) {
