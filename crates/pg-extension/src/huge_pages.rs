@@ -26,8 +26,10 @@ const SMALL_PAGE_BYTES: usize = 4 << 10;
 const SMALL_PAGES: usize = HUGE_PAGE_BYTES / SMALL_PAGE_BYTES;
 /// So many small pages of a stretch are in use before it becomes a huge one.
 const USED_PAGES_MIN: usize = SMALL_PAGES * 3 / 4;
-/// The thread rests so many times as long as a huge page took: it has a tenth of a core at most.
-const RESTS: u32 = 9;
+/// While others wait for a processor, the thread rests so many times as long as a huge page took.
+const RESTS: u32 = 49;
+/// Between two looks at whether they still wait.
+const REST: Duration = Duration::from_millis(100);
 /// Between two rounds. The pause doubles while they find nothing.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
@@ -122,7 +124,10 @@ fn run() {
                 // No huge page is free.
                 Err(_) => break,
             }
-            std::thread::sleep(RESTS * began.elapsed());
+            let until = Instant::now() + RESTS * began.elapsed();
+            while Instant::now() < until && is_host_crowded() {
+                std::thread::sleep(REST.min(until - Instant::now()));
+            }
         }
         pause = if count < huge.len() {
             PAUSE_MIN
@@ -148,6 +153,19 @@ fn is_used(start: usize, round: u32) -> bool {
     };
     let sample = page_cache::mix(&[round]) as usize % SMALL_PAGES;
     used(start + sample * SMALL_PAGE_BYTES, 1) == 1 && USED_PAGES_MIN <= used(start, SMALL_PAGES)
+}
+
+/// Whether as many other threads want to run just now as there are processors.
+fn is_host_crowded() -> bool {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let running = load
+        .split([' ', '/'])
+        .nth(3)
+        .and_then(|count| count.parse::<usize>().ok());
+    let processors = std::thread::available_parallelism().ok();
+    running
+        .zip(processors)
+        .is_none_or(|(running, processors)| processors.get() < running)
 }
 
 fn collapse(start: usize) -> io::Result<()> {
