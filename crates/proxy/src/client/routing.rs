@@ -166,7 +166,7 @@ impl Endpoint {
         instance: &Instance,
         wish: &Wish<'_>,
         mut granted: Option<Granted>,
-        declined: Option<Backend>,
+        mut declined: Option<Backend>,
     ) -> Result<Step, StartupError> {
         if let Some((pools, class)) = self.pools.as_ref().zip(wish.class).filter(|_| granted.is_none()) {
             let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser);
@@ -178,7 +178,9 @@ impl Endpoint {
         let seat = match granted {
             Some((seat, Grant::Free(given))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, given))),
             Some((seat, Grant::InPlaceOf(given))) => {
-                given.retire().await;
+                // PostgreSQL forks meanwhile. The new process takes the old one's place only when it has the client's message.
+                let ((), connected) = tokio::join!(given.retire(), self.connected(instance, declined));
+                declined = Some(connected?);
                 Some(seat)
             }
             Some((seat, Grant::Room)) => Some(seat),
@@ -199,12 +201,16 @@ impl Endpoint {
         instance: &Instance,
         declined: Option<Backend>,
     ) -> Result<(Backend, First), StartupError> {
-        let mut backend = match declined {
-            Some(backend) => backend,
-            None => Backend::connect(&self.postmasters, instance, &self.handovers).await?,
-        };
+        let mut backend = self.connected(instance, declined).await?;
         let first = backend.ask(startup).await?;
         Ok((backend, first))
+    }
+
+    async fn connected(&self, instance: &Instance, already: Option<Backend>) -> io::Result<Backend> {
+        match already {
+            Some(backend) => Ok(backend),
+            None => Backend::connect(&self.postmasters, instance, &self.handovers).await,
+        }
     }
 
     /// Returns once this instance takes no new clients of the endpoint any more.
