@@ -111,12 +111,13 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
 
     let mut text = format!(
         "`pgbench` selects one row by its key, on {BACKENDS_COUNT} backends of the same writer; {} rounds of {} statements, in turns. \
-         Times as fast: median (least to most).\n\n| clients | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
-         own backend | as through PgBouncer |\n|---|---|---|---|\n",
+         Times as fast: median (least to most).\n\n| clients | threads of `pgbench` | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
+         own backend | as through PgBouncer |\n|---|---|---|---|---|\n",
         sizes.rounds, sizes.statements
     );
     let script = stock.directory().join("script.sql");
-    for (clients, statements) in [(8, 1), (200, 1), (2000, 1), (200, 5)] {
+    // A thread of `pgbench` polls all its clients for each answer: with a thousand of them that is most of the work.
+    for (clients, threads, statements) in [(8, 2, 1), (200, 2, 1), (2000, 100, 1), (2000, 2, 1), (200, 2, 5)] {
         let body = if statements == 1 {
             SELECT.to_owned()
         } else {
@@ -125,7 +126,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         std::fs::write(&script, format!("\\set aid random(1, 700000)\n{body}"))?;
         let rate = |url: &str, clients: usize| {
             let each = (sizes.statements / statements / clients).max(1);
-            let arguments = format!("-n -j 2 -c {clients} -t {each} -f {} {url}", script.display());
+            let arguments = format!("-n -j {threads} -c {clients} -t {each} -f {} {url}", script.display());
             transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
         };
         let (mut of_own, mut of_bouncer) = (Vec::new(), Vec::new());
@@ -136,7 +137,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         }
         writeln!(
             text,
-            "| {clients} | {statements} | {} | {} |",
+            "| {clients} | {threads} | {statements} | {} | {} |",
             ratios(&of_own)?,
             ratios(&of_bouncer)?
         )?;

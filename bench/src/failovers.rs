@@ -37,7 +37,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     cluster.pgbench(&["-i", "-q", "-s", "10"])?;
     let ledger = Ledger::start(&cluster, CLIENTS_COUNT)?;
     let mut text = format!(
-        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each, a fifth of that without a reader. Idle clients have settings and a \
+        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each, a fifth of that in the first row. Idle clients have settings and a \
          prepared statement of their own, and ask for them after each time: the run fails if an answer differs.\n\n\
          | from the last acknowledged commit to the next, ms | median | 99 % | most | 40001 | 40003 | clients dropped |\n\
          |---|---|---|---|---|---|---|\n",
@@ -47,7 +47,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         let idle = (0..idle_count).map(|number| IdleClient::open(&cluster, number));
         let (mut idle, before) = (idle.collect::<Result<Vec<_>>>()?, ledger.troubles());
         let mut stalls = Vec::new();
-        let count = if cluster.readers()?.is_empty() {
+        let count = if cluster.readers()?.is_empty() && idle_count == 0 {
             sizes.count.div_ceil(5)
         } else {
             sizes.count
