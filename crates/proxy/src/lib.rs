@@ -102,6 +102,9 @@ pub struct ProxyConfig {
     /// How long a backend stays without a client, in milliseconds. `DROP DATABASE` waits 5 s for backends to end.
     #[serde(default = "default_idle")]
     pub idle_ms_max: u64,
+    /// Whether a client gets another backend after every transaction. That is slow, and shows what a program would notice of turns.
+    #[serde(default)]
+    pub moves_always: bool,
     /// Whether the reader endpoint leads to the writer while no reader is available; otherwise it holds its clients.
     #[serde(default = "default_falls_back")]
     pub readers_fall_back: bool,
@@ -164,6 +167,7 @@ pub async fn run(
         reserve: 0,
         of_role: at_most(config.role_backends_max),
         of_database: at_most(config.database_backends_max),
+        moves_always: config.moves_always,
     }));
     let retiring = tokio::spawn(pools.clone().retire_after(Duration::from_millis(config.idle_ms_max)));
     let pools = config.handover_socket.as_ref().map(|_| pools);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use control_plane::message::Instance;
 use tokio::sync::{oneshot, watch};
-use wire_format::handover::Handover;
+use wire_format::handover::{Handover, Turn};
 
 use crate::handover::Given;
 use crate::lock::locked;
@@ -44,7 +44,7 @@ impl Pools {
         let pool = Arc::new(Pool {
             seats_max: self.limits.all,
             seats: Mutex::new(Seats::new(Instant::now(), limits)),
-            is_wanted: watch::Sender::new(false),
+            recall: watch::Sender::new(None),
         });
         pools.insert(instance.clone(), pool.clone());
         pool
@@ -66,8 +66,8 @@ impl Pools {
 pub(crate) struct Pool {
     seats_max: usize,
     seats: Mutex<Seats<oneshot::Sender<Granted>, Given>>,
-    /// Whether clients wait.
-    is_wanted: watch::Sender<bool>,
+    /// After which turn backends are to give their clients back, if they are.
+    recall: watch::Sender<Option<Turn>>,
 }
 
 /// A seat, and what comes with it.
@@ -102,9 +102,9 @@ impl Pool {
         let (mut seats, now) = (locked(&self.seats), Instant::now());
         let changed = change(&mut seats, now);
         let grants: Vec<_> = std::iter::from_fn(|| seats.next_grant(now)).collect();
-        let is_wanted = seats.is_any_waiting();
-        self.is_wanted
-            .send_if_modified(|was| std::mem::replace(was, is_wanted) != is_wanted);
+        let recall = seats.recall();
+        self.recall
+            .send_if_modified(|was| std::mem::replace(was, recall) != recall);
         drop(seats);
         for (class, client, grant) in grants {
             let seat = Seat {
@@ -170,18 +170,16 @@ impl Seat {
         });
     }
 
-    /// Whether clients wait for a backend of this instance.
-    pub(crate) fn is_wanted(&self) -> bool {
-        *self.pool.is_wanted.borrow()
+    /// After which turn its backend is wanted for other clients, if it is.
+    pub(crate) fn recall(&self) -> Option<Turn> {
+        *self.pool.recall.borrow()
     }
 
-    /// Returns when they do.
-    pub(crate) async fn wanted(&self) {
-        let mut is_wanted = self.pool.is_wanted.subscribe();
-        is_wanted
-            .wait_for(|is_wanted| *is_wanted)
-            .await
-            .expect("the seat keeps its pool");
+    /// Returns when it is.
+    pub(crate) async fn wanted(&self) -> Turn {
+        let mut recall = self.pool.recall.subscribe();
+        let turn = recall.wait_for(Option::is_some).await.ok().and_then(|turn| *turn);
+        turn.expect("the seat keeps its pool")
     }
 
     /// Its backend has given its client back.

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use wire_format::handover::Turn;
+
 /// A queue that has not moved for so long takes a seat from another class. A new backend costs some milliseconds.
 const STALLED_AFTER: Duration = Duration::from_millis(50);
 /// When nobody has got a backend for so long, superusers get those of the reserve.
@@ -35,6 +37,8 @@ pub(crate) struct Limits {
     pub(crate) reserve: usize,
     pub(crate) of_role: usize,
     pub(crate) of_database: usize,
+    /// A client has a backend for one transaction, and then another one, also while nobody waits.
+    pub(crate) moves_always: bool,
 }
 
 /// What comes with a seat.
@@ -174,9 +178,12 @@ impl<W, B> Seats<W, B> {
         }
     }
 
-    /// Whether backends are to give idle clients back.
-    pub(crate) fn is_any_waiting(&self) -> bool {
-        !self.queues.is_empty()
+    /// After which turn backends are to give their clients back, if they are.
+    pub(crate) fn recall(&self) -> Option<Turn> {
+        match self.limits.moves_always {
+            true => Some(Turn::Shortest),
+            false => (!self.queues.is_empty()).then_some(Turn::Usual),
+        }
     }
 
     /// The next client that gets a seat, which is of its class from now on.
@@ -206,7 +213,7 @@ impl<W, B> Seats<W, B> {
     fn choose(&self, now: Instant) -> Option<(Class, Option<usize>)> {
         let mut queues: Vec<_> = self.queues.iter().collect();
         queues.sort_by_key(|(_, queue)| queue.waiters[0].ticket);
-        let own = |class: &Class| self.free.iter().rposition(|free| free.class == *class);
+        let own = |class: &Class| self.free_for(class);
         let seats = |class: &Class| self.taken.get(class).copied().unwrap_or(0);
         let with_room = |&(class, _): &(&Class, _)| self.fits(class, None).then(|| (class.clone(), own(class)));
         let in_anothers_place = |&(class, queue): &(&Class, &Queue<W>)| {
@@ -233,6 +240,18 @@ impl<W, B> Seats<W, B> {
             .or_else(|| queues.iter().find_map(in_anothers_place))
             .or_else(|| queues.iter().find_map(with_own))
             .or_else(|| queues.iter().find_map(in_reserve))
+    }
+
+    /// The backend that was given back last is the warmest. A client that always moves gets the oldest, and a new one rather than the
+    /// only one: that may be its last.
+    fn free_for(&self, class: &Class) -> Option<usize> {
+        let mut places = (0..self.free.len()).filter(|at| self.free[*at].class == *class);
+        match self.limits.moves_always {
+            true => places
+                .next()
+                .filter(|_| places.next().is_some() || !self.fits(class, None)),
+            false => places.next_back(),
+        }
     }
 
     fn fits(&self, class: &Class, leaving: Option<&Class>) -> bool {

@@ -3,7 +3,7 @@
 //! The endpoint reads a client's first messages and hands them on. Once the client is authenticated, the backend asks for its
 //! socket, and from then on they talk without anybody between them. Each connection carries one [`Call`], as a line of text, and one
 //! byte as the answer: [`YES`] or [`NO`]. Where the backend has the client afterwards, the connection stays open, which says
-//! that the backend lives. Over it the endpoint may [`RECALL`] a client that has a slate, and lend the backend the [`NEXT`] one. A
+//! that the backend lives. Over it the endpoint may recall a client that has a slate, and lend the backend the next one ([`Order`]). A
 //! backend without a client ends with that connection.
 
 use std::fmt;
@@ -16,20 +16,53 @@ pub const LINE_BYTES_MAX: usize = 224;
 pub const YES: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it. Everything stays as it is.
 pub const NO: u8 = b'n';
-/// Clients wait: the backend is to give its own back, as soon as that can move and is between transactions.
-pub const RECALL: u8 = b'r';
-/// It has. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can have each other's clients.
+/// A backend has given its client back. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can
+/// have each other's clients.
 pub const RETURNED: u8 = b'b';
-/// The socket and the slate of another client come with this.
-pub const NEXT: u8 = b'c';
-/// [`NEXT`] and [`RECALL`] in one.
-pub const NEXT_RECALLED: u8 = b'C';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
 /// and its answer to one is the library's only chance to act before the authentication.
 pub const RETURNING_OPTION: &[u8] = b"_pq_.borealis_returning\0on\0";
 
 /// `MAX_STARTUP_PACKET_LENGTH`.
 pub const STARTUP_BYTES_MAX: usize = 10_000;
+
+/// How long a recalled client keeps its backend, if it goes on at once.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Turn {
+    /// Several transactions.
+    Usual,
+    /// One.
+    Shortest,
+}
+
+/// What the endpoint says to a backend that it has lent a client, in one byte.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Order {
+    /// The backend is to give its client back after such a turn, as soon as that can move and is between transactions.
+    Recall(Turn),
+    /// The socket and the slate of another client come with this. With a turn, that one is recalled already.
+    Next(Option<Turn>),
+}
+
+impl Order {
+    /// Its byte.
+    pub fn encode(self) -> u8 {
+        match self {
+            Order::Recall(Turn::Usual) => b'r',
+            Order::Recall(Turn::Shortest) => b'R',
+            Order::Next(None) => b'c',
+            Order::Next(Some(Turn::Usual)) => b'C',
+            Order::Next(Some(Turn::Shortest)) => b'1',
+        }
+    }
+
+    /// The order that has this byte.
+    pub fn decode(byte: u8) -> Option<Order> {
+        let turns = [Turn::Usual, Turn::Shortest].into_iter();
+        let all = turns.flat_map(|turn| [Order::Recall(turn), Order::Next(Some(turn))]);
+        all.chain([Order::Next(None)]).find(|order| order.encode() == byte)
+    }
+}
 /// Stands in the place of a protocol's version in a request to cancel a query.
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 

@@ -100,6 +100,26 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
 }
 
 #[test]
+fn a_client_that_always_moves_has_its_session_on_another_backend_in_each_transaction() -> Result<()> {
+    let cluster = Cluster::up("moving", &["shared_buffers=16MB"])?;
+    cluster.sql(SETUP)?;
+    let alone = all_answers(&mut furnished(cluster.url())?)?;
+    cluster.configure_proxy(json!({ "moves_always": true }))?;
+    let mut wire = furnished(cluster.url())?;
+    assert_eq!(all_answers(&mut wire)?, alone);
+    let mut pid = || value(&mut wire, "SELECT pg_backend_pid()");
+    let pids = (0..50).map(|_| pid()).collect::<Result<Vec<_>>>()?;
+    // A new backend may hear of its recall only after its first transaction.
+    let stays = pids.windows(2).filter(|pair| pair[0] == pair[1]).count();
+    ensure!(stays <= 2, "{pids:?}");
+    ensure!(
+        BTreeSet::from_iter(&pids).len() < 10,
+        "backends are not used again: {pids:?}"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_backend_serves_one_role_and_one_database_with_the_rights_and_defaults_of_one_login() -> Result<()> {
     let cluster = Cluster::up("shared-roles", &["shared_buffers=16MB"])?;
     cluster.script("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'secret'; CREATE DATABASE other;")?;

@@ -13,6 +13,7 @@ use pgrx::pg_sys;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::rand::{GetRandomFlags, getrandom};
 use slate::{Change, Outlook, Session, Slate, Tie, Topic};
+use wire_format::handover::Turn;
 
 use super::board::SharedBoard;
 use super::{loan, resumption, sequences, session, settings, watch};
@@ -54,13 +55,17 @@ fn kin(session: &Session<'_>) -> u64 {
 }
 
 /// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
-pub(super) fn is_turn_over() -> bool {
+pub(super) fn is_turn_over(turn: Turn) -> bool {
+    let transactions_max = match turn {
+        Turn::Usual => TURN_TRANSACTIONS_MAX,
+        Turn::Shortest => 1,
+    };
     let is_over = loan::with(|loan| {
         let outlook = loan.slate.conversation().outlook();
         let is_long = loan
             .answered_at
             .is_some_and(|answered_at| TURN <= answered_at.elapsed());
-        if TURN_TRANSACTIONS_MAX <= loan.transactions_count || is_long {
+        if transactions_max <= loan.transactions_count || is_long {
             return true;
         }
         if outlook != Outlook::Idle {

@@ -131,11 +131,11 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
         if is_between {
             drain::hold_before_read();
         }
-        let is_wanted = is_between && watch::is_recalled() && outlook().is_some_and(Outlook::can_move);
-        if !is_wanted || !sharing::is_turn_over() {
+        let recall = watch::recall().filter(|_| is_between && outlook().is_some_and(Outlook::can_move));
+        if !recall.is_some_and(sharing::is_turn_over) {
             let read = loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
             // PostgreSQL would end with a client that leaves, while others wait.
-            if !is_wanted || outlook() != Some(Outlook::Over) {
+            if recall.is_none() || outlook() != Some(Outlook::Over) {
                 return read;
             }
         }

@@ -10,12 +10,12 @@ use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use pgrx::pg_sys;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
-use wire_format::handover::{Call, NEXT, NEXT_RECALLED, RECALL, RETURNED};
+use wire_format::handover::{Call, Order, RETURNED, Turn};
 
 use super::loan::{self, IS_WATCHED};
 use crate::endpoint;
@@ -41,8 +41,8 @@ thread_local! {
 /// Something has happened to the connection, or there is none.
 static IS_DUE: AtomicBool = AtomicBool::new(false);
 
-/// The endpoint wants the client back.
-static IS_RECALLED: AtomicBool = AtomicBool::new(false);
+/// The byte of the endpoint's last order about this client; 0 without one.
+static ORDER: AtomicU8 = AtomicU8::new(0);
 
 pub(super) fn begin(endpoint: UnixStream) {
     // SAFETY: PostgreSQL has no use for this signal.
@@ -80,13 +80,17 @@ fn hear() -> Result<(u8, Vec<OwnedFd>), Errno> {
     ENDPOINT.with_borrow(|endpoint| endpoint::hear(endpoint.as_ref().ok_or(Errno::NOTCONN)?))
 }
 
-pub(super) fn is_recalled() -> bool {
-    IS_RECALLED.load(Ordering::Relaxed)
+/// After which turn the endpoint wants the client back, if it does.
+pub(super) fn recall() -> Option<Turn> {
+    match Order::decode(ORDER.load(Ordering::Relaxed))? {
+        Order::Recall(turn) => Some(turn),
+        Order::Next(turn) => turn,
+    }
 }
 
 /// Tells the endpoint that it has the client back. `false`: it has ended, and the client stays.
 pub(super) fn give_back(kin: u64) -> bool {
-    IS_RECALLED.store(false, Ordering::Relaxed);
+    ORDER.store(0, Ordering::Relaxed);
     let words = [&[RETURNED], &kin.to_le_bytes()[..]].concat();
     let say = |endpoint: &UnixStream| rustix::net::send(endpoint, &words, SendFlags::NOSIGNAL) == Ok(words.len());
     ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(say))
@@ -98,8 +102,8 @@ pub(super) fn next_client() -> [OwnedFd; 2] {
         // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c), and ends without one.
         unsafe {
             match hear().map(|(word, files)| (word, files.try_into())) {
-                Ok((word @ (NEXT | NEXT_RECALLED), Ok(files))) => {
-                    IS_RECALLED.store(word == NEXT_RECALLED, Ordering::Relaxed);
+                Ok((word, Ok(files))) if matches!(Order::decode(word), Some(Order::Next(_))) => {
+                    ORDER.store(word, Ordering::Relaxed);
                     return files;
                 }
                 Err(Errno::AGAIN) => {}
@@ -130,12 +134,12 @@ pub(super) fn look() {
     IS_DUE.store(false, Ordering::SeqCst);
     match hear() {
         Err(Errno::AGAIN) => return,
-        Ok((RECALL, _)) => {
-            IS_RECALLED.store(true, Ordering::Relaxed);
+        Ok((word, _)) if matches!(Order::decode(word), Some(Order::Recall(_))) => {
+            ORDER.store(word, Ordering::Relaxed);
             // Its end may follow.
             return IS_DUE.store(true, Ordering::Relaxed);
         }
-        Ok(_) | Err(_) => IS_RECALLED.store(false, Ordering::Relaxed),
+        Ok(_) | Err(_) => ORDER.store(0, Ordering::Relaxed),
     }
     ENDPOINT.with_borrow_mut(|endpoint| **endpoint = None);
     IS_WATCHED.store(false, Ordering::Relaxed);

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use slate::{GOODBYE_BYTES_MAX, Heads, Outlook};
 use tokio::net::TcpStream;
-use wire_format::handover::{NEXT, NEXT_RECALLED, RECALL};
+use wire_format::handover::Order;
 
 use super::Endpoint;
 use super::routing::{Found, Wish};
@@ -94,7 +94,7 @@ impl Lent {
             tokio::select! {
                 biased;
                 back = self.given.returned() => return back,
-                () = self.seat.wanted() => self.given.say(RECALL, &[]).await,
+                turn = self.seat.wanted() => self.given.say(Order::Recall(turn).encode(), &[]).await,
             }
             self.is_recalled = true;
         }
@@ -209,13 +209,11 @@ impl Endpoint {
         };
         loan.note_instance(instance)?;
         let client = kept.client.take().expect("it was not closed").into_std()?;
-        let (files, is_recalled) = (
-            [client.as_fd(), loan.slate().as_fd()],
-            backend.is_ok() && seat.is_wanted(),
-        );
+        let files = [client.as_fd(), loan.slate().as_fd()];
+        let recall = seat.recall().filter(|_| backend.is_ok());
         let given = match backend {
             Ok(free) => {
-                free.say(if is_recalled { NEXT_RECALLED } else { NEXT }, &files).await;
+                free.say(Order::Next(recall).encode(), &files).await;
                 free
             }
             Err(new) => {
@@ -227,7 +225,7 @@ impl Endpoint {
             client,
             seat,
             given,
-            is_recalled,
+            is_recalled: recall.is_some(),
         }))
     }
 }

@@ -18,6 +18,7 @@ fn limits(all: usize) -> Limits {
         reserve: 0,
         of_role: usize::MAX,
         of_database: usize::MAX,
+        moves_always: false,
     }
 }
 

@@ -48,6 +48,7 @@ impl Handing {
                 reserve: 0,
                 of_role: 9,
                 of_database: 9,
+                moves_always: false,
             }))),
             wait: Duration::from_secs(10),
             asking: Arc::default(),
