@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, PipeReader, Write};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
 
 /// The client prints it behind the answer to each text.
 const DONE: &str = "-- done --";
@@ -89,6 +90,11 @@ impl Session {
             "{statements};\nSELECT '{DONE}';"
         ));
         Ok(())
+    }
+
+    /// Ctrl-C.
+    pub fn interrupt(&self) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.client), Signal::INT)?)
     }
 
     /// Waits for what was sent.

@@ -63,6 +63,9 @@ fn commands_know_the_engine_and_refuse_what_it_lacks() -> Result<()> {
         Ok(cluster.borealis(&["status"])?.contains("is missing or no library"))
     })?;
     cluster.borealis(&["down"])?;
+    let stranger = std::net::TcpListener::bind(("127.0.0.1", cluster.port()))?;
+    assert!(error_of(cluster.start()).contains("is in use by another program"));
+    drop(stranger);
     cluster.start()?;
     assert_eq!(sql(&cluster, "SELECT COUNT(*) FROM shop.t")?, "1");
     Ok(())
@@ -120,7 +123,14 @@ fn settings_are_taken_as_people_save_them_and_wrong_ones_are_named() -> Result<(
 
     cluster.borealis(&["down"])?;
     std::fs::write(&file, "innodb-flush-log-at-trx-commit = 2")?;
-    assert!(error_of(cluster.start()).contains("is set by Borealis: a commit returns"));
+    let mut refused = cluster.borealis_command(&["up"]);
+    let said = refused.env("BOREALIS_MARIADB_WAIT_TIMEOUT", "7").output()?.stderr;
+    assert!(String::from_utf8(said)?.contains("is set by Borealis: a commit returns"));
+    let kept = std::fs::read_to_string(cluster.directory().join("config/mariadb-environment.cnf"))?;
+    assert!(
+        kept.contains("init_connect"),
+        "an `up` that is refused has changed {kept}"
+    );
     assert!(
         error_of(up("m-owned", &["innodb_page_size=4k"], &[]).map(drop)).contains("BOREALIS_MARIADB_INNODB_PAGE_SIZE")
     );

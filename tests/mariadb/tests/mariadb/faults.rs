@@ -27,6 +27,8 @@ fn a_lost_zone_fails_no_transaction_and_a_third_node_has_commits_wait() -> Resul
         Session::open(&address)?,
     );
     let victim = killed.sql("CREATE TABLE ledger.aside (n INT); SELECT CONNECTION_ID()")?;
+    let mut impatient = Session::open(&address)?;
+    impatient.sql("SELECT 1")?;
     killer.sql("SELECT 1")?;
     ledger.next_commit()?;
     cluster.borealis(&["az", "fail", "b"])?;
@@ -38,9 +40,15 @@ fn a_lost_zone_fails_no_transaction_and_a_third_node_has_commits_wait() -> Resul
     let highest = ledger.highest();
     killed.send("INSERT INTO ledger.aside VALUES (1)")?;
     let waiting = std::thread::spawn(move || killed.answer());
+    impatient.send("INSERT INTO ledger.aside VALUES (2)")?;
     std::thread::sleep(Duration::from_secs(1));
     killer.sql(&format!("KILL QUERY {victim}"))?;
-    std::thread::sleep(Duration::from_secs(1));
+    // The client asks for the end of its statement, and then for that of its connection.
+    for _ in 0..2 {
+        impatient.interrupt()?;
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    assert!(error_of(impatient.answer()).contains("ERROR 2013"));
     assert!(
         ledger.highest() == highest && !waiting.is_finished(),
         "nothing is reported without a quorum"
