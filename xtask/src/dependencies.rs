@@ -112,6 +112,55 @@ const BENCH: &[Need] = &[Need {
     package: "sysbench",
 }];
 
+/// What `drivers` needs beside.
+const DRIVERS: &[Need] = &[
+    Need {
+        what: "psycopg",
+        files: &["/usr/lib/python3/dist-packages/psycopg"],
+        package: "python3-psycopg",
+    },
+    Need {
+        what: "psycopg2, below Django and SQLAlchemy",
+        files: &["/usr/lib/python3/dist-packages/psycopg2"],
+        package: "python3-psycopg2",
+    },
+    Need {
+        what: "asyncpg",
+        files: &["/usr/lib/python3/dist-packages/asyncpg"],
+        package: "python3-asyncpg",
+    },
+    Need {
+        what: "SQLAlchemy",
+        files: &["/usr/lib/python3/dist-packages/sqlalchemy"],
+        package: "python3-sqlalchemy",
+    },
+    Need {
+        what: "Django",
+        files: &["/usr/lib/python3/dist-packages/django"],
+        package: "python3-django",
+    },
+    Need {
+        what: "npm, which has node-postgres",
+        files: &["/usr/bin/npm"],
+        package: "npm",
+    },
+    Need {
+        what: "Node.js",
+        files: &["/usr/bin/node"],
+        package: "nodejs",
+    },
+    Need {
+        what: "JDBC",
+        files: &["/usr/share/java/postgresql.jar"],
+        package: "libpostgresql-jdbc-java",
+    },
+    Need {
+        what: "Java's compiler",
+        files: &["/usr/bin/javac"],
+        package: "default-jdk-headless",
+    },
+];
+
 /// What `extensions` needs beside: extensions that are packages of their own.
 const EXTENSIONS: &[Need] = &[
     Need {
@@ -212,6 +261,13 @@ pub fn install_for_bench() -> Result<()> {
         println!("{error:#}; the bench goes on without");
     }
     Ok(())
+}
+
+/// The drivers that `drivers` tries.
+pub fn install_drivers() -> Result<()> {
+    install_all(&[DRIVERS])?;
+    let arguments = ["install", "--silent", "--no-save", "--prefix", "target/drivers", "pg@8"];
+    crate::steps::run(&[], "npm", &arguments)
 }
 
 /// The extensions that `extensions` tries.

@@ -48,6 +48,7 @@ usage: cargo xtask COMMAND
                  (--source DIR: a source tree of PostgreSQL 15, if apt has none; --compare: also every page; SUITE …: only these)
   extensions     build, then extensions that users bring, on a cluster: create, load, index, evict, restart, change, check
                  (EXTENSION …: only these; those that are packages of their own are installed first)
+  drivers        build, then tenants on six drivers share few backends, through failovers and kills (--count N of each)
   up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
   package        the Debian package, into target/debian
@@ -98,6 +99,9 @@ fn main() -> Result<()> {
         ["extensions", options @ ..] => dependencies::install_extensions()
             .and_then(|()| steps::build())
             .and_then(|()| steps::built("extensions", options)),
+        ["drivers", options @ ..] => dependencies::install_drivers()
+            .and_then(|()| steps::build())
+            .and_then(|()| steps::built("drivers", options)),
         ["up", options @ ..] => up::run(options),
         ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
         ["package"] => package::make(),

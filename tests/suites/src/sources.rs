@@ -57,12 +57,21 @@ impl Sources {
             .args(["-O1", "-fPIC", "-shared", "-I", SERVER_HEADERS, "-o"])
             .arg(libraries.join("regress.so"))
             .arg(self.regress().join("regress.c")))?;
+        run(Command::new("cc")
+            .args(["-fPIC", "-shared", "-o"])
+            .arg(self.by_port())
+            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/src/by_port.c")))?;
         for library in TRIGGER_LIBRARIES {
             let installed = Path::new("/usr/lib/postgresql/15/lib").join(library);
             std::fs::copy(&installed, libraries.join(library))
                 .with_context(|| format!("copy {}", installed.display()))?;
         }
         Ok(())
+    }
+
+    /// A library with which the isolation suite knows its sessions by their ports.
+    pub fn by_port(&self) -> PathBuf {
+        self.libraries().join("by_port.so")
     }
 
     /// The regression suite.

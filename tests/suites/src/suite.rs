@@ -41,6 +41,8 @@ pub struct Suite {
     input: PathBuf,
     libraries: Option<PathBuf>,
     is_isolation: bool,
+    /// What its programs load first.
+    preloaded: Option<PathBuf>,
     database: &'static str,
     schedule: Option<PathBuf>,
     tests: Vec<String>,
@@ -62,6 +64,7 @@ impl Suite {
             name: name.to_owned(),
             libraries: Some(sources.libraries()),
             is_isolation: name == "isolation",
+            preloaded: None,
             database,
             schedule: Some(input.join(schedule)),
             tests: Vec::new(),
@@ -96,6 +99,7 @@ impl Suite {
             name,
             input: folder.to_owned(),
             libraries: None,
+            preloaded: None,
             is_isolation,
             database: "contrib_regression",
             schedule: None,
@@ -106,6 +110,11 @@ impl Suite {
             suite(format!("{name} (isolation)"), true, listed(&makefile, "ISOLATION")),
         ];
         Ok(suites.into_iter().filter(|suite| !suite.tests.is_empty()).collect())
+    }
+
+    /// From now on it finds sessions that wait for a lock, on whichever backends they are.
+    pub fn follow_sessions(&mut self, sources: &Sources) {
+        self.preloaded = self.is_isolation.then(|| sources.by_port());
     }
 
     /// Its name.
@@ -135,6 +144,10 @@ impl Suite {
             command.arg("--schedule").arg(schedule);
         }
         server.connect(&mut command)?;
+        if let Some(library) = &self.preloaded {
+            // A test that signals a pid which it has noted would wait for six minutes.
+            command.env("LD_PRELOAD", library).env("PG_TEST_TIMEOUT_DEFAULT", "2");
+        }
         command.args(&self.tests);
         let log = output.join("log");
         self.wait_for(&mut command, &log)?;

@@ -27,6 +27,9 @@ struct Arguments {
     /// The sessions of the cluster share so many backends, and change them between transactions while others wait.
     #[arg(long)]
     backends: Option<usize>,
+    /// Each session gets another backend after every transaction.
+    #[arg(long)]
+    moves_always: bool,
     /// Only the suites of these names: `regress`, `isolation`, or a module of contrib.
     suites: Vec<String>,
 }
@@ -54,8 +57,12 @@ fn main() -> Result<()> {
     let stock = run_all(&suites, &Server::stock(), work)?;
     println!("on a cluster:");
     let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader)?;
-    if let (Server::Cluster(cluster), Some(backends)) = (&server, arguments.backends) {
-        cluster.configure_proxy(serde_json::json!({ "backends_max": backends }))?;
+    if let Server::Cluster(cluster) = &server {
+        let (backends, moves_always) = (arguments.backends, arguments.moves_always);
+        cluster.configure_proxy(serde_json::json!({ "backends_max": backends, "moves_always": moves_always }))?;
+    }
+    if arguments.moves_always {
+        suites.iter_mut().for_each(|suite| suite.follow_sessions(&sources));
     }
     let cluster = run_all(&suites, &server, work)?;
     let survival = server.survives();
