@@ -100,6 +100,30 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
 }
 
 #[test]
+fn a_client_keeps_the_role_that_it_has_set_when_another_one_takes_its_name() -> Result<()> {
+    let cluster = Cluster::up("renamed", &["shared_buffers=16MB"])?;
+    cluster.configure_proxy(json!({ "backends_max": 1, "idle_ms_max": 600_000 }))?;
+    for (set, role) in [("SET ROLE", "clerk"), ("SET SESSION AUTHORIZATION", "guest")] {
+        let open = || Wire::open(cluster.url());
+        let (mut first, mut second, mut owner) = (open()?, open()?, open()?);
+        owner.sql(&format!("CREATE ROLE {role}"))?;
+        first.sql(&format!("{set} {role}"))?;
+        owner.sql(&format!(
+            "ALTER ROLE {role} RENAME TO former_{role}; CREATE ROLE {role}"
+        ))?;
+        second.sql(&format!("{set} {role}"))?;
+        for _ in 0..2 {
+            assert_eq!(value(&mut first, "SELECT user")?, format!("former_{role}"));
+            assert_eq!(value(&mut second, "SELECT user")?, role);
+        }
+        owner.sql(&format!("DROP ROLE {role}; CREATE ROLE {role}"))?;
+        let answer = second.sql("SELECT user").unwrap_or_else(|error| error.to_string());
+        ensure!(!answer.contains("C SELECT"), "it has become the new role: {answer}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_client_that_always_moves_has_its_session_on_another_backend_in_each_transaction() -> Result<()> {
     let cluster = Cluster::up("moving", &["shared_buffers=16MB"])?;
     cluster.sql(SETUP)?;

@@ -1,15 +1,18 @@
-//! The settings that a session has made, as fields on the slate: a name, a value, and by which right it was set.
+//! The settings that a session has made, as fields on the slate: a name, a value, by which right it was set, and which
+//! role it names.
 //!
 //! Those of the startup message come again with it. All others are the next server's own.
 //!
 //! Source: guc.c (`RestoreGUCState`, `push_old_value`) of PostgreSQL 15.
 
 use std::cell::RefCell;
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, c_char};
 use std::mem::ManuallyDrop;
 
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 use slate::fields;
+
+use crate::errors;
 
 /// The one setting of a login in which the clients of a backend may differ.
 pub(super) const APPLICATION: &CStr = c"application_name";
@@ -133,12 +136,38 @@ pub(super) fn of_session() -> Vec<u8> {
         } else {
             Vec::new()
         };
-        let right = [setting.scontext, setting.srole.to_u32()].map(u32::to_le_bytes);
+        let named = role_named_by(name_of(setting));
+        let right = [setting.scontext, setting.srole.to_u32(), named.to_u32()].map(u32::to_le_bytes);
         fields::put(&mut bytes, name_of(setting).to_bytes_with_nul());
         fields::put(&mut bytes, &value);
         fields::put(&mut bytes, right.as_flattened());
     }
     bytes
+}
+
+/// A session keeps the role that it has set, whatever becomes of the name: another role may have that by now.
+fn role_named_by(setting: &CStr) -> pg_sys::Oid {
+    // SAFETY: plain variables of this process.
+    unsafe {
+        match LAST.iter().position(|last| *last == setting) {
+            Some(0) => pg_sys::GetSessionUserId(),
+            Some(_) => pg_sys::GetCurrentRoleId(),
+            None => pg_sys::InvalidOid,
+        }
+    }
+}
+
+/// What a role is called now; in a transaction.
+fn name_of_role(role: u32) -> *const c_char {
+    // SAFETY: the name lives as long as the transaction.
+    let name = unsafe { pg_sys::GetUserNameFromId(role.into(), true) };
+    if name.is_null() {
+        errors::die(
+            "the role that the session has set was dropped".to_owned(),
+            "Connect again.",
+        );
+    }
+    name
 }
 
 /// As a text with its zero.
@@ -162,10 +191,11 @@ fn value_of(setting: *const config_generic) -> Vec<u8> {
 /// In a transaction. PostgreSQL checks each value, and the right to a role, anew.
 pub(super) fn restore(mut made: &[u8]) {
     while let Some([name, value, right]) = fields::take(&mut made) {
-        let [context, role] = [0, 1].map(|at| u32::from_le_bytes(right.as_chunks().0[at]));
+        let [context, role, named] = [0, 1, 2].map(|at| u32::from_le_bytes(right.as_chunks().0[at]));
         // A placeholder without a value is only to exist, and a library may have taken its name since.
         let (value, context, level) = match value {
             [] => (std::ptr::null(), GucContext::PGC_USERSET, pg_sys::DEBUG1),
+            _ if named != 0 => (name_of_role(named), context, pg_sys::PGERROR),
             value => (value.as_ptr().cast(), context, pg_sys::PGERROR),
         };
         let (source, action) = (GucSource::PGC_S_SESSION, GucAction::GUC_ACTION_SET);

@@ -37,7 +37,9 @@ pub(super) fn note_login() {
     let mut hasher = DefaultHasher::new();
     // A backend stays able to change its session's user for as long as it lives.
     let is_superuser = loan::IS_SUPERUSER.get();
-    (session::identity(), is_superuser, settings::of_login()).hash(&mut hasher);
+    // SAFETY: a plain variable of this process. A default may name a role, and the name may pass to another one.
+    let role = unsafe { pg_sys::GetOuterUserId() }.to_u32();
+    (session::identity(), is_superuser, role, settings::of_login()).hash(&mut hasher);
     // PostgreSQL goes on showing those of the backend's first client.
     (encryption::suite(), encryption::certificate()).hash(&mut hasher);
     LOGIN.get_or_init(|| hasher.finish());
