@@ -145,8 +145,8 @@ impl Suite {
         }
         server.connect(&mut command)?;
         if let Some(library) = &self.preloaded {
-            // A test that signals a pid which it has noted would wait for six minutes.
-            command.env("LD_PRELOAD", library).env("PG_TEST_TIMEOUT_DEFAULT", "2");
+            // A test that signals a pid which it has noted would wait for minutes.
+            command.env("LD_PRELOAD", library).env("PGISOLATIONTIMEOUT", "10");
         }
         command.args(&self.tests);
         let log = output.join("log");

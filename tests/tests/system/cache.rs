@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::Cluster;
+use system_tests::{Cluster, SOON, Session};
 
 const ROWS: &str = "
 CREATE TABLE rows (id int PRIMARY KEY, word text, n int DEFAULT 0) WITH (fillfactor = 50);
@@ -134,5 +134,27 @@ fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()>
     ensure!(plan.contains("Workers Launched: 2"), "{plan}");
     let pages = served()? - before;
     ensure!((19_000..30_000).contains(&pages), "{pages} pages for 20000");
+    Ok(())
+}
+
+#[test]
+fn memory_in_use_moves_into_huge_pages_with_its_rows_unless_that_is_off() -> Result<()> {
+    const WRITER_OF_BUFFERS: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'";
+    let cluster = Cluster::up("huge", &["shared_buffers=16MB", "borealis.cache_size=16MB"])?;
+    cluster.script(ROWS)?;
+    let (before, session) = (cluster.sql(SUMS)?, Session::open(cluster.url())?);
+    let maps = format!("/proc/{}/smaps_rollup", session.sql("SELECT pg_backend_pid()")?);
+    cluster.wait_for("a huge page in a backend, which takes Linux 6.1", SOON, |_| {
+        ensure!(session.sql(SUMS)? == before, "other rows");
+        let maps = std::fs::read_to_string(&maps)?;
+        let mut words = maps.split_whitespace().skip_while(|word| *word != "ShmemPmdMapped:");
+        Ok(words.nth(1).context("no count of huge pages")? != "0")
+    })?;
+    let threads_count =
+        || anyhow::Ok(std::fs::read_dir(format!("/proc/{}/task", cluster.sql(WRITER_OF_BUFFERS)?))?.count());
+    assert_eq!(threads_count()?, 2);
+    cluster.sql("ALTER SYSTEM SET huge_pages = off")?;
+    cluster.kill_writer()?;
+    assert_eq!((cluster.sql(SUMS)?, threads_count()?), (before, 1));
     Ok(())
 }
