@@ -113,7 +113,9 @@ fn a_client_keeps_the_role_that_it_has_set_when_another_one_takes_its_name() -> 
         ))?;
         second.sql(&format!("{set} {role}"))?;
         for _ in 0..2 {
-            assert_eq!(value(&mut first, "SELECT user")?, format!("former_{role}"));
+            // Before it the client may hear the new name of its session's user.
+            let answer = first.sql("SELECT user")?;
+            ensure!(answer.contains(&format!("T, D former_{role}, C")), "{answer}");
             assert_eq!(value(&mut second, "SELECT user")?, role);
         }
         owner.sql(&format!("DROP ROLE {role}; CREATE ROLE {role}"))?;
