@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
+use compute::files::{DirectoryError, at, make};
 use skeleton::control_file::CONTROL_FILE;
 use skeleton::{ControlFile, Skeleton};
 use units::{Lsn, Position, VolumeId};
@@ -16,7 +17,6 @@ use wire_format::reign::{REIGN_FILE, Reign};
 use crate::config::InstanceConfig;
 use crate::memory::MemorySettings;
 use crate::{inheritance, user_settings};
-use compute::files::{DirectoryError, at, make};
 
 /// Writes the skeleton of a volume that was opened at `last`, the end of its last flush, around what stays of the data directory
 /// that was there, which refers to the settings that users made, with notes of the locations that they named for tablespaces.

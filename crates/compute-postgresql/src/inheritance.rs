@@ -16,14 +16,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use compute::discarded::{Discarded, is_discarded};
+use compute::files::{DirectoryError, at, make, remove, replace};
 use serde::{Deserialize, Serialize};
 use skeleton::fate::{self, Fate};
 use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
 use crate::config::InstanceConfig;
-use compute::discarded::{Discarded, is_discarded};
-use compute::files::{DirectoryError, at, make, remove, replace};
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";

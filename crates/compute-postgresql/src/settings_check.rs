@@ -9,11 +9,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use compute::files::{DirectoryError, at};
+
 use crate::memory::MemorySettings;
 use crate::settings::PRELOAD;
 use crate::settings_files::{Setting, SettingsFiles};
 use crate::user_settings;
-use compute::files::{DirectoryError, at};
 
 /// A setting that is known only once libraries are loaded, so PostgreSQL loads them when it is asked for it.
 const KNOWN_LATE: &str = "shared_memory_size";

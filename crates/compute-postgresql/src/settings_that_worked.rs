@@ -7,10 +7,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use compute::files::{DirectoryError, at, replace};
 use serde::{Deserialize, Serialize};
 
 use crate::settings_files::{SettingsFiles, Source};
-use compute::files::{DirectoryError, at, replace};
 
 /// The file that they are kept in, in the cluster's directory.
 const FILE: &str = "config/settings-that-worked.json";

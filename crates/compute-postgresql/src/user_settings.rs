@@ -9,9 +9,10 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use compute::files::{DirectoryError, at, replace};
+
 use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER};
 use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles};
-use compute::files::{DirectoryError, at, replace};
 
 /// What some editors put before a text. PostgreSQL takes it for a letter of the first word.
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";

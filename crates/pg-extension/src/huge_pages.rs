@@ -13,9 +13,9 @@
 use std::collections::BTreeSet;
 use std::ffi::{c_int, c_void};
 use std::ops::Range;
+use std::ptr;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
-use std::{io, ptr};
 
 use pgrx::pg_sys;
 
@@ -33,6 +33,8 @@ const REST: Duration = Duration::from_millis(100);
 /// Between two rounds. The pause doubles while they find nothing.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// Stretches that the kernel refuses before a round is given up.
+const FAILURES_MAX: usize = 8;
 /// `HUGE_PAGES_OFF` (pg_shmem.h).
 const OFF: c_int = 0;
 
@@ -97,32 +99,27 @@ fn start() {
     }
 }
 
-/// Ends only where the kernel makes no huge pages.
 fn run() {
     let (mut huge, mut pause) = (BTreeSet::new(), PAUSE_MIN);
-    for round in 0.. {
+    for round in (0..=u32::MAX).cycle() {
         std::thread::sleep(pause);
-        let (count, cache) = (huge.len(), cache_memory::addresses());
+        let memories: Vec<Range<usize>> = SEGMENT
+            .get()
+            .cloned()
+            .into_iter()
+            .chain(cache_memory::addresses())
+            .collect();
         // A cache that is short of memory gives stretches back.
-        huge.retain(|start| {
-            SEGMENT
-                .get()
-                .into_iter()
-                .chain(&cache)
-                .any(|memory| memory.contains(start))
-        });
-        for start in SEGMENT.get().into_iter().chain(&cache).flat_map(stretches) {
-            if huge.contains(&start) || !is_used(start, round) {
+        huge.retain(|start| memories.iter().any(|memory| memory.contains(start)));
+        let (count, mut failures_count) = (huge.len(), 0);
+        for start in memories.iter().flat_map(stretches) {
+            if FAILURES_MAX <= failures_count || huge.contains(&start) || !is_used(start, round) {
                 continue;
             }
             let began = Instant::now();
-            match collapse(start).map_err(|error| error.raw_os_error()) {
-                Ok(()) => drop(huge.insert(start)),
-                Err(Some(libc::EINVAL)) if huge.is_empty() => return,
-                // The kernel holds a page of it just now.
-                Err(Some(libc::EAGAIN)) => {}
-                // No huge page is free.
-                Err(_) => break,
+            match collapse(start) {
+                true => drop(huge.insert(start)),
+                false => failures_count += 1,
             }
             let until = Instant::now() + RESTS * began.elapsed();
             while Instant::now() < until && is_host_crowded() {
@@ -168,10 +165,8 @@ fn is_host_crowded() -> bool {
         .is_none_or(|(running, processors)| processors.get() < running)
 }
 
-fn collapse(start: usize) -> io::Result<()> {
+/// `false`: the kernel holds a page of it just now, has no huge one free, or makes none at all. That costs speed only.
+fn collapse(start: usize) -> bool {
     // SAFETY: the advice changes no byte of the memory, and no address.
-    match unsafe { libc::madvise(start as *mut c_void, HUGE_PAGE_BYTES, libc::MADV_COLLAPSE) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+    unsafe { libc::madvise(start as *mut c_void, HUGE_PAGE_BYTES, libc::MADV_COLLAPSE) == 0 }
 }

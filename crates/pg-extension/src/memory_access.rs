@@ -18,16 +18,13 @@ pub fn make_writable(table: *mut c_void, bytes: usize, writable: bool) {
     // SAFETY: whole pages of the server's own data, which stay mapped and readable.
     if unsafe { libc::mprotect(start as *mut c_void, bytes, access) } != 0 {
         errors::die(
-            format!(
-                "cannot change a table of the server: {}",
-                std::io::Error::last_os_error()
-            ),
+            format!("cannot change a table of the server: {}", io::Error::last_os_error()),
             "",
         );
     }
 }
 
-/// Maps shared memory of a file, or of none, at an address at which a huge page can begin.
+/// Maps shared memory of a file, or of none, where a huge page can begin. Linux maps neighbours in the page cache together then, too.
 pub fn map_shared(bytes: usize, flags: c_int, file: c_int) -> io::Result<*mut u8> {
     let checked = |start: *mut c_void| match start {
         libc::MAP_FAILED => Err(io::Error::last_os_error()),
