@@ -86,7 +86,8 @@ fn url(port: u16) -> String {
     format!("postgres://postgres@127.0.0.1:{port}/postgres")
 }
 
-fn ratios(values: &[f64]) -> Result<String> {
+/// Their median, least and most.
+pub fn ratios(values: &[f64]) -> Result<String> {
     let all = spread(values).context("no round was run")?;
     Ok(format!("**{:.2}** ({:.2} to {:.2})", all.median, all.least, all.most))
 }
@@ -110,7 +111,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
     cluster.wait_for("PgBouncer", SOON, |_| Ok(Wire::open(&url(port)).is_ok()))?;
 
     let mut text = format!(
-        "`pgbench` selects one row by its key, on {BACKENDS_COUNT} backends of the same writer; {} rounds of {} statements, in turns. \
+        "`pgbench` selects one row by its key, on {BACKENDS_COUNT} backends of the same writer; {} rounds of {} statements, in turns, and five times as many with 8 clients. \
          Times as fast: median (least to most).\n\n| clients | threads of `pgbench` | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
          own backend | as through PgBouncer |\n|---|---|---|---|---|\n",
         sizes.rounds, sizes.statements
@@ -130,10 +131,19 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
             transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
         };
         let (mut of_own, mut of_bouncer) = (Vec::new(), Vec::new());
-        for _ in 0..sizes.rounds {
-            let ours = rate(cluster.url(), clients)?;
-            of_own.push(ours / rate(&direct, clients.min(BACKENDS_COUNT))?);
-            of_bouncer.push(ours / rate(&url(port), clients)?);
+        let ways = [
+            (&*direct, clients.min(BACKENDS_COUNT)),
+            (cluster.url(), clients),
+            (&url(port), clients),
+        ];
+        // A few percent show only in many rounds, which are short with few clients.
+        for round in 0..sizes.rounds * if clients <= BACKENDS_COUNT { 5 } else { 1 } {
+            let mut rates = [0.0; 3];
+            for at in if round % 2 == 0 { [0, 1, 2] } else { [2, 1, 0] } {
+                rates[at] = rate(ways[at].0, ways[at].1)?;
+            }
+            of_own.push(rates[1] / rates[0]);
+            of_bouncer.push(rates[1] / rates[2]);
         }
         writeln!(
             text,

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 use system_tests::{Cluster, Session};
 
-use crate::clients::transactions_a_second;
+use crate::clients::{ratios, transactions_a_second};
 use crate::machine::Machine;
 use crate::processor;
 use crate::spread::{distribution, median};
@@ -30,11 +30,11 @@ pub struct Sizes {
     /// Further megabytes in the volume to which readers are added last.
     #[arg(long, default_value_t = 1700)]
     ballast: u32,
-    /// Rounds of each measurement.
-    #[arg(long, default_value_t = 5)]
+    /// Rounds of each measurement: many short ones, since a machine's speed changes within seconds.
+    #[arg(long, default_value_t = 15)]
     rounds: usize,
     /// Length of a round.
-    #[arg(long, default_value_t = 4)]
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
 }
 
@@ -44,6 +44,16 @@ struct Pair {
     writer: String,
     reader: String,
     directory: PathBuf,
+}
+
+/// How soon a pair's reader has shown commits under load, and what it has used meanwhile.
+#[derive(Default)]
+struct Sightings {
+    /// Transactions a second of the load.
+    rate: f64,
+    took_ms: Vec<f64>,
+    used_seconds: f64,
+    seconds: f64,
 }
 
 struct Run<'a> {
@@ -85,7 +95,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     };
     let pairs = [ours, peer];
     run.selects(&pairs, SMALL_SCALE)?;
-    pairs.iter().try_for_each(|pair| run.visibility(pair))?;
+    run.visibility(&pairs)?;
     pairs.iter().try_for_each(|pair| run.load(&pair.writer, sizes.scale))?;
     run.selects(&pairs, sizes.scale)?;
     drop(stock);
@@ -132,7 +142,7 @@ impl Run<'_> {
 
     fn additions(&mut self) -> Result<()> {
         let mut took = Vec::new();
-        for _ in 0..2 * self.sizes.rounds {
+        for _ in 0..self.sizes.rounds {
             let began = Instant::now();
             self.set_readers(1)?;
             Session::open(&self.cluster.endpoint("instances/reader-1")?)?.sql("TABLE pgbench_branches")?;
@@ -150,15 +160,11 @@ impl Run<'_> {
     }
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
-        let mut ratios = Vec::new();
         self.rate(self.cluster.url(), &[])?;
-        for _ in 0..self.sizes.rounds {
-            let with = |count| {
-                self.set_readers(count)
-                    .and_then(|()| self.rate(self.cluster.url(), &[]))
-            };
-            ratios.push(with(2)? / with(0)?);
-        }
+        let ratios = self.ratios([2, 0], |count| {
+            self.set_readers(count)?;
+            self.rate(self.cluster.url(), &[])
+        })?;
         self.note_ratios("TPC-B on a writer with two readers, against none", &ratios)
     }
 
@@ -169,60 +175,90 @@ impl Run<'_> {
             pair.caught_up()?.sql(whole)?;
             self.rate(&pair.reader, &["-S"])?;
         }
-        let round = |_| Ok(self.rate(&pairs[0].reader, &["-S"])? / self.rate(&pairs[1].reader, &["-S"])?);
-        let ratios = (0..self.sizes.rounds).map(round).collect::<Result<Vec<_>>>()?;
+        let ratios = self.ratios(pairs.each_ref(), |pair| self.rate(&pair.reader, &["-S"]))?;
         self.note_ratios(
             &format!("select-only on a reader, against a stock standby, scale {scale}"),
             &ratios,
         )
     }
 
-    fn note_ratios(&mut self, what: &str, ratios: &[f64]) -> Result<()> {
-        Ok(writeln!(
-            self.figures,
-            "| {what} | **{:.2}** of {ratios:.2?} |",
-            median(ratios)
-        )?)
+    /// The rate of the first against that of the second, in each round. They take turns at going first.
+    fn ratios<T: Copy>(&self, both: [T; 2], rate: impl Fn(T) -> Result<f64>) -> Result<Vec<f64>> {
+        let round = |number: usize| {
+            let mut rates = [0.0; 2];
+            for at in [number % 2, 1 - number % 2] {
+                rates[at] = rate(both[at])?;
+            }
+            Ok(rates[0] / rates[1])
+        };
+        (0..self.sizes.rounds).map(round).collect()
+    }
+
+    fn note_ratios(&mut self, what: &str, all: &[f64]) -> Result<()> {
+        Ok(writeln!(self.figures, "| {what} | {} |", ratios(all)?)?)
     }
 
     /// From an acknowledged commit to the end of the first query that shows it, at half of the writer's most transactions.
-    fn visibility(&mut self, pair: &Pair) -> Result<()> {
-        let writer = Session::open(&pair.writer)?;
-        writer.sql("CREATE TABLE probe AS SELECT 0 n")?;
-        let half = (self.rate(&pair.writer, &[])? / 2.0).round();
-        let (reader, mut took) = (pair.caught_up()?, Vec::new());
-        let (before, began) = (processor::used(&pair.directory), Instant::now());
+    fn visibility(&mut self, pairs: &[Pair; 2]) -> Result<()> {
+        let mut all = Vec::new();
+        for pair in pairs {
+            Session::open(&pair.writer)?.sql("CREATE TABLE probe AS SELECT 0 n")?;
+            let rates = (0..3)
+                .map(|_| self.rate(&pair.writer, &[]))
+                .collect::<Result<Vec<_>>>()?;
+            all.push(Sightings {
+                rate: (median(&rates) / 2.0).round(),
+                ..Sightings::default()
+            });
+        }
+        for _ in 0..self.sizes.rounds {
+            let mut turns = pairs.iter().zip(&mut all);
+            turns.try_for_each(|(pair, sightings)| self.probe(pair, sightings))?;
+        }
+        for (pair, sightings) in pairs.iter().zip(all) {
+            let (name, memory) = (pair.name, processor::memory(&pair.directory)["standby"]);
+            let (rate, times) = (sightings.rate, distribution(&sightings.took_ms));
+            let percent = 100.0 * sightings.used_seconds / sightings.seconds;
+            writeln!(
+                self.times,
+                "| from a commit to its sight on a {name}, at {rate} transactions a second | {times} |"
+            )?;
+            writeln!(
+                self.figures,
+                "| a {name} meanwhile, without the kernel's file cache | {memory:.0} MiB, {percent:.0} % of a core |"
+            )?;
+        }
+        Ok(())
+    }
+
+    /// One round of that.
+    fn probe(&self, pair: &Pair, sightings: &mut Sightings) -> Result<()> {
+        let (writer, reader) = (Session::open(&pair.writer)?, pair.caught_up()?);
+        let (before, began, rate) = (
+            processor::used(&pair.directory),
+            Instant::now(),
+            sightings.rate.to_string(),
+        );
         std::thread::scope(|scope| {
-            let round = |_| self.rate(&pair.writer, &["-R", &half.to_string()]).map(drop);
-            let rounds = self.sizes.rounds;
-            let load = scope.spawn(move || (0..rounds).try_for_each(round));
+            let load = scope.spawn(|| self.rate(&pair.writer, &["-R", &rate]));
             while !load.is_finished() {
                 let written = writer.sql("UPDATE probe SET n = n + 1 RETURNING n")?;
                 let acknowledged = Instant::now();
                 while reader.sql("TABLE probe")? != written {}
-                took.push(acknowledged.elapsed().as_secs_f64() * 1e3);
+                sightings.took_ms.push(acknowledged.elapsed().as_secs_f64() * 1e3);
                 std::thread::sleep(PROBE_PAUSE);
             }
             load.join().expect("it does not panic")
         })?;
-        let used = processor::difference(&before, &processor::used(&pair.directory))["standby"];
-        let (name, memory) = (pair.name, processor::memory(&pair.directory)["standby"]);
-        let percent = 100.0 * used / began.elapsed().as_secs_f64();
-        writeln!(
-            self.times,
-            "| from a commit to its sight on a {name}, at {half} transactions a second | {} |",
-            distribution(&took)
-        )?;
-        Ok(writeln!(
-            self.figures,
-            "| a {name} meanwhile, without the kernel's file cache | {memory:.0} MiB, {percent:.0} % of a core |"
-        )?)
+        sightings.used_seconds += processor::difference(&before, &processor::used(&pair.directory))["standby"];
+        sightings.seconds += began.elapsed().as_secs_f64();
+        Ok(())
     }
 
     fn idle_readers(&mut self) -> Result<()> {
         self.set_readers(READERS_MAX)?;
         let directory = self.cluster.directory();
-        let (before, seconds) = (processor::used(directory), 2 * self.sizes.seconds);
+        let (before, seconds) = (processor::used(directory), 4 * self.sizes.seconds);
         std::thread::sleep(Duration::from_secs(seconds));
         let used = processor::difference(&before, &processor::used(directory));
         let percent = 100.0 * (used["standby"] + used["proxy"]) / seconds as f64;
