@@ -73,7 +73,7 @@ fn commands_know_the_engine_and_refuse_what_it_lacks() -> Result<()> {
 
 #[test]
 fn settings_are_taken_as_people_save_them_and_wrong_ones_are_named() -> Result<()> {
-    let mut cluster = up(
+    let cluster = up(
         "m-settings",
         &[SMALLEST_POOL, "init_connect=SET @said = \"it's # \\\\\""],
         &[],
