@@ -5,7 +5,7 @@
 //! asked to (`MADV_COLLAPSE`, since 6.1). A thread of the background writer asks, for that takes no place among the users' workers.
 //!
 //! Invariants:
-//! - The thread calls nothing of PostgreSQL's, takes none of its signals, and reads and writes no byte of the memory.
+//! - The thread calls nothing of PostgreSQL's, takes none of its signals, and changes no byte of the memory.
 //! - Memory is taken for a stretch only when most of it is taken already.
 //!
 //! Source: sysv_shmem.c (`CreateAnonymousSegment`), bgwriter.c (`BackgroundWriterMain`) of PostgreSQL 15.

@@ -130,7 +130,7 @@ fn a_client_that_always_moves_has_its_session_on_another_backend_in_each_transac
     let cluster = Cluster::up("moving", &["shared_buffers=16MB"])?;
     cluster.sql(SETUP)?;
     let alone = all_answers(&mut furnished(cluster.url())?)?;
-    cluster.configure_proxy(json!({ "moves_always": true }))?;
+    cluster.configure_proxy(json!({ "moves_always": true, "idle_ms_max": 600_000 }))?;
     let mut wire = furnished(cluster.url())?;
     assert_eq!(all_answers(&mut wire)?, alone);
     let mut pid = || value(&mut wire, "SELECT pg_backend_pid()");
