@@ -3,13 +3,12 @@
 //! PostgreSQL itself is asked, by a start that ends before it would touch anything: with the settings alone, then also with the
 //! libraries that they load.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use compute::files::{DirectoryError, at};
+use compute::files::{DirectoryError, at, make, remove};
 
 use crate::memory::MemorySettings;
 use crate::settings::PRELOAD;
@@ -52,17 +51,10 @@ pub fn check(
     scratch: &Path,
 ) -> Result<String, SettingsError> {
     remove(scratch)?;
-    DirBuilder::new().recursive(true).mode(0o700).create(scratch)?;
+    make(scratch)?;
     let answer = ask(postgresql_bin, directory, files, scratch);
     remove(scratch)?;
     answer
-}
-
-fn remove(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(folder) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 fn ask(
