@@ -14,7 +14,7 @@ use system_tests::{Cluster, SOON};
 
 use crate::machine::Machine;
 use crate::processor;
-use crate::spread::spread;
+use crate::spread::{in_turns, ratios};
 use crate::stock::{Copies, Stock, as_postgres};
 
 const BACKENDS_COUNT: usize = 16;
@@ -86,12 +86,6 @@ fn url(port: u16) -> String {
     format!("postgres://postgres@127.0.0.1:{port}/postgres")
 }
 
-/// Their median, least and most.
-pub fn ratios(values: &[f64]) -> Result<String> {
-    let all = spread(values).context("no round was run")?;
-    Ok(format!("**{:.2}** ({:.2} to {:.2})", all.median, all.least, all.most))
-}
-
 fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
     cluster.configure_proxy(json!({ "backends_max": BACKENDS_COUNT }))?;
     let direct = cluster.endpoint("instances/instance-1")?;
@@ -130,21 +124,16 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
             let arguments = format!("-n -j {threads} -c {clients} -t {each} -f {} {url}", script.display());
             transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
         };
-        let (mut of_own, mut of_bouncer) = (Vec::new(), Vec::new());
         let ways = [
             (&*direct, clients.min(BACKENDS_COUNT)),
             (cluster.url(), clients),
             (&url(port), clients),
         ];
         // A few percent show only in many rounds, which are short with few clients.
-        for round in 0..sizes.rounds * if clients <= BACKENDS_COUNT { 5 } else { 1 } {
-            let mut rates = [0.0; 3];
-            for at in if round % 2 == 0 { [0, 1, 2] } else { [2, 1, 0] } {
-                rates[at] = rate(ways[at].0, ways[at].1)?;
-            }
-            of_own.push(rates[1] / rates[0]);
-            of_bouncer.push(rates[1] / rates[2]);
-        }
+        let rounds_count = sizes.rounds * if clients <= BACKENDS_COUNT { 5 } else { 1 };
+        let rounds = in_turns(rounds_count, ways, |(url, clients)| rate(url, clients))?;
+        let against = |[own, ours, bouncer]: [f64; 3]| (ours / own, ours / bouncer);
+        let (of_own, of_bouncer): (Vec<_>, Vec<_>) = rounds.into_iter().map(against).unzip();
         writeln!(
             text,
             "| {clients} | {threads} | {statements} | {} | {} |",

@@ -8,10 +8,10 @@ use anyhow::Result;
 use clap::Args;
 use system_tests::{Cluster, Session};
 
-use crate::clients::{ratios, transactions_a_second};
+use crate::clients::transactions_a_second;
 use crate::machine::Machine;
 use crate::processor;
-use crate::spread::{distribution, median};
+use crate::spread::{distribution, in_turns, median, ratios};
 use crate::stock::{Copies, Stock};
 
 /// `pgbench` scale of what fits into stock's buffers: 100 MB.
@@ -161,11 +161,11 @@ impl Run<'_> {
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
         self.rate(self.cluster.url(), &[])?;
-        let ratios = self.ratios([2, 0], |count| {
+        let rounds = in_turns(self.sizes.rounds, [2, 0], |count| {
             self.set_readers(count)?;
             self.rate(self.cluster.url(), &[])
         })?;
-        self.note_ratios("TPC-B on a writer with two readers, against none", &ratios)
+        self.note_ratios("TPC-B on a writer with two readers, against none", &rounds)
     }
 
     fn selects(&mut self, pairs: &[Pair; 2], scale: u32) -> Result<()> {
@@ -175,27 +175,19 @@ impl Run<'_> {
             pair.caught_up()?.sql(whole)?;
             self.rate(&pair.reader, &["-S"])?;
         }
-        let ratios = self.ratios(pairs.each_ref(), |pair| self.rate(&pair.reader, &["-S"]))?;
+        let rounds = in_turns(self.sizes.rounds, pairs.each_ref(), |pair| {
+            self.rate(&pair.reader, &["-S"])
+        })?;
         self.note_ratios(
             &format!("select-only on a reader, against a stock standby, scale {scale}"),
-            &ratios,
+            &rounds,
         )
     }
 
-    /// The rate of the first against that of the second, in each round. They take turns at going first.
-    fn ratios<T: Copy>(&self, both: [T; 2], rate: impl Fn(T) -> Result<f64>) -> Result<Vec<f64>> {
-        let round = |number: usize| {
-            let mut rates = [0.0; 2];
-            for at in [number % 2, 1 - number % 2] {
-                rates[at] = rate(both[at])?;
-            }
-            Ok(rates[0] / rates[1])
-        };
-        (0..self.sizes.rounds).map(round).collect()
-    }
-
-    fn note_ratios(&mut self, what: &str, all: &[f64]) -> Result<()> {
-        Ok(writeln!(self.figures, "| {what} | {} |", ratios(all)?)?)
+    /// The first rate of each round against the second.
+    fn note_ratios(&mut self, what: &str, rounds: &[[f64; 2]]) -> Result<()> {
+        let all: Vec<f64> = rounds.iter().map(|[first, second]| first / second).collect();
+        Ok(writeln!(self.figures, "| {what} | {} |", ratios(&all)?)?)
     }
 
     /// From an acknowledged commit to the end of the first query that shows it, at half of the writer's most transactions.

@@ -1,5 +1,7 @@
 //! What several rounds say together.
 
+use anyhow::{Context, Result};
+
 /// The least, the middle and the most of some values.
 pub struct Spread {
     /// The least.
@@ -29,6 +31,29 @@ pub fn spread(values: &[f64]) -> Option<Spread> {
 /// The median; of no values, not a number.
 pub fn median(values: &[f64]) -> f64 {
     spread(values).map_or(f64::NAN, |spread| spread.median)
+}
+
+/// Measures each way once a round, every other round in the opposite order: none always has the machine as the same one left it.
+pub fn in_turns<T: Copy, const N: usize>(
+    rounds_count: usize,
+    ways: [T; N],
+    measure: impl Fn(T) -> Result<f64>,
+) -> Result<Vec<[f64; N]>> {
+    let round = |number: usize| {
+        let mut values = [0.0; N];
+        for step in 0..N {
+            let at = if number.is_multiple_of(2) { step } else { N - 1 - step };
+            values[at] = measure(ways[at])?;
+        }
+        Ok(values)
+    };
+    (0..rounds_count).map(round).collect()
+}
+
+/// A cell of a table: the median, least and most of some ratios.
+pub fn ratios(values: &[f64]) -> Result<String> {
+    let all = spread(values).context("no round was run")?;
+    Ok(format!("**{:.2}** ({:.2} to {:.2})", all.median, all.least, all.most))
 }
 
 /// Three cells of a table: the median, the 99th percentile and the maximum.
