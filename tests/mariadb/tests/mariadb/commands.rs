@@ -124,8 +124,9 @@ fn settings_are_taken_as_people_save_them_and_wrong_ones_are_named() -> Result<(
     cluster.borealis(&["down"])?;
     std::fs::write(&file, "innodb-flush-log-at-trx-commit = 2")?;
     let mut refused = cluster.borealis_command(&["up"]);
-    let said = refused.env("BOREALIS_MARIADB_WAIT_TIMEOUT", "7").output()?.stderr;
-    assert!(String::from_utf8(said)?.contains("is set by Borealis: a commit returns"));
+    let output = refused.env("BOREALIS_MARIADB_WAIT_TIMEOUT", "7").output()?;
+    assert!(!output.status.success());
+    assert!(String::from_utf8(output.stderr)?.contains("is set by Borealis: a commit returns"));
     let kept = std::fs::read_to_string(cluster.directory().join("config/mariadb-environment.cnf"))?;
     assert!(
         kept.contains("init_connect"),
