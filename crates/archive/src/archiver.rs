@@ -21,6 +21,7 @@ use crate::limits::Limits;
 use crate::objects::{self, is_made};
 use crate::plan::Wanted;
 use crate::source::Source;
+use crate::succession::{Next, Succession};
 use crate::sweep::{self, Found};
 use crate::transfer::Transfer;
 use crate::{lists, snapshots};
@@ -73,6 +74,7 @@ pub struct Archiver {
     leased: Option<Leased>,
     /// The last time at which the archive was seen to have everything.
     quiet_us: u64,
+    succession: Succession,
 }
 
 impl Archiver {
@@ -96,6 +98,7 @@ impl Archiver {
             garbage: None,
             leased: None,
             quiet_us: 0,
+            succession: Succession::default(),
         }
     }
 
@@ -133,7 +136,10 @@ impl Archiver {
             Task::Sweep => self.step_sweep(store, source),
         });
         match (&stepped, task) {
-            (Err(ArchiveError::Overtaken { .. }), Task::Round) => (self.round, self.garbage) = (None, None),
+            (Err(ArchiveError::Overtaken { .. }), Task::Round) => {
+                (self.round, self.garbage) = (None, None);
+                self.succession.note_failure();
+            }
             (Err(ArchiveError::Overtaken { through, .. }), _) => {
                 self.drop_beside(|transfer| transfer.through.position.lsn <= *through);
             }
@@ -144,9 +150,10 @@ impl Archiver {
         stepped
     }
 
-    /// After a backtrack nobody gives the rest of what was under way. If the look fails, a later one tells.
+    /// What was under way of a volume that a backtrack has left begins anew, if at all. If the look fails, a later one tells.
     fn drop_what_was_left(&mut self, source: &mut dyn Source) {
         let Ok(look) = source.look() else { return };
+        self.succession.note_failure();
         let is_left = |transfer: &Transfer| transfer.look.volume != look.volume;
         if self.round.take_if(|transfer| is_left(transfer)).is_some() {
             self.garbage = None;
@@ -266,7 +273,7 @@ impl Archiver {
         let Some(transfer) = self.round.as_ref().filter(|transfer| transfer.is_done()) else {
             return Ok(Progress::GoesOn);
         };
-        let has_more = transfer.has_more(&self.limits);
+        let has_more = transfer.has_more(&self.limits) || self.succession.looks_back();
         let round = self.finish(transfer, store, source)?;
         let (path, end) = (round.path.clone(), round.through.position);
         self.offer(source, Some(round), |_| ())?;
@@ -282,7 +289,8 @@ impl Archiver {
             let look = source.look()?;
             self.hold(source, &look.path, look.path.position_of(look.durable))?;
         }
-        let (seen_us, look) = (source.now_us(), source.look()?);
+        let (seen_us, last) = (source.now_us(), self.known().last().cloned());
+        let Next { look, seam } = self.succession.next(source, last.as_ref())?;
         self.drop_beside(|transfer| transfer.look.volume != look.volume);
         let after = self.known().reach(&look.path);
         if after != Position::ZERO {
@@ -291,21 +299,26 @@ impl Archiver {
             // Once only: the writer hears of it late, and would pass a hold that moves with every attempt.
             self.hold(source, &look.path, look.path.position_of(look.durable))?;
         }
-        let last = self.known().last().cloned();
         let is_other_volume = last.as_ref().is_some_and(|last| last.volume != look.volume);
-        if is_other_volume && look.durable <= look.path.start().lsn {
+        // The reign that has sealed a left volume wrote nothing.
+        let mut starts = look.path.branches().iter().rev().map(|branch| branch.parent.lsn);
+        let start = starts
+            .find(|start| *start < look.durable || !self.succession.looks_back())
+            .unwrap_or_default();
+        if is_other_volume && look.durable <= start {
             return Err(ArchiveError::Source(
                 "the writer has not begun since the backtrack".to_owned(),
             ));
         }
         // The first round of a volume reaches that volume's own log: the times begin anew there.
-        let beyond = if is_other_volume {
-            look.path.start().lsn
-        } else {
-            Lsn::ZERO
-        };
-        if let Some(transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond, &self.limits)? {
+        let beyond = if is_other_volume { start } else { Lsn::ZERO };
+        if let Some(mut transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond, &self.limits)? {
+            transfer.is_at_seam = seam == Some(after.lsn);
             return Ok(Some(transfer));
+        }
+        if self.succession.looks_back() {
+            self.succession.give_up();
+            return self.begin_round(source);
         }
         let Some(last) = last.filter(|last| last.through.position == after) else {
             return Err(ArchiveError::Source(

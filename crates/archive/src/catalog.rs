@@ -102,14 +102,17 @@ impl Catalog {
         let footing = self.footing();
         let whole = footing.whole().map(|place| &self.rounds()[place]);
         for round in whole.filter(|round| !round.is_beside()) {
-            let follows = before.is_some_and(|before| before.through.position == round.after);
+            let follows = before.is_some_and(|before| match round.begins_us {
+                Some(begins_us) => begins_us == before.until_us,
+                None => before.through.position == round.after,
+            });
             match spans.last_mut() {
-                Some(span) if follows && round.begins_us.is_none() => {
+                Some(span) if follows => {
                     span.from_us = span.from_us.min(round.earliest_us);
                     span.until_us = span.until_us.max(round.until_us);
                 }
                 _ => spans.push(Span {
-                    from_us: round.begins_us.unwrap_or(round.earliest_us),
+                    from_us: round.earliest_us.max(round.begins_us.unwrap_or(0)),
                     until_us: round.until_us,
                 }),
             }

@@ -71,6 +71,7 @@ pub struct Round {
     /// The lowest time of its cuts.
     pub earliest_us: u64,
     /// The first time that it has, where the round before it does not lead up to that; `None`: no time is missing between them.
+    /// Nor is any if it is that round's [`Round::until_us`]: so the first round of a volume follows the last of the one before.
     pub begins_us: Option<u64>,
     /// Every commit that was acknowledged by this time is at or below its end.
     pub until_us: u64,

@@ -27,6 +27,17 @@ pub struct Look {
     pub is_quiet: bool,
 }
 
+/// A volume that a backtrack has left, and that is still kept.
+#[derive(Clone, Copy, Debug)]
+pub struct Left {
+    /// Which.
+    pub volume: VolumeId,
+    /// The end of its log.
+    pub end: Lsn,
+    /// Where the next volume's own log begins.
+    pub next_from: Lsn,
+}
+
 /// The cluster, and the world beside the store. Its errors are [`ArchiveError::Source`], and any question may be asked again.
 pub trait Source {
     /// The wall clock, in microseconds since 1970.
@@ -37,6 +48,12 @@ pub trait Source {
 
     /// How the volume stands now. The questions that follow are about this volume.
     fn look(&mut self) -> Result<Look, ArchiveError>;
+
+    /// In the order in which the cluster had them.
+    fn left(&mut self) -> Result<Vec<Left>, ArchiveError>;
+
+    /// How one of them stands; it is never quiet. The questions that follow are about that one.
+    fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError>;
 
     /// Some of the flush headers above `after` that lead to `through`.
     fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError>;

@@ -25,6 +25,8 @@ pub(crate) struct Transfer {
     pub(crate) level: u32,
     pub(crate) after: Position,
     pub(crate) through: Cut,
+    /// It begins with its volume's own log, and the round before it ends with that of the volume before.
+    pub(crate) is_at_seam: bool,
     cuts: Vec<(Lsn, u64)>,
     /// The highest floor that a copy has told.
     floor: Lsn,
@@ -98,6 +100,7 @@ impl Transfer {
             level: 0,
             after,
             through,
+            is_at_seam: false,
             cuts: Vec::new(),
             floor: Lsn::ZERO,
             ends,
@@ -227,7 +230,10 @@ impl Transfer {
                 false => cuts.first().map_or(end, |(cut, _)| *cut),
             },
             earliest_us: times().min().unwrap_or(through.at_us),
-            begins_us: cuts.iter().find(is_own).map(|(_, at_us)| *at_us).filter(|_| !follows),
+            begins_us: match before.filter(|_| is_exact && self.is_at_seam) {
+                Some(before) => Some(before.until_us),
+                None => cuts.iter().find(is_own).map(|(_, at_us)| *at_us).filter(|_| !follows),
+            },
             until_us: times().chain(has_all.then_some(self.seen_us)).max().unwrap_or(0),
             cuts: None,
             settings,

@@ -317,9 +317,19 @@ fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -
     cluster.borealis(&["backup", "now"])?;
     let (before, undone) = (change(&cluster, 100)?, change(&cluster, 10_000)?);
     cluster.borealis(&["snapshot", "create", "undone"])?;
+    // The backup hears of these two only after both are undone.
+    cluster.borealis(&["stop", "backup"])?;
+    let unsent = change(&cluster, 100)?;
+    cluster.borealis(&["backtrack", "--to", &undone.at])?;
+    let between = change(&cluster, 100)?;
     cluster.borealis(&["backtrack", "--to", &before.at])?;
     let after = change(&cluster, 100)?;
-    check_restore(&cluster, &["--at", &undone.at], &undone)?;
+    cluster.borealis(&["start", "backup"])?;
+    cluster.borealis(&["backup", "now"])?;
+    assert_eq!(report(&cluster)?["archive"]["spans"].as_array().map(Vec::len), Some(1));
+    for noted in [&undone, &unsent, &between] {
+        check_restore(&cluster, &["--at", &noted.at], noted)?;
+    }
     check_restore(&cluster, &[], &after)?;
     refused(
         &mut cluster.borealis_command(&["snapshot", "share", "undone"]),

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use archive::{ArchiveError, Look, Settings, Shape, Source};
+use archive::{ArchiveError, Left, Look, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
-use control_plane::message::BackupHold;
+use control_plane::message::{BackupHold, Leaving};
 use node_link::Credentials;
 use tokio::runtime::Runtime;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
@@ -96,6 +96,27 @@ impl Nodes {
         read.context("there is no volume yet")
     }
 
+    /// The volumes that backtracks have left, oldest first.
+    fn read_left(&self) -> Result<Vec<(VolumeDescriptor, Leaving)>> {
+        let left = self
+            .runtime
+            .block_on(self.layout.control().histories())?
+            .left
+            .into_iter();
+        left.map(|left| Ok((VolumeDescriptor::parse(&left.descriptor)?, left.leaving)))
+            .collect()
+    }
+
+    fn read_descriptor_of(&self, volume: VolumeId) -> Result<VolumeDescriptor> {
+        let present = self.read_descriptor()?;
+        if present.volume == volume {
+            return Ok(present);
+        }
+        let mut left = self.read_left()?.into_iter().map(|(descriptor, _)| descriptor);
+        left.find(|left| left.volume == volume)
+            .context("the history that a backtrack left is not kept any more")
+    }
+
     fn known(&self) -> Result<&VolumeDescriptor> {
         self.descriptor.as_ref().context("the volume was not looked at")
     }
@@ -141,7 +162,26 @@ impl Nodes {
     }
 
     fn look_once(&mut self, acknowledged: Option<Lsn>) -> Result<Look> {
-        let (mut copies, descriptor) = self.statuses_and_descriptor()?;
+        let (copies, descriptor) = self.statuses_and_descriptor()?;
+        self.look_at(descriptor, copies, acknowledged)
+    }
+
+    fn look_at_left(&mut self, left: &Left) -> Result<Look> {
+        self.ask_all_again()?;
+        let (descriptor, copies) = (self.read_descriptor_of(left.volume)?, self.statuses(left.volume)?);
+        Ok(Look {
+            durable: left.end,
+            is_quiet: false,
+            ..self.look_at(descriptor, copies, None)?
+        })
+    }
+
+    fn look_at(
+        &mut self,
+        descriptor: VolumeDescriptor,
+        mut copies: Vec<SegmentStatus>,
+        acknowledged: Option<Lsn>,
+    ) -> Result<Look> {
         let (path, lead) = (
             descriptor.path()?,
             descriptor.group(GroupId::LEAD).context("it has no group 0")?,
@@ -174,9 +214,14 @@ impl Nodes {
         Ok(look)
     }
 
-    fn look_well(&mut self) -> Result<Look> {
+    fn ask_all_again(&mut self) -> Result<()> {
         let nodes = Cluster::load(&self.layout.home())?.storage.into_iter();
         self.answering = nodes.map(|node| (node.name, node.port)).collect();
+        Ok(())
+    }
+
+    fn look_well(&mut self) -> Result<Look> {
+        self.ask_all_again()?;
         let acknowledged = self.acknowledged()?;
         for _ in 1..ANNOUNCEMENT_LOOKS {
             let look = self.look_once(acknowledged)?;
@@ -239,7 +284,7 @@ impl Nodes {
         }
         // A copy that has gone on in a later reign may tell too little of this one.
         ensure!(
-            self.read_descriptor()?.path()? == path,
+            self.read_descriptor_of(descriptor.volume)?.path()? == path,
             "another writer has begun meanwhile"
         );
         Ok(ends)
@@ -263,6 +308,20 @@ impl Source for Nodes {
 
     fn look(&mut self) -> Result<Look, ArchiveError> {
         self.look_well().map_err(of_source)
+    }
+
+    fn left(&mut self) -> Result<Vec<Left>, ArchiveError> {
+        let left = self.read_left().map_err(of_source)?.into_iter();
+        let left = left.map(|(descriptor, leaving)| Left {
+            volume: descriptor.volume,
+            end: Lsn::from_raw(leaving.end),
+            next_from: Lsn::from_raw(leaving.to),
+        });
+        Ok(left.collect())
+    }
+
+    fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError> {
+        self.look_at_left(left).map_err(of_source)
     }
 
     fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::{ArchiveError, Catalog, List, Look, Object, ObjectName, Plan, Settings, Source, Task, read};
+use archive::{ArchiveError, Catalog, Left, List, Look, Object, ObjectName, Plan, Settings, Source, Task, read};
 use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
 use units::{GroupId, Lsn, Position};
@@ -34,6 +34,15 @@ impl Source for SilentFloor<'_> {
     fn look(&mut self) -> Result<Look, ArchiveError> {
         let floor = Lsn::ZERO;
         self.0.look().map(|look| Look { floor, ..look })
+    }
+
+    fn left(&mut self) -> Result<Vec<Left>, ArchiveError> {
+        self.0.left()
+    }
+
+    fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError> {
+        let floor = Lsn::ZERO;
+        self.0.look_back(left).map(|look| Look { floor, ..look })
     }
 
     fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError> {

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use archive::{ArchiveError, LEASE_DAYS, Limits, verify};
+use archive::{ArchiveError, LEASE_DAYS, Limits, Task, verify};
 use timeline::Path;
 
 use super::filters;
@@ -18,6 +18,8 @@ use crate::random::Random;
 const TURNS: u64 = 2500;
 const TURNS_PER_CHECK: u64 = 50;
 const RESTORES_MAX: usize = 2;
+/// Beyond the backlog a round may begin by the floor of one copy, and meet another that has folded more.
+const OVERTAKEN_MAX: usize = 40;
 
 struct History {
     world: World,
@@ -93,7 +95,7 @@ impl History {
         } = &mut self.world;
         let name = format!("snapshot-{}", self.random.below(3));
         match self.random.below(200) {
-            0 if self.is_rough => {
+            0 | 18 if self.is_rough => {
                 let path = [&self.left, &volume.path][self.random.below(2) as usize].clone();
                 self.left = volume.path.ending_at(volume.end()).expect("a path sees its end");
                 volume.backtrack(&path);
@@ -106,6 +108,8 @@ impl History {
             10..16 => store.contents().let_slow_ones_arrive(),
             16 => volume.settings = volume.settings.wrapping_add(1),
             17 => archiver.want_list(),
+            19 if self.random.chance(200) => volume.sealed.iter_mut().for_each(|sealed| sealed.is_lost = true),
+            20 if self.random.chance(200) => drop(volume.sealed.drain(..volume.sealed.len().div_ceil(2))),
             18..60 => volume.write(),
             choice => filters::step(&mut self.world, TASKS[choice as usize % 3], self.broken)?,
         }
@@ -133,15 +137,22 @@ impl History {
     /// Once faults stop, the archive has everything. Once the leases of dead restores are over, the store has nothing else.
     fn heal(&mut self) -> Result<(), Violation> {
         let (world, behind) = (&mut self.world, |what: String| Promise::ArchivesCatchUp.broken(what));
+        let attempts_max = if self.is_rough { OVERTAKEN_MAX } else { 0 };
         let work = |world: &mut World| {
             world.restart(KEEP_US);
-            let done = world.write_round();
+            let mut done = world.write_round();
+            for _ in 0..attempts_max {
+                if let Err(ArchiveError::Overtaken { .. }) = done {
+                    done = world.finish(Task::Round);
+                }
+            }
             let done = done.and_then(|()| TASKS.into_iter().try_for_each(|task| world.finish(task)));
             done.map_err(|error| behind(error.to_string()))?;
             world.check()
         };
         world.store.contents().calm();
         world.volume.failing_percent = 0;
+        world.volume.sealed.retain(|sealed| !sealed.is_lost);
         let catalog = work(world)?;
         for seconds_back in 0..=if self.is_rough { 0 } else { KEEP_US / 1_000_000 } {
             if !world.check_time(&catalog, world.volume.now_us - seconds_back * 1_000_000)? {

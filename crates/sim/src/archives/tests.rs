@@ -55,6 +55,42 @@ fn a_gap_is_refused_with_the_nearest_times_on_both_sides() {
 }
 
 #[test]
+fn backtracks_between_two_rounds_leave_no_gap() {
+    let mut world = World::new(7, u64::MAX);
+    world.write_rounds(2);
+    let (first_us, early, path) = (world.volume.now_us, world.volume.end(), world.volume.path.clone());
+    (0..30).for_each(|_| world.volume.write());
+    let late = world.volume.end();
+    // Back, to the same place without a write between, and forward again.
+    for (cut, writes_count) in [(early, 0), (early, 5), (late, 5)] {
+        world.volume.backtrack_to(&path, cut);
+        (0..writes_count).for_each(|_| world.volume.write());
+    }
+    world.finish(Task::Round).unwrap();
+    let catalog = world.catalog();
+    assert_eq!(catalog.spans().len(), 1);
+    assert!(
+        (first_us..=world.volume.now_us)
+            .step_by(100_000)
+            .all(|at_us| world.has(&catalog, at_us))
+    );
+}
+
+#[test]
+fn a_history_that_was_left_and_lost_holds_the_present_one_up_for_some_attempts_only() {
+    let mut world = World::new(8, u64::MAX);
+    world.write_rounds(2);
+    let (early, path) = (world.volume.end(), world.volume.path.clone());
+    (0..5).for_each(|_| world.volume.write());
+    let lost_us = world.volume.now_us;
+    world.volume.backtrack_to(&path, early);
+    world.volume.sealed[0].is_lost = true;
+    assert_eq!((0..20).position(|_| world.write_round().is_ok()), Some(10));
+    let catalog = world.catalog();
+    assert!(!world.has(&catalog, lost_us) && world.has(&catalog, world.volume.now_us));
+}
+
+#[test]
 fn a_time_that_the_clock_showed_twice_means_the_later_one() {
     let mut world = World::new(2, u64::MAX);
     world.write_rounds(20);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::{ArchiveError, Cut, Look, Parts, Plan, Settings, Shape, Source, read};
+use archive::{ArchiveError, Cut, Left, Look, Parts, Plan, Settings, Shape, Source, read};
 use bytes::Bytes;
 use object_store::Store;
 use timeline::{Branch, Path};
@@ -32,6 +32,16 @@ pub(super) struct Flush {
     counter: (GroupId, u32),
 }
 
+/// What a backtrack has left.
+#[derive(Clone)]
+pub(super) struct Sealed {
+    left: Left,
+    path: Path,
+    floor: Lsn,
+    /// Its copies answer no more.
+    pub(super) is_lost: bool,
+}
+
 #[derive(Clone)]
 pub(super) struct Volume {
     pub(super) random: Random,
@@ -42,6 +52,10 @@ pub(super) struct Volume {
     pub(super) backlog: u64,
     pub(super) failing_percent: u64,
     pub(super) settings: u8,
+    /// Oldest first, as far as they are kept.
+    pub(super) sealed: Vec<Sealed>,
+    /// That of the last look.
+    asked: VolumeId,
     backtracks: u8,
     durable: Lsn,
     floor: Lsn,
@@ -60,6 +74,8 @@ impl Volume {
             backlog: u64::MAX,
             failing_percent: 0,
             settings: 0,
+            sealed: Vec::new(),
+            asked: VolumeId::from_bytes([0; 16]),
             backtracks: 0,
             durable: Lsn::ZERO,
             floor: Lsn::ZERO,
@@ -104,8 +120,62 @@ impl Volume {
     pub(super) fn backtrack(&mut self, path: &Path) {
         let cuts: Vec<Position> = self.along(path).map(|flush| flush.cut.position).collect();
         let cut = cuts[cuts.len() - 1 - self.random.below(cuts.len().min(30) as u64) as usize];
+        self.backtrack_to(path, cut);
+    }
+
+    pub(super) fn backtrack_to(&mut self, path: &Path, cut: Position) {
+        self.open(&self.path.clone(), self.end());
+        self.sealed.push(Sealed {
+            left: Left {
+                volume: self.present(),
+                end: self.durable,
+                next_from: cut.lsn,
+            },
+            path: self.path.clone(),
+            floor: self.floor,
+            is_lost: false,
+        });
         self.open(path, cut);
         self.backtracks += 1;
+    }
+
+    fn present(&self) -> VolumeId {
+        VolumeId::from_bytes([self.backtracks; 16])
+    }
+
+    /// The history and the floor of the volume that was last looked at.
+    fn asked(&self) -> Result<(Path, Lsn), ArchiveError> {
+        match self.sealed.iter().find(|sealed| sealed.left.volume == self.asked) {
+            Some(sealed) if !sealed.is_lost => Ok((sealed.path.clone(), sealed.floor)),
+            None if self.asked == self.present() => Ok((self.path.clone(), self.floor)),
+            _ => Err(ArchiveError::Source("its copies are gone".to_owned())),
+        }
+    }
+
+    fn look_at(&mut self, volume: VolumeId, durable: Lsn) -> Result<Look, ArchiveError> {
+        self.asked = volume;
+        let (path, _) = self.asked()?;
+        Ok(Look {
+            volume,
+            shape: Shape {
+                engine: EngineId::POSTGRESQL_15,
+                group_blocks: 8,
+                stripe_blocks: 1,
+                has_tails: true,
+                groups_count: GROUPS,
+            },
+            floor: self.copy(path.position_of(durable))?,
+            path,
+            durable,
+            is_quiet: volume == self.present(),
+        })
+    }
+
+    fn may_fail(&mut self) -> Result<(), ArchiveError> {
+        match self.random.below(100) < self.failing_percent {
+            true => Err(ArchiveError::Source("nobody answers".to_owned())),
+            false => Ok(()),
+        }
     }
 
     fn along<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Flush> {
@@ -114,12 +184,12 @@ impl Volume {
 
     /// A copy that is complete up to `through` answers, and tells how far it has folded.
     fn copy(&mut self, through: Position) -> Result<Lsn, ArchiveError> {
-        if !self.path.sees(through) || self.random.below(100) < self.failing_percent {
-            return Err(ArchiveError::Source("no copy answers".to_owned()));
+        let (path, floor) = self.asked()?;
+        if !path.sees(through) {
+            return Err(ArchiveError::Source("that is another history".to_owned()));
         }
-        Ok(Lsn::from_raw(
-            self.floor.raw().saturating_sub(self.random.below(2) * 100),
-        ))
+        self.may_fail()?;
+        Ok(Lsn::from_raw(floor.raw().saturating_sub(self.random.below(2) * 100)))
     }
 
     /// The plan gives every counter as it was, and the log's last page.
@@ -172,25 +242,22 @@ impl Source for Volume {
     }
 
     fn look(&mut self) -> Result<Look, ArchiveError> {
-        Ok(Look {
-            volume: VolumeId::from_bytes([self.backtracks; 16]),
-            shape: Shape {
-                engine: EngineId::POSTGRESQL_15,
-                group_blocks: 8,
-                stripe_blocks: 1,
-                has_tails: true,
-                groups_count: GROUPS,
-            },
-            path: self.path.clone(),
-            durable: self.durable,
-            floor: self.copy(self.end())?,
-            is_quiet: true,
-        })
+        self.look_at(self.present(), self.durable)
+    }
+
+    fn left(&mut self) -> Result<Vec<Left>, ArchiveError> {
+        self.may_fail()?;
+        Ok(self.sealed.iter().map(|sealed| sealed.left).collect())
+    }
+
+    fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError> {
+        self.look_at(left.volume, left.end)
     }
 
     fn flushes(&mut self, after: Lsn, through: Position) -> Result<Flushes, ArchiveError> {
         let (floor, through) = (self.copy(through)?, through.lsn.min(after.advanced_by(90)));
-        let logged = self.along(&self.path).map(|flush| LoggedFlush {
+        let (path, _) = self.asked()?;
+        let logged = self.along(&path).map(|flush| LoggedFlush {
             end: flush.cut.position.lsn,
             boundary: flush.cut.position.lsn,
             written_at_us: flush.cut.at_us,
@@ -207,9 +274,8 @@ impl Source for Volume {
     }
 
     fn ends(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>, ArchiveError> {
-        let ends = self
-            .along(&self.path)
-            .map(|flush| (flush.counter.0, flush.cut.position.lsn));
+        let (path, _) = self.asked()?;
+        let ends = self.along(&path).map(|flush| (flush.counter.0, flush.cut.position.lsn));
         Ok(ends.filter(|(_, end)| *end <= cut).collect())
     }
 
@@ -220,7 +286,8 @@ impl Source for Volume {
         from: &VersionCursor,
     ) -> Result<Versions, ArchiveError> {
         let (floor, key) = (self.copy(through)?, u32::from(from.key.first().copied().unwrap_or(0)));
-        let own = self.along(&self.path).filter(|flush| flush.counter == (group, key));
+        let (path, _) = self.asked()?;
+        let own = self.along(&path).filter(|flush| flush.counter == (group, key));
         let (folded, kept): (Vec<Cut>, Vec<Cut>) =
             own.map(|flush| flush.cut).partition(|cut| cut.position.lsn <= floor);
         let image = folded
@@ -248,7 +315,7 @@ impl Source for Volume {
                 above: Position::ZERO,
             }),
             through,
-            floor: self.path.position_of(floor),
+            floor: path.position_of(floor),
             splits: Vec::new(),
             bytes_expected: 0,
         })
@@ -259,7 +326,7 @@ impl Source for Volume {
     }
 
     fn hold(&mut self, position: Position) -> Result<(), ArchiveError> {
-        self.copy(self.end())?;
+        self.may_fail()?;
         self.hold = Some(position);
         Ok(())
     }
