@@ -1,5 +1,6 @@
 //! A client that speaks PostgreSQL's protocol message by message, and shows every one that it gets.
 
+use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -25,6 +26,7 @@ pub struct Wire {
     stream: TcpStream,
     encryption: Option<(ClientConnection, Arc<ClientConfig>)>,
     key: Vec<u8>,
+    parameters: BTreeSet<String>,
 }
 
 /// A whole message.
@@ -92,6 +94,7 @@ impl Wire {
             stream,
             encryption: None,
             key: Vec::new(),
+            parameters: BTreeSet::new(),
         };
         if let Some(trust) = trust {
             let mut answer = [0];
@@ -150,6 +153,10 @@ impl Wire {
                     wire.send(&message(b'p', scram.message()))?;
                 }
                 (b'K', key) => wire.key = key,
+                (b'S', body) => drop(
+                    wire.parameters
+                        .insert(String::from_utf8_lossy(&body).replace('\0', "=")),
+                ),
                 (b'E', body) => bail!("{}", String::from_utf8_lossy(&body)),
                 (b'Z', _) => return Ok(wire),
                 _ => {}
@@ -234,6 +241,11 @@ impl Wire {
     pub fn sql(&mut self, text: &str) -> Result<String> {
         self.send(&query(text))?;
         self.answer()
+    }
+
+    /// The parameters of the server's greeting, in the order of their names.
+    pub fn greeting(&self) -> String {
+        self.parameters.iter().cloned().collect()
     }
 
     /// The pid that the server gave with its greeting.

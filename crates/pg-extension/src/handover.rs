@@ -16,7 +16,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
-use wire_format::handover::{Call, Handover};
+use wire_format::handover::{Call, Handover, cancel_key};
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
 use crate::lending::{self, SharedBoard};
@@ -96,6 +96,9 @@ unsafe extern "C-unwind" fn after_authentication(port: *mut pg_sys::Port, status
         direct_clients::count_in();
     }
     let Some(given) = given else { return };
+    if given.board.is_some() && !IS_RETURNING.load(Ordering::Relaxed) {
+        lending::keep_rules();
+    }
     client_socket::take_over(given.client);
     match given.board {
         Some(board) => lending::begin(board, given.endpoint, is_superuser),
@@ -119,8 +122,7 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
         return Ok(None);
     }
     // SAFETY: plain variables of this process.
-    let key =
-        unsafe { u64::from(pg_sys::MyProcPid.cast_unsigned()) << 32 | u64::from(pg_sys::MyCancelKey.cast_unsigned()) };
+    let key = unsafe { cancel_key(pg_sys::MyProcPid, pg_sys::MyCancelKey) };
     let handover = Handover {
         ends,
         sent,

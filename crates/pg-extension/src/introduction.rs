@@ -15,17 +15,8 @@ use rustix::io::retry_on_intr;
 use wire_format::handover::{CANCEL_REQUEST, Call, CancelKey, STARTUP_BYTES_MAX};
 
 use crate::encryption::{self, Opaque, SSL_write};
+use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::{client_socket, endpoint};
-
-/// `STARTUP_PACKET_TIMEOUT` (timeout.h).
-const STARTUP_TIMEOUT: c_int = 0;
-
-// Without the guard of the binding: neither raises an error for a timeout that is registered.
-unsafe extern "C-unwind" {
-    static AuthenticationTimeout: c_int;
-    fn disable_timeout(timeout: c_int, keeps_indicator: bool);
-    fn enable_timeout_after(timeout: c_int, delay_ms: c_int);
-}
 
 thread_local! {
     /// What there is of the first message; `None` once that is whole.
@@ -89,9 +80,9 @@ fn introduce(connection: Opaque, startup: &[u8]) -> io::Result<()> {
     ];
     // SAFETY: PostgreSQL has registered it, and has set it just so. The endpoint has a limit of its own.
     unsafe {
-        disable_timeout(STARTUP_TIMEOUT, false);
+        disable_timeout(timeouts::STARTUP, false);
         let waited = retry_on_intr(|| poll(&mut waits, None));
-        enable_timeout_after(STARTUP_TIMEOUT, AuthenticationTimeout * 1000);
+        enable_timeout_after(timeouts::STARTUP, AuthenticationTimeout * 1000);
         waited?;
     }
     if waits[0].revents().is_empty() {

@@ -2,13 +2,14 @@
 //!
 //! Everything between the two passes through the client's slate (`transport`), on which the backend also notes what statements do
 //! (`statements`) and what the session has (`session`). A backend that gets a slate that was written on goes on from there
-//! (`resumption`), also one that has had other clients before (`sharing`).
+//! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`).
 //!
 //! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
 
 mod board;
 mod contexts;
 mod loan;
+mod login;
 mod own_transaction;
 mod prepared;
 mod resumption;
@@ -26,6 +27,7 @@ use std::os::unix::net::UnixStream;
 
 pub use board::SharedBoard;
 pub use loan::outlives_server;
+pub use login::keep_rules;
 use pgrx::{pg_guard, pg_sys};
 use slate::{Change, Slate, Topic};
 pub use statements::{Utility, before_execution};
@@ -40,6 +42,7 @@ pub fn install() {
     transport::install();
     statements::install();
     session::install();
+    login::install();
 }
 
 /// The client of this `board` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.

@@ -20,6 +20,7 @@ mod final_pages;
 mod free_space;
 mod huge_pages;
 mod judge;
+mod last_log_file;
 mod last_words;
 mod last_written;
 mod logged_later;
@@ -74,6 +75,7 @@ mod readahead;
 mod settings;
 mod shared_catalogs;
 mod shared_memory;
+mod timeouts;
 
 use pgrx::pg_sys;
 use wire_format::broker::READER_FILE;

@@ -16,12 +16,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::Instant;
+use wire_format::handover::Handover;
 
 use crate::backend::{Backend, First};
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
-use crate::handover::{Handovers, Introduced, Wanted};
+use crate::handover::{Handovers, Introduced, Login, Wanted};
 use crate::loan::{Loan, Notes};
-use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, refused};
+use crate::lock::locked;
+use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, TO_FREE_BACKENDS, refused};
 use crate::passage::OneWay;
 use crate::pool::{Pools, Seat};
 use crate::postmaster::Postmasters;
@@ -34,6 +36,9 @@ use routing::{Found, Refusal, Routed, Wish};
 const STARTUP_LIMIT: Duration = Duration::from_secs(60);
 /// How long what a backend has sent may take to reach a client before its handover is given up.
 const SETTLE_LIMIT: Duration = Duration::from_secs(1);
+
+/// Only a new process tells whether PostgreSQL encrypts. While free backends let clients in, its no stands for so long.
+const DECLINE_TERM: Duration = Duration::from_millis(100);
 
 /// How long one instance may take for a request to cancel a query.
 const CANCEL_LIMIT: Duration = Duration::from_secs(1);
@@ -66,9 +71,11 @@ pub(crate) struct Endpoint {
     pub(crate) wait: Duration,
     /// Whether PostgreSQL began to encrypt when a client last asked for it.
     pub(crate) encrypts: AtomicBool,
+    /// Until when the endpoint says by itself that there is no encryption.
+    pub(crate) declines_until: std::sync::Mutex<Option<Instant>>,
     pub(crate) doorway: Doorway,
     /// Clients that were held stand in line here: the first one tries again for all.
-    pub(crate) line: Mutex<()>,
+    pub(crate) line: Arc<Mutex<()>>,
 }
 
 /// What a client has said first.
@@ -97,13 +104,15 @@ impl Endpoint {
         // As PostgreSQL does, who may get this very socket.
         rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
         let mut startup = next_message(&mut client).await?;
-        let (mut declined, mut held) = (None, Duration::ZERO);
-        if startup.asks_for_encryption() && has_place {
+        let (mut declined, mut declined_at, mut held) = (None, None, Duration::ZERO);
+        let is_answer_known = locked(&self.declines_until).is_some_and(|until| Instant::now() < until);
+        if startup.asks_for_encryption() && has_place && !is_answer_known {
             let place = self.doorway.enter().await;
             // PostgreSQL's answer is the endpoint's.
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
-                Ok(routed) => routed,
-                Err(refusal) => return self.refuse(client, &startup, refusal).await,
+                Found::New(routed) => routed,
+                Found::Nothing(refusal) => return self.refuse(client, &startup, refusal).await,
+                Found::Free(..) | Found::Offered(..) => unreachable!("it has asked for no seat"),
             };
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
@@ -111,10 +120,11 @@ impl Endpoint {
                 return self.connect(routed, client, Beginning::Encrypted(place), held).await;
             }
             drop(place);
+            declined_at = Some(Instant::now());
             startup = decline(&mut client).await?;
             routed.backend.answered += DECLINED.len();
             declined = Some(routed);
-        } else if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
+        } else if startup.asks_for_encryption() && (is_answer_known || !self.encrypts.load(Ordering::Relaxed)) {
             startup = decline(&mut client).await?;
         }
         // A query can be cancelled also when every place is taken.
@@ -137,12 +147,24 @@ impl Endpoint {
             return Ok(None);
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
-            Ok(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
-            Err(refusal) => self.refuse(client, &startup, refusal).await,
+            Found::New(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
+            Found::Offered(notes, seat, free) => {
+                if let Some(declined_at) = declined_at {
+                    *locked(&self.declines_until) = Some(declined_at + DECLINE_TERM);
+                }
+                HOLD_SECONDS.observe_duration(held);
+                HANDED_OVER.increment();
+                TO_FREE_BACKENDS.increment();
+                let client = client.into_std()?;
+                let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
+                Ok(Some((Lent::to_free(client, &loan, seat, free).await, loan)))
+            }
+            Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
+            Found::Free(..) => unreachable!("no free backend is without a kin"),
         }
     }
 
-    /// Waits until a new backend has taken a new client's message, and adds that time to `held`. `declined` has the connection on
+    /// Waits until a backend has taken a new client's message, and adds that time to `held`. `declined` has the connection on
     /// which the client was told that there is no encryption.
     async fn hold(
         &self,
@@ -150,7 +172,7 @@ impl Endpoint {
         startup: &Startup,
         declined: Option<Routed>,
         held: &mut Duration,
-    ) -> Result<Result<Routed, Refusal>, StartupError> {
+    ) -> Result<Found, StartupError> {
         let (began, class) = (Instant::now(), startup.class());
         let (instance, declined) = declined.map(|routed| (routed.instance, routed.backend)).unzip();
         let wish = Wish {
@@ -162,11 +184,7 @@ impl Endpoint {
         };
         let found = self.find(client, wish).await?;
         *held += began.elapsed();
-        Ok(match found {
-            Found::New(routed) => Ok(routed),
-            Found::Nothing(refusal) => Err(refusal),
-            Found::Free(..) => unreachable!("no free backend is without a kin"),
-        })
+        Ok(found)
     }
 
     /// Returns when this instance is the writer no more. A reader's clients stay, also when it becomes the writer; then they go with its
@@ -198,6 +216,7 @@ impl Endpoint {
             Beginning::Plain(startup) => (Some(startup).zip(routed.seat), None),
             Beginning::Encrypted(place) => (None, Some((place, routed.backend.session.introduction()))),
         };
+        let is_plain = encrypted.is_none();
         let seating = async {
             if let Some((place, introduction)) = encrypted {
                 login = self.seat_when_introduced(&routed.instance, place, introduction).await?;
@@ -221,9 +240,14 @@ impl Endpoint {
         HANDED_OVER.increment();
         if let Some((startup, seat)) = login {
             seat.note(&wanted.handover);
-            let notes = Notes::new(&startup, &wanted.handover, routed.instance.clone());
+            let Handover { key, is_superuser, .. } = wanted.handover;
+            let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
             let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
-            let given = wanted.give(&[client.as_fd(), loan.slate().as_fd()]).await;
+            let mut given = wanted.give(&[client.as_fd(), loan.slate().as_fd()]).await;
+            given.login = is_plain.then(|| Login {
+                startup: startup.message().clone(),
+                is_superuser,
+            });
             return Ok(Some((Lent::new(client, seat, given), loan)));
         }
         let mut given = wanted.give(&[client.as_fd()]).await;

@@ -18,7 +18,7 @@ use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
-use wire_format::handover::{Call, Ends, Handover, LINE_BYTES_MAX, NO, RETURNED, YES};
+use wire_format::handover::{Call, CancelKey, Ends, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, RETURNED, YES};
 
 use crate::loan::Loans;
 use crate::lock::locked;
@@ -74,12 +74,21 @@ impl Introduced {
 pub(crate) struct Given {
     stream: UnixStream,
     pub(crate) pid: Option<i32>,
+    /// `None` if its first client had TLS, or had had another backend.
+    pub(crate) login: Option<Login>,
+}
+
+/// How a backend's first client came in.
+pub(crate) struct Login {
+    pub(crate) startup: Arc<[u8]>,
+    pub(crate) is_superuser: bool,
 }
 
 impl Given {
     fn new(stream: UnixStream) -> Given {
         Given {
             pid: stream.peer_cred().ok().and_then(|peer| peer.pid()),
+            login: None,
             stream,
         }
     }
@@ -96,10 +105,23 @@ impl Given {
 
     /// Returns when the backend has given its client back, with its kin, or has ended. Cancel-safe.
     pub(crate) async fn returned(&mut self) -> Option<u64> {
+        self.number_after(RETURNED).await
+    }
+
+    /// Asks a backend without a client to let in a new one with this startup message. Gives the client's key, and whether it is a
+    /// superuser; `None`: the backend is to be retired.
+    pub(crate) async fn offer(&mut self, startup: &Startup) -> Option<(CancelKey, bool)> {
+        let login = self.login.as_ref().filter(|login| login.startup == *startup.message());
+        let is_superuser = login?.is_superuser;
+        self.say(Order::Login.encode(), &[]).await;
+        Some((self.number_after(OFFERS_LOGIN).await?, is_superuser))
+    }
+
+    async fn number_after(&mut self, word: u8) -> Option<u64> {
         // It is sent whole.
         let mut said = [0; 10];
         match (self.stream.read(&mut said).await, said) {
-            (Ok(9), [RETURNED, kin @ .., _]) => Some(u64::from_le_bytes(kin)),
+            (Ok(9), [first, number @ .., _]) if first == word => Some(u64::from_le_bytes(number)),
             _ => None,
         }
     }

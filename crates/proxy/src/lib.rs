@@ -184,6 +184,7 @@ pub async fn run(
             asking: asking.clone(),
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
+            declines_until: Default::default(),
             doorway: Default::default(),
             line: Default::default(),
         };

@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN};
 use slate::{Heads, Outlook, fields};
-use wire_format::handover::{CancelKey, Handover};
+use wire_format::handover::CancelKey;
 
 use crate::lock::locked;
 use crate::seats::Class;
@@ -60,6 +60,11 @@ impl Loans {
         Ok(true)
     }
 
+    /// Whether a client has this key.
+    pub(crate) fn has(&self, key: CancelKey) -> bool {
+        locked(&self.0).contains_key(&key)
+    }
+
     /// All of them, or those that have a backend: only these can be tied.
     pub(crate) fn list(&self, with_backend_only: bool) -> Vec<LentClient> {
         let loans = locked(&self.0);
@@ -95,12 +100,12 @@ pub(crate) struct Notes {
 }
 
 impl Notes {
-    /// Of a client that began with this message, and whose first backend asks for it.
-    pub(crate) fn new(startup: &Startup, handover: &Handover, instance: Instance) -> Notes {
+    /// Of a client that began with this message, and gets this key from its first backend.
+    pub(crate) fn new(startup: &Startup, key: CancelKey, is_superuser: bool, instance: Instance) -> Notes {
         Notes {
             startup: startup.returning(),
-            key: handover.key,
-            is_superuser: handover.is_superuser,
+            key,
+            is_superuser,
             instance,
         }
     }

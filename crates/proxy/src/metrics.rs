@@ -23,6 +23,8 @@ telemetry::metrics! {
     pub(crate) HOLD_SECONDS: Histogram<16> = Histogram::seconds("proxy_connection_hold_seconds");
     /// Connections that were handed to their backends: from then on nothing passes through the endpoint.
     pub(crate) HANDED_OVER: Counter = Counter::new("proxy_connections_handed_over_total");
+    /// Those of them whose login a free backend took, for which PostgreSQL started no process.
+    pub(crate) TO_FREE_BACKENDS: Counter = Counter::new("proxy_connections_to_free_backends_total");
     /// Connections that were let in, and have no backend just now: an idle client gets one when it speaks.
     pub(crate) KEPT: Gauge = Gauge::new("proxy_connections_kept");
     /// Times that a client was lent to a backend after its first.

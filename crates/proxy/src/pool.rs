@@ -74,10 +74,10 @@ pub(crate) struct Pool {
 pub(crate) type Granted = (Seat, Grant<Given>);
 
 impl Pool {
-    /// Stands in line.
-    pub(crate) fn wait(self: &Arc<Pool>, class: &Class, may_be_superuser: bool) -> Ticket {
+    /// Stands in line; a new client with its `startup` message.
+    pub(crate) fn wait(self: &Arc<Pool>, class: &Class, may_be_superuser: bool, startup: Option<Arc<[u8]>>) -> Ticket {
         let (granting, granted) = oneshot::channel();
-        let number = self.change(|seats, now| seats.wait(now, class.clone(), may_be_superuser, granting));
+        let number = self.change(|seats, now| seats.wait(now, class.clone(), may_be_superuser, startup, granting));
         Ticket {
             pool: self.clone(),
             class: class.clone(),
@@ -185,8 +185,9 @@ impl Seat {
     /// Its backend has given its client back.
     pub(crate) fn free(mut self, kin: u64, backend: Given) {
         if let Some(class) = self.class.take() {
+            let startup = backend.login.as_ref().map(|login| login.startup.clone());
             self.pool
-                .change(|seats, now| seats.give_back(now, &class, kin, backend));
+                .change(|seats, now| seats.give_back(now, &class, kin, startup, backend));
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Each backend has a seat, from before its login to its end. While there are seats, every client gets one. After that clients wait,
 //! each in the queue of its class, and backends that give their clients back are free for the next of the same class. A backend makes
-//! way for one of another class if that has clearly fewer seats, or if its queue stands still.
+//! way for one of another class if that has clearly fewer seats, or if its queue stands still. A new client is of a class of its own,
+//! and takes the place of a backend that began with its startup message if there is one: that may let it in.
 //!
 //! Invariants:
 //! - A backend serves one class.
@@ -48,7 +49,7 @@ pub(crate) enum Grant<B> {
     Room,
     /// A backend of the client's class.
     Free(B),
-    /// Room for a new one, once this has ended.
+    /// Room for a new one, once this has ended; or this one, if it lets a new client in.
     InPlaceOf(B),
 }
 
@@ -58,6 +59,7 @@ type Counts<'a> = &'a dyn Fn(&Class) -> bool;
 struct Waiter<W> {
     ticket: u64,
     may_be_superuser: bool,
+    startup: Option<Arc<[u8]>>,
     client: W,
 }
 
@@ -69,6 +71,7 @@ struct Queue<W> {
 struct Free<B> {
     class: Class,
     since: Instant,
+    startup: Option<Arc<[u8]>>,
     backend: B,
 }
 
@@ -99,8 +102,16 @@ impl<W, B> Seats<W, B> {
         }
     }
 
-    /// A client wants a backend. Gives its ticket. After this and every other change, the caller asks for [`Seats::next_grant`].
-    pub(crate) fn wait(&mut self, now: Instant, class: Class, may_be_superuser: bool, client: W) -> u64 {
+    /// A client wants a backend; a new one tells its `startup` message. Gives its ticket. After this and every other change, the caller
+    /// asks for [`Seats::next_grant`].
+    pub(crate) fn wait(
+        &mut self,
+        now: Instant,
+        class: Class,
+        may_be_superuser: bool,
+        startup: Option<Arc<[u8]>>,
+        client: W,
+    ) -> u64 {
         self.tickets_count += 1;
         let queue = self.queues.entry(class).or_insert_with(|| Queue {
             waiters: VecDeque::new(),
@@ -109,6 +120,7 @@ impl<W, B> Seats<W, B> {
         queue.waiters.push_back(Waiter {
             ticket: self.tickets_count,
             may_be_superuser,
+            startup,
             client,
         });
         self.tickets_count
@@ -148,8 +160,9 @@ impl<W, B> Seats<W, B> {
         }
     }
 
-    /// The backend of a seat has given its client back, and is of this kin. One beyond the limits is dropped.
-    pub(crate) fn give_back(&mut self, now: Instant, seat: &Class, kin: u64, backend: B) {
+    /// The backend of a seat has given its client back, is of this kin, and began with this `startup` message. One beyond the limits is
+    /// dropped.
+    pub(crate) fn give_back(&mut self, now: Instant, seat: &Class, kin: u64, startup: Option<Arc<[u8]>>, backend: B) {
         let class = Class {
             kin: Some(kin),
             ..seat.clone()
@@ -159,6 +172,7 @@ impl<W, B> Seats<W, B> {
             self.free.push_back(Free {
                 class,
                 since: now,
+                startup,
                 backend,
             });
         }
@@ -220,10 +234,10 @@ impl<W, B> Seats<W, B> {
             let is_stalled = queue.moved_at + STALLED_AFTER <= now;
             let makes_way =
                 |other: &Class| is_stalled || !self.queues.contains_key(other) || seats(class) + 1 < seats(other);
-            let at = self
-                .free
-                .iter()
-                .position(|free| makes_way(&free.class) && self.fits(class, Some(&free.class)));
+            let may_go = |free: &Free<B>| makes_way(&free.class) && self.fits(class, Some(&free.class));
+            let startup = &queue.waiters[0].startup;
+            let is_alike = |free: &Free<B>| startup.is_some() && free.startup == *startup && may_go(free);
+            let at = (self.free.iter().rposition(is_alike)).or_else(|| self.free.iter().position(may_go));
             at.filter(|_| own(class).is_none()).map(|at| (class.clone(), Some(at)))
         };
         let with_own = |&(class, _): &(&Class, _)| own(class).map(|at| (class.clone(), Some(at)));

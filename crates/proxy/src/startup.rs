@@ -1,6 +1,7 @@
 //! The first messages of a client, each of which is kept until a writer takes it.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use slate::message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -30,7 +31,7 @@ pub(crate) enum StartupError {
 
 /// A message with which a client begins, whole.
 pub(crate) struct Startup {
-    message: Vec<u8>,
+    message: Arc<[u8]>,
     code: u32,
     /// The client was let in with it before, and has lost its backend.
     pub(crate) is_returning: bool,
@@ -64,7 +65,7 @@ impl Startup {
     pub(crate) fn of(message: Vec<u8>) -> Option<Startup> {
         Some(Startup {
             code: u32::from_be_bytes(*message.get(4..)?.first_chunk()?),
-            message,
+            message: message.into(),
             is_returning: false,
         })
     }
@@ -76,7 +77,7 @@ impl Startup {
         let length = message.len() as u32;
         message[..4].copy_from_slice(&length.to_be_bytes());
         Startup {
-            message,
+            message: message.into(),
             code: self.code,
             is_returning: true,
         }
@@ -117,7 +118,7 @@ impl Startup {
         self.code == SSL_REQUEST
     }
 
-    pub(crate) fn message(&self) -> &[u8] {
+    pub(crate) fn message(&self) -> &Arc<[u8]> {
         &self.message
     }
 }

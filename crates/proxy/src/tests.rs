@@ -80,6 +80,7 @@ impl Instances {
             asking: Arc::default(),
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
+            declines_until: Default::default(),
             doorway: Default::default(),
             line: Default::default(),
         })

@@ -19,6 +19,8 @@ pub const NO: u8 = b'n';
 /// A backend has given its client back. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can
 /// have each other's clients.
 pub const RETURNED: u8 = b'b';
+/// A backend answers [`Order::Login`]. Eight bytes follow, little-endian: the [`CancelKey`] that the client will get.
+pub const OFFERS_LOGIN: u8 = b'o';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
 /// and its answer to one is the library's only chance to act before the authentication.
 pub const RETURNING_OPTION: &[u8] = b"_pq_.borealis_returning\0on\0";
@@ -42,6 +44,9 @@ pub enum Order {
     Recall(Turn),
     /// The socket and the slate of another client come with this. With a turn, that one is recalled already.
     Next(Option<Turn>),
+    /// A new client has the startup message of this backend's first one. The backend ends, or offers to let it in: then that is the
+    /// next client, with an empty slate.
+    Login,
 }
 
 impl Order {
@@ -53,6 +58,7 @@ impl Order {
             Order::Next(None) => b'c',
             Order::Next(Some(Turn::Usual)) => b'C',
             Order::Next(Some(Turn::Shortest)) => b'1',
+            Order::Login => b'l',
         }
     }
 
@@ -60,9 +66,11 @@ impl Order {
     pub fn decode(byte: u8) -> Option<Order> {
         let turns = [Turn::Usual, Turn::Shortest].into_iter();
         let all = turns.flat_map(|turn| [Order::Recall(turn), Order::Next(Some(turn))]);
-        all.chain([Order::Next(None)]).find(|order| order.encode() == byte)
+        all.chain([Order::Next(None), Order::Login])
+            .find(|order| order.encode() == byte)
     }
 }
+
 /// Stands in the place of a protocol's version in a request to cancel a query.
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 
@@ -79,6 +87,11 @@ pub struct Ends {
 
 /// The backend's pid and secret, as they follow each other in a request to cancel a query.
 pub type CancelKey = u64;
+
+/// Puts the two together.
+pub fn cancel_key(pid: i32, secret: i32) -> CancelKey {
+    u64::from(pid.cast_unsigned()) << 32 | u64::from(secret.cast_unsigned())
+}
 
 /// A backend asks for its client. The two counts tell the endpoint whether anything is still on its way: then the client stays where
 /// it is.

@@ -29,6 +29,7 @@ mod kept_clients;
 mod leaving;
 mod log_export;
 mod log_files;
+mod logins;
 mod losses;
 mod lost_clients;
 mod lost_quorum;

@@ -14,7 +14,7 @@ use crate::readers::with_readers;
 const ONE: &str = "T, D 1, C SELECT 1, Z I";
 
 /// The one value of a query.
-fn value(wire: &mut Wire, question: &str) -> Result<String> {
+pub fn value(wire: &mut Wire, question: &str) -> Result<String> {
     let answer = wire.sql(question)?;
     let value = answer
         .strip_prefix("T, D ")

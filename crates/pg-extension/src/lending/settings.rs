@@ -25,6 +25,18 @@ const PASSING: [&CStr; 4] = [
 ];
 /// These follow all others, in this order: the first resets the second, and either takes rights away.
 const LAST: [&CStr; 2] = [c"session_authorization", c"role"];
+/// `pg_db_role_setting`.
+const DEFAULTS_CATALOG: pg_sys::Oid = pg_sys::Oid::from_u32(2964);
+
+unsafe extern "C-unwind" {
+    fn ApplySetting(
+        snapshot: pg_sys::Snapshot,
+        database: pg_sys::Oid,
+        role: pg_sys::Oid,
+        catalog: pg_sys::Relation,
+        source: GucSource::Type,
+    );
+}
 
 thread_local! {
     /// Those that a session may set. Their libraries define them, and never take them back.
@@ -33,12 +45,15 @@ thread_local! {
 }
 
 /// Valid until a setting is defined or changed.
+fn places() -> &'static [*mut config_generic] {
+    // SAFETY: PostgreSQL's list has this many entries.
+    unsafe { std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize) }
+}
+
+/// Likewise.
 fn all() -> impl Iterator<Item = &'static config_generic> {
-    // SAFETY: PostgreSQL's list has this many entries, each of which begins with the common part.
-    unsafe {
-        let all = std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize);
-        all.iter().map(|setting| &**setting)
-    }
+    // SAFETY: each begins with the common part.
+    places().iter().map(|setting| unsafe { &**setting })
 }
 
 fn name_of(setting: &config_generic) -> &CStr {
@@ -87,6 +102,41 @@ pub(super) fn of_login() -> Vec<(CString, Vec<u8>)> {
     given
         .map(|setting| (name_of(setting).to_owned(), value_of(setting)))
         .collect()
+}
+
+/// In a transaction, after [`reset`]: takes what role and database say now, as a login does (`process_settings`, postinit.c), so that
+/// [`of_login`] lacks what they say no more. `false`: a session has left a name, or the startup message needs a right.
+pub(super) fn take_defaults_anew() -> bool {
+    let is_doubtful = |setting: &config_generic| match setting.source {
+        GucSource::PGC_S_DEFAULT => is_placeholder(setting),
+        GucSource::PGC_S_CLIENT => setting.context != GucContext::PGC_USERSET || LAST.contains(&name_of(setting)),
+        _ => false,
+    };
+    if all().any(is_doubtful) {
+        return false;
+    }
+    // SAFETY: PostgreSQL's own settings, whose sources only say who may override them. The catalog and its snapshot are given back.
+    unsafe {
+        for &setting in places() {
+            if (GucSource::PGC_S_GLOBAL..=GucSource::PGC_S_DATABASE_USER).contains(&(*setting).source) {
+                ((*setting).source, (*setting).reset_source) = (GucSource::PGC_S_DEFAULT, GucSource::PGC_S_DEFAULT);
+            }
+        }
+        let (database, role, any) = (pg_sys::MyDatabaseId, pg_sys::GetSessionUserId(), pg_sys::InvalidOid);
+        let catalog = pg_sys::table_open(DEFAULTS_CATALOG, pg_sys::AccessShareLock as i32);
+        let snapshot = pg_sys::RegisterSnapshot(pg_sys::GetCatalogSnapshot(DEFAULTS_CATALOG));
+        for (database, role, source) in [
+            (database, role, GucSource::PGC_S_DATABASE_USER),
+            (any, role, GucSource::PGC_S_USER),
+            (database, any, GucSource::PGC_S_DATABASE),
+            (any, any, GucSource::PGC_S_GLOBAL),
+        ] {
+            pg_sys::ffi::pg_guard_ffi_boundary(|| ApplySetting(snapshot, database, role, catalog, source));
+        }
+        pg_sys::UnregisterSnapshot(snapshot);
+        pg_sys::table_close(catalog, pg_sys::AccessShareLock as i32);
+    }
+    true
 }
 
 /// What a setting whose value is a text has after `RESET`.

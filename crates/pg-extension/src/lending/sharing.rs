@@ -13,10 +13,10 @@ use pgrx::pg_sys;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::rand::{GetRandomFlags, getrandom};
 use slate::{Change, Outlook, Session, Slate, Tie, Topic};
-use wire_format::handover::Turn;
+use wire_format::handover::{Turn, cancel_key};
 
 use super::board::SharedBoard;
-use super::{loan, resumption, sequences, session, settings, watch};
+use super::{loan, login, resumption, sequences, session, settings, watch};
 use crate::{client_socket, encryption, errors};
 
 /// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
@@ -34,6 +34,12 @@ static LOGIN: OnceLock<u64> = OnceLock::new();
 
 /// At the end of the greeting, before any session is restored.
 pub(super) fn note_login() {
+    LOGIN.get_or_init(login_hash);
+    login::note_greeting();
+}
+
+/// While the settings are those of a login.
+fn login_hash() -> u64 {
     let mut hasher = DefaultHasher::new();
     // A backend stays able to change its session's user for as long as it lives.
     let is_superuser = loan::IS_SUPERUSER.get();
@@ -42,7 +48,7 @@ pub(super) fn note_login() {
     (session::identity(), is_superuser, role, settings::of_login()).hash(&mut hasher);
     // PostgreSQL goes on showing those of the backend's first client.
     (encryption::suite(), encryption::certificate()).hash(&mut hasher);
-    LOGIN.get_or_init(|| hasher.finish());
+    hasher.finish()
 }
 
 /// `temp_buffers` cannot be changed once it was used.
@@ -111,9 +117,21 @@ pub(super) fn change_client() -> bool {
     loan::leave();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
     unsafe { pg_sys::ExitOnAnyError = true };
-    let taken = client_socket::let_go().and_then(|socket| take_up(socket, watch::next_client()));
+    let mut key = None;
+    let offer_login = || {
+        let secret = random().ok()?;
+        // SAFETY: as above.
+        let offered = cancel_key(unsafe { pg_sys::MyProcPid }, secret);
+        key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
+        key
+    };
+    let next = client_socket::let_go().map(|socket| (socket, watch::next_client(offer_login)));
+    let taken = next.and_then(|(socket, files)| take_up(socket, files, key.is_some()));
     if let Err(error) = taken {
         errors::die(format!("cannot go on with another client: {error}"), "");
+    }
+    if let Some(key) = key {
+        login::begin(&previous, key);
     }
     resumption::restore(&previous);
     // SAFETY: as above.
@@ -121,19 +139,23 @@ pub(super) fn change_client() -> bool {
     true
 }
 
-fn take_up(socket: i32, [client, slate]: [OwnedFd; 2]) -> io::Result<()> {
+fn take_up(socket: i32, [client, slate]: [OwnedFd; 2], is_new: bool) -> io::Result<()> {
     let board = SharedBoard::map(slate, socket)?;
     let left = board.left();
-    if !left.has_begun() {
-        return Err(io::Error::other("it was never let in"));
+    if left.has_begun() == is_new {
+        return Err(io::Error::other("it is not the one that was announced"));
     }
     client_socket::take_over(client);
     loan::begin(Slate::take_up(board, left), true);
     // The last client may know the numbers that `random()` gives next.
-    let mut seed = [0; 4];
-    getrandom(&mut seed, GetRandomFlags::empty())?;
-    let seed = f64::from(i32::from_ne_bytes(seed)) / -f64::from(i32::MIN);
+    let seed = f64::from(random()?) / -f64::from(i32::MIN);
     // SAFETY: `setseed` takes a number from -1 to 1.
     unsafe { pgrx::direct_function_call_as_datum(pg_sys::setseed, &[Some(seed.to_bits().into())]) };
     Ok(())
+}
+
+fn random() -> io::Result<i32> {
+    let mut bytes = [0; 4];
+    getrandom(&mut bytes, GetRandomFlags::empty())?;
+    Ok(i32::from_ne_bytes(bytes))
 }

@@ -14,7 +14,7 @@ use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use slate::{Answer, Loss, Outlook, Topic, message};
 
-use super::{loan, resumption, session, sharing, watch};
+use super::{loan, login, resumption, session, sharing, watch};
 use crate::client_socket::FeBeWaitSet;
 use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
@@ -119,11 +119,15 @@ unsafe extern "C-unwind" fn explain(connection: Opaque, result: c_int) -> c_int 
 }
 
 fn read(into: &mut [u8]) -> io::Result<usize> {
+    if let Some(read) = login::read(into) {
+        return read;
+    }
     loop {
         match loan::with(|loan| Some(loan.prologue.as_mut()?.input.read(into))).flatten() {
-            Some(Ok(0)) => end_prologue(),
+            // PostgreSQL's answer to this ends the greeting.
+            Some(Ok(0)) if end_prologue() == Client::New => return message::SYNC.as_slice().read(into),
+            Some(Ok(0)) | None => {}
             Some(read) => return read,
-            None => {}
         }
         watch::look();
         let outlook = || loan::with(|loan| loan.slate.conversation().outlook());
@@ -145,11 +149,19 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-/// Tells the client what it waits for, and each parameter that is not what it was last told.
-fn end_prologue() {
+/// For whom a prologue was.
+#[derive(PartialEq, Eq)]
+enum Client {
+    Returning,
+    New,
+}
+
+/// Tells the client what it waits for, and each parameter that is not what it was last told. A new one is authenticated first.
+fn end_prologue() -> Client {
     let Some((resumption, mut parameters)) = resumption::end_prologue() else {
-        return;
+        return Client::Returning;
     };
+    let key = login::authenticate();
     match resumption.answer {
         Answer::Nothing => {}
         Answer::Completion(completion) => resumption::complete(completion),
@@ -164,9 +176,14 @@ fn end_prologue() {
     for body in parameters.values() {
         write(message::PARAMETER, body);
     }
+    if let Some(key) = key {
+        write(message::KEY, &key.to_be_bytes());
+        return Client::New;
+    }
     if loan::with(|loan| loan.slate.has_unsent()) == Some(true) {
         send();
     }
+    Client::Returning
 }
 
 unsafe extern "C-unwind" fn comm_reset() {}

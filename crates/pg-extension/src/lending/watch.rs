@@ -15,22 +15,18 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use pgrx::pg_sys;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
-use wire_format::handover::{Call, Order, RETURNED, Turn};
+use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, Order, RETURNED, Turn};
 
 use super::loan::{self, IS_WATCHED};
 use crate::endpoint;
+use crate::timeouts::{self, RegisterTimeout, enable_timeout_after, get_timeout_active};
 
 /// Between two calls to an endpoint that is away.
 const CALL_PAUSE_MS: c_int = 200;
-/// `USER_TIMEOUT` (timeout.h).
-const ANY_TIMEOUT: c_int = 12;
 
-// Without the guard of the binding, which is not for signal handlers; none raises an error but for a lack of timeouts.
+// Without the guard of the binding, which is not for signal handlers.
 unsafe extern "C-unwind" {
     fn SetLatch(latch: *mut pg_sys::Latch);
-    fn RegisterTimeout(timeout: c_int, handler: extern "C" fn()) -> c_int;
-    fn enable_timeout_after(timeout: c_int, delay_ms: c_int);
-    fn get_timeout_active(timeout: c_int) -> bool;
 }
 
 thread_local! {
@@ -85,19 +81,25 @@ pub(super) fn recall() -> Option<Turn> {
     match Order::decode(ORDER.load(Ordering::Relaxed))? {
         Order::Recall(turn) => Some(turn),
         Order::Next(turn) => turn,
+        Order::Login => None,
     }
 }
 
 /// Tells the endpoint that it has the client back. `false`: it has ended, and the client stays.
 pub(super) fn give_back(kin: u64) -> bool {
     ORDER.store(0, Ordering::Relaxed);
-    let words = [&[RETURNED], &kin.to_le_bytes()[..]].concat();
+    tell(RETURNED, kin)
+}
+
+fn tell(word: u8, number: u64) -> bool {
+    let words = [&[word], &number.to_le_bytes()[..]].concat();
     let say = |endpoint: &UnixStream| rustix::net::send(endpoint, &words, SendFlags::NOSIGNAL) == Ok(words.len());
     ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(say))
 }
 
-/// Waits for the socket and the slate of the next client. Ends the backend if none will come.
-pub(super) fn next_client() -> [OwnedFd; 2] {
+/// Waits for the socket and the slate of the next client. Ends the backend if none will come, or if `offer_login` has no key
+/// for a new client of which the endpoint tells.
+pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) -> [OwnedFd; 2] {
     loop {
         // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c), and ends without one.
         unsafe {
@@ -106,6 +108,8 @@ pub(super) fn next_client() -> [OwnedFd; 2] {
                     ORDER.store(word, Ordering::Relaxed);
                     return files;
                 }
+                Ok((word, _))
+                    if word == Order::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
                 Err(Errno::AGAIN) => {}
                 Ok(_) | Err(_) => {
                     pg_sys::on_proc_exit(Some(hang_up), pg_sys::Datum::null());
@@ -146,7 +150,7 @@ pub(super) fn look() {
     IS_DUE.store(true, Ordering::Relaxed);
     // SAFETY: in a backend, whose timeouts are set up.
     unsafe {
-        let timeout = *TIMEOUT.get_or_init(|| RegisterTimeout(ANY_TIMEOUT, on_timeout));
+        let timeout = *TIMEOUT.get_or_init(|| RegisterTimeout(timeouts::ANY, on_timeout));
         if get_timeout_active(timeout) {
             return;
         }

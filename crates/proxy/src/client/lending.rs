@@ -88,6 +88,17 @@ impl Lent {
         }
     }
 
+    /// Gives the client to a backend that has none.
+    pub(super) async fn to_free(client: std::net::TcpStream, loan: &Loan, seat: Seat, free: Given) -> Lent {
+        let recall = seat.recall();
+        free.say(Order::Next(recall).encode(), &[client.as_fd(), loan.slate().as_fd()])
+            .await;
+        Lent {
+            is_recalled: recall.is_some(),
+            ..Lent::new(client, seat, free)
+        }
+    }
+
     /// Returns when the backend has given the client back, with its kin, or has ended.
     async fn back(&mut self) -> Option<u64> {
         while !self.is_recalled {
@@ -201,6 +212,7 @@ impl Endpoint {
                     return Ok(None);
                 }
             },
+            Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),
             Found::Nothing(refusal) => {
                 refused(refusal.reason);
                 kept.close(refusal.reason.code(), &refusal.text);
@@ -209,23 +221,13 @@ impl Endpoint {
         };
         loan.note_instance(instance)?;
         let client = kept.client.take().expect("it was not closed").into_std()?;
-        let files = [client.as_fd(), loan.slate().as_fd()];
-        let recall = seat.recall().filter(|_| backend.is_ok());
-        let given = match backend {
-            Ok(free) => {
-                free.say(Order::Next(recall).encode(), &files).await;
-                free
-            }
+        Ok(Some(match backend {
+            Ok(free) => Lent::to_free(client, loan, seat, free).await,
             Err(new) => {
                 seat.note(&new.handover);
-                new.give(&files).await
+                let given = new.give(&[client.as_fd(), loan.slate().as_fd()]).await;
+                Lent::new(client, seat, given)
             }
-        };
-        Ok(Some(Lent {
-            client,
-            seat,
-            given,
-            is_recalled: recall.is_some(),
         }))
     }
 }

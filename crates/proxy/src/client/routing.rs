@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::Endpoint;
 use crate::backend::{Backend, First};
 use crate::handover::{Given, Introduced};
+use crate::loan::Notes;
 use crate::metrics::{HELD, Reason, WAITING, refused};
 use crate::pool::{Granted, Seat, Ticket};
 use crate::seats::{Class, Grant};
@@ -20,6 +21,8 @@ pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(2);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A held client tries by itself after so long in line: the first one may be one that no server answers.
 const LINE_LIMIT: Duration = Duration::from_secs(1);
+/// The others stay in line for so long after the first has found a server: its backend writes the files from which theirs start.
+const HEAD_START: Duration = Duration::from_millis(15);
 
 /// What a client needs.
 pub(super) struct Wish<'a> {
@@ -48,6 +51,8 @@ pub(super) enum Found {
     New(Routed),
     /// A backend that has given another client back.
     Free(Instance, Seat, Given),
+    /// Such a one, which will let this new client in.
+    Offered(Notes, Seat, Given),
     Nothing(Refusal),
 }
 
@@ -105,7 +110,7 @@ impl Endpoint {
     /// Waits for a seat for a client with TLS, whose handshake has bound it to this instance. `None`: it has none, and is not lent.
     pub(super) async fn seat(&self, instance: &Instance, client: Introduced) -> io::Result<Option<(Startup, Seat)>> {
         let Some(pools) = &self.pools else { return Ok(None) };
-        let mut ticket = pools.of(instance).wait(&client.startup.class(), true);
+        let mut ticket = pools.of(instance).wait(&client.startup.class(), true, None);
         let counted = WAITING.hold();
         let Ok((seat, grant)) = timeout(self.wait, ticket.granted()).await else {
             let refusal = self.without_backend(&ticket);
@@ -123,7 +128,7 @@ impl Endpoint {
     /// Tries one instance after the other, as often as it takes. `granted` is a seat on that of the wish.
     async fn route(&self, wish: &mut Wish<'_>, mut granted: Option<Granted>) -> Step {
         let (mut writer, _counted) = (self.writer.clone(), HELD.hold());
-        let (mut pause, mut first_in_line) = (RETRY_PAUSE_MIN, None);
+        let (mut pause, mut first_in_line, mut has_waited) = (RETRY_PAUSE_MIN, None, false);
         loop {
             let (named, last) = (writer.borrow_and_update().clone(), wish.instance.take());
             let known = match &self.spread {
@@ -141,7 +146,15 @@ impl Endpoint {
                 tokio::select! {
                     biased;
                     tried = self.try_at(&known, wish, granted, declined) => match tried {
-                        Ok(step) => return step,
+                        Ok(step) => {
+                            if let Some(line) = first_in_line.filter(|_| has_waited) {
+                                tokio::spawn(async move {
+                                    tokio::time::sleep(HEAD_START).await;
+                                    drop(line);
+                                });
+                            }
+                            return step;
+                        }
                         Err(error) => tracing::debug!(%error, writer = %known.name, "proxy.hold"),
                     },
                     // One that accepts but does not answer is left.
@@ -150,10 +163,11 @@ impl Endpoint {
             }
             // A new writer that got them all at once would let none in before it is done with all.
             if first_in_line.is_none() {
-                first_in_line = timeout(LINE_LIMIT, self.line.lock()).await.ok();
+                first_in_line = timeout(LINE_LIMIT, self.line.clone().lock_owned()).await.ok();
                 continue;
             }
             self.asking.notify_one();
+            has_waited = true;
             tokio::select! {
                 () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
                 Ok(()) = writer.changed() => pause = RETRY_PAUSE_MIN,
@@ -169,7 +183,8 @@ impl Endpoint {
         mut declined: Option<Backend>,
     ) -> Result<Step, StartupError> {
         if let Some((pools, class)) = self.pools.as_ref().zip(wish.class).filter(|_| granted.is_none()) {
-            let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser);
+            let startup = (!wish.startup.is_returning).then(|| wish.startup.message().clone());
+            let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser, startup);
             granted = ticket.at_once();
             if granted.is_none() {
                 return Ok(Step::Queued(instance.clone(), ticket));
@@ -177,7 +192,12 @@ impl Endpoint {
         }
         let seat = match granted {
             Some((seat, Grant::Free(given))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, given))),
-            Some((seat, Grant::InPlaceOf(given))) => {
+            Some((seat, Grant::InPlaceOf(mut given))) => {
+                let offer = given.offer(wish.startup).await;
+                if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.loans.has(*key)) {
+                    let notes = Notes::new(wish.startup, key, is_superuser, instance.clone());
+                    return Ok(Step::Found(Found::Offered(notes, seat, given)));
+                }
                 // PostgreSQL forks meanwhile. The new process takes the old one's place only when it has the client's message.
                 let ((), connected) = tokio::join!(given.retire(), self.connected(instance, declined));
                 declined = Some(connected?);

@@ -30,7 +30,7 @@ fn crowd(seats_count: usize, clients: &[(Class, usize)], stuck: &[Class]) -> (Ve
     stuck.iter().for_each(|class| seats.take(class.clone()));
     for (class, count) in clients {
         for _ in 0..*count {
-            seats.wait(now, class.clone(), false, ());
+            seats.wait(now, class.clone(), false, None, ());
         }
     }
     let (mut busy, mut turns, mut started) = (VecDeque::new(), vec![0; clients.len()], 0);
@@ -45,8 +45,8 @@ fn crowd(seats_count: usize, clients: &[(Class, usize)], stuck: &[Class]) -> (Ve
         }
         now += MILLISECOND;
         let class: Class = busy.pop_front().expect("somebody has a backend");
-        seats.give_back(now, &class, 1, ());
-        seats.wait(now, class, false, ());
+        seats.give_back(now, &class, 1, None, ());
+        seats.wait(now, class, false, None, ());
     }
     (turns, started)
 }
@@ -87,10 +87,10 @@ fn the_reserve_is_for_superusers_when_nothing_moves() {
     let (ordinary, other) = (class(0, 0, None), class(1, 0, None));
     seats.take(ordinary.clone());
     seats.note_ordinary(&ordinary.role);
-    seats.wait(now, ordinary.clone(), true, "known to be none");
-    seats.wait(now, class(2, 0, None), false, "knows that it is none");
-    seats.wait(now, other.clone(), true, "admin");
-    seats.wait(now, other.clone(), true, "one too many");
+    seats.wait(now, ordinary.clone(), true, None, "known to be none");
+    seats.wait(now, class(2, 0, None), false, None, "knows that it is none");
+    seats.wait(now, other.clone(), true, None, "admin");
+    seats.wait(now, other.clone(), true, None, "one too many");
     assert_eq!(seats.next_grant(now + STUCK_AFTER - MILLISECOND), None);
     assert_eq!(
         seats.next_grant(now + STUCK_AFTER),
@@ -102,8 +102,31 @@ fn the_reserve_is_for_superusers_when_nothing_moves() {
             .in_the_way(&ordinary)
             .starts_with("all 1 backends of the instance")
     );
-    seats.give_back(now, &other, 1, ());
+    seats.give_back(now, &other, 1, None, ());
     assert!(seats.free.is_empty(), "no ordinary client gets the reserve's seat");
+}
+
+#[test]
+fn a_new_client_takes_the_place_of_the_warmest_backend_that_began_as_it_does() {
+    let (now, new) = (Instant::now(), class(0, 0, None));
+    let startup = |text: &str| Some(text.as_bytes().into());
+    let mut seats = Seats::<(), u8>::new(now, limits(4));
+    for (backend, began) in (0..).zip([None, startup("app"), startup("app"), startup("psql")]) {
+        seats.take(new.clone());
+        seats.give_back(now, &new, 1, began, backend);
+    }
+    for (begins, backend) in [
+        (startup("app"), 2),
+        (startup("other"), 0),
+        (startup("psql"), 3),
+        (None, 1),
+    ] {
+        seats.wait(now, new.clone(), true, begins, ());
+        assert_eq!(
+            seats.next_grant(now),
+            Some((new.clone(), (), Grant::InPlaceOf(backend)))
+        );
+    }
 }
 
 proptest! {
@@ -116,11 +139,11 @@ proptest! {
             now += MILLISECOND * any as u32;
             let class = class(role, database, [None, Some(0), Some(1)][any % 3]);
             match step {
-                0 | 1 => tickets.push((seats.wait(now, class.clone(), true, class.clone()), class)),
+                0 | 1 => tickets.push((seats.wait(now, class.clone(), true, None, class.clone()), class)),
                 2 if !busy.is_empty() => {
                     let seat = busy.swap_remove(any % busy.len());
                     let kin = u64::from(role % 2);
-                    seats.give_back(now, &seat, kin, Class { kin: Some(kin), ..seat.clone() });
+                    seats.give_back(now, &seat, kin, None, Class { kin: Some(kin), ..seat.clone() });
                 }
                 3 if !busy.is_empty() => seats.release(&busy.swap_remove(any % busy.len())),
                 _ => {

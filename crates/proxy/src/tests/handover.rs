@@ -54,6 +54,7 @@ impl Handing {
             asking: Arc::default(),
             hold: Duration::from_secs(10),
             encrypts: AtomicBool::new(false),
+            declines_until: Default::default(),
             doorway: Default::default(),
             line: Default::default(),
         })

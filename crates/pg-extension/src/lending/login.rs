@@ -1,0 +1,273 @@
+//! A backend without a client lets a new one in, whose startup message is that of its own first client.
+//!
+//! That spares the server the end of a warm process and the start of a cold one. PostgreSQL's own code checks the password, by the
+//! lines of `pg_hba.conf` that this process was born with, amid what it takes for one read of its socket.
+//!
+//! Invariant: the backend offers a login only if a new process would let the same client in, with the same session. In any doubt
+//! it ends instead, and the client gets a new process.
+//!
+//! Source: postinit.c (`PerformAuthentication`, `CheckMyDatabase`), miscinit.c (`InitializeSessionUserId`), hba.h, pqcomm.c
+//! (`pq_recvbuf`) of PostgreSQL 15.
+
+use std::cell::{Cell, RefCell};
+use std::ffi::{CStr, CString, OsStr, c_int, c_void};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::sync::OnceLock;
+
+use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
+use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier};
+use slate::{Change, Session, Topic};
+use wire_format::handover::CancelKey;
+
+use super::settings::{self, APPLICATION};
+use super::{loan, own_transaction, session, ties};
+use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
+use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
+
+/// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
+const REPEATABLE_METHODS: [c_int; 4] = [2, 4, 5, 6];
+/// Every database has it, and it keeps only plans.
+const USUAL_LIBRARY: &[u8] = b"/plpgsql.so";
+/// PostgreSQL counts its microseconds from 2000.
+const EPOCH_SECONDS: i64 = 946_684_800;
+
+/// The beginning of `HbaLine`.
+#[repr(C)]
+struct HbaLine {
+    number: c_int,
+    text: *const c_void,
+    kind: c_int,
+    databases_and_roles: [*const c_void; 2],
+    address: libc::sockaddr_storage,
+    address_bytes: c_int,
+    mask: libc::sockaddr_storage,
+    mask_bytes: c_int,
+    comparison: c_int,
+    host: *const c_void,
+    method: c_int,
+}
+
+unsafe extern "C-unwind" {
+    fn hba_getauthmethod(port: *mut Port);
+    fn ClientAuthentication(port: *mut Port);
+    fn pq_startmsgread();
+    fn pq_endmsgread();
+    fn pq_peekbyte() -> c_int;
+}
+
+/// What this process was like when its first client came in.
+struct First {
+    /// The endpoint's, about which `pg_hba.conf` is asked.
+    address: pg_sys::SockAddr,
+    reloaded_at: pg_sys::TimestampTz,
+    libraries_bytes: usize,
+    application: CString,
+}
+
+/// Where a login stands.
+#[derive(Clone, Copy)]
+enum Stage {
+    /// None is under way.
+    Over,
+    /// The session is being cleared, for a client that is to get this key.
+    Prologue(CancelKey),
+    /// PostgreSQL reads the client's proof.
+    Proof,
+    /// It finds nothing to read, and so goes back to the start of its buffer.
+    Rewind,
+}
+
+/// The last of our own hooks.
+static OWN_HOOK: OnceLock<AuthenticationHook> = OnceLock::new();
+
+thread_local! {
+    static FIRST: RefCell<Option<First>> = const { RefCell::new(None) };
+    static STAGE: Cell<Stage> = const { Cell::new(Stage::Over) };
+}
+
+/// In the postmaster, after our other hooks.
+pub(super) fn install() {
+    // SAFETY: a plain variable.
+    OWN_HOOK.get_or_init(|| unsafe { CLIENT_AUTHENTICATION_HOOK });
+}
+
+fn port() -> *mut Port {
+    // SAFETY: a plain variable of this process.
+    unsafe { pg_sys::MyProcPort.cast() }
+}
+
+/// The first client has passed `pg_hba.conf`, and its socket is still the endpoint's.
+pub fn keep_rules() {
+    // SAFETY: this process's own `Port`. PostgreSQL deletes the postmaster's memory, with the lines in it, unless it has lost its address.
+    unsafe {
+        FIRST.set(Some(First {
+            address: (*port()).raddr,
+            reloaded_at: pg_sys::PgReloadTime,
+            libraries_bytes: 0,
+            application: CString::default(),
+        }));
+        pg_sys::PostmasterContext = std::ptr::null_mut();
+    }
+}
+
+/// At the end of its greeting.
+pub(super) fn note_greeting() {
+    FIRST.with_borrow_mut(|first| {
+        if let Some(first) = first {
+            // SAFETY: adds up the lengths of a few names.
+            first.libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+            first.application = settings::default_of(APPLICATION);
+        }
+    });
+}
+
+/// Whether a new process would do for the client what this one can, after the `previous` session. `has_same_session` is asked when
+/// the settings are those of a login. Unless the answer is yes, the process has to end.
+pub(super) fn is_repeatable(previous: &Session<'_>, has_same_session: impl FnOnce() -> bool) -> bool {
+    let is_repeatable = |first: &First| {
+        let libraries = previous.get(Topic::Libraries, &[]).unwrap_or_default();
+        // The list only grows, and ends with an empty name.
+        let mut added = libraries[first.libraries_bytes - 1..].split(|byte| *byte == 0);
+        added.all(|path| path.is_empty() || path.ends_with(USUAL_LIBRARY))
+            && ties::temporary_schema().is_none()
+            && has_same_rules(first)
+            && own_transaction::run(|| {
+                settings::reset(&first.application);
+                may_connect() && has_repeatable_method(first) && settings::take_defaults_anew() && has_same_session()
+            })
+    };
+    FIRST.with_borrow(|first| first.as_ref().is_some_and(is_repeatable))
+}
+
+/// Whether the postmaster has read nothing anew, and no log or library expects to see each login.
+fn has_same_rules(first: &First) -> bool {
+    // SAFETY: plain variables of this process; the setting is a text.
+    unsafe {
+        // The postmaster may have read a changed file, and not have told this process yet.
+        let file = std::fs::metadata(OsStr::from_bytes(CStr::from_ptr(pg_sys::HbaFileName).to_bytes()));
+        let changed_at = file.map(|file| (file.ctime() - EPOCH_SECONDS) * 1_000_000 + file.ctime_nsec() / 1000);
+        let [own, last] = [OWN_HOOK.get().copied().flatten(), CLIENT_AUTHENTICATION_HOOK];
+        changed_at.is_ok_and(|changed_at| changed_at < first.reloaded_at)
+            && (pg_sys::PgReloadTime, pg_sys::ConfigReloadPending) == (first.reloaded_at, 0)
+            && !pg_sys::Log_connections
+            && own.map(|hook| hook as usize) == last.map(|hook| hook as usize)
+    }
+}
+
+/// A copy of the fixed part of a catalog's row.
+///
+/// # Safety
+/// In a transaction; `Row` must be what the cache's rows begin with.
+unsafe fn row<Row: Copy>(cache: SysCacheIdentifier::Type, key: Datum) -> Option<Row> {
+    // SAFETY: see above. The row is given back after it was copied.
+    unsafe {
+        let tuple = std::ptr::NonNull::new(pg_sys::SearchSysCache1(cache as c_int, key))?.as_ptr();
+        let row = pg_sys::GETSTRUCT(tuple).cast::<Row>().read();
+        pg_sys::ReleaseSysCache(tuple);
+        Some(row)
+    }
+}
+
+/// Whether the login's name still means the same role, which may connect to this database.
+fn may_connect() -> bool {
+    // SAFETY: in a transaction; each cache has such rows.
+    unsafe {
+        let role = row::<FormData_pg_authid>(SysCacheIdentifier::AUTHNAME, (*port()).user_name.into());
+        let database = row::<FormData_pg_database>(SysCacheIdentifier::DATABASEOID, pg_sys::MyDatabaseId.into());
+        let Some((role, database)) = role.zip(database) else {
+            return false;
+        };
+        let has_room = || {
+            (role.rolconnlimit < 0 || pg_sys::CountUserBackends(role.oid) <= role.rolconnlimit)
+                && (database.datconnlimit == -1 || pg_sys::CountDBConnections(database.oid) <= database.datconnlimit)
+        };
+        let right = pg_sys::pg_database_aclcheck(database.oid, role.oid, pg_sys::ACL_CONNECT.into());
+        role.oid == pg_sys::GetAuthenticatedUserId()
+            && role.rolcanlogin
+            && loan::IS_SUPERUSER.get() == Some(&role.rolsuper)
+            && database.datallowconn
+            && right == pg_sys::AclResult::ACLCHECK_OK
+            && (role.rolsuper || has_room())
+    }
+}
+
+/// Runs `step` on this process's `Port`, with the address that its first client had then.
+fn at_first_address<R>(first: &First, step: impl FnOnce(*mut Port) -> R) -> R {
+    // SAFETY: nobody else looks at the `Port` meanwhile; after an error the process ends.
+    unsafe {
+        let own = std::mem::replace(&mut (*port()).raddr, first.address);
+        let result = step(port());
+        (*port()).raddr = own;
+        result
+    }
+}
+
+/// Another line may count by now, if the role has joined or left a group.
+fn has_repeatable_method(first: &First) -> bool {
+    // SAFETY: in a transaction, with the lines that `keep_rules` has kept. PostgreSQL always names a line, if only one that refuses.
+    at_first_address(first, |port| unsafe {
+        pg_guard_ffi_boundary(|| hba_getauthmethod(port));
+        REPEATABLE_METHODS.contains(&(*(*port).hba.cast::<HbaLine>()).method)
+    })
+}
+
+/// The new client's slate gets an empty session, which the backend restores like any other.
+pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
+    let application = FIRST.with_borrow(|first| first.as_ref().map(|first| first.application.clone()));
+    let (identity, application) = (session::identity(), application.expect("it has offered the login"));
+    let libraries = previous.get(Topic::Libraries, &[]).unwrap_or_default();
+    loan::with(|loan| {
+        for (topic, name, value) in [
+            (Topic::Identity, &[][..], &identity[..]),
+            (Topic::Identity, APPLICATION.to_bytes(), application.to_bytes_with_nul()),
+            (Topic::Libraries, &[], libraries),
+        ] {
+            loan.slate.note(Change::Set(topic, name, value));
+        }
+        loan.slate.settle();
+    });
+    STAGE.set(Stage::Prologue(key));
+}
+
+/// At the end of a prologue: has a new client prove who it is, or ends the process. Gives its key; `None`: the client is not new.
+pub(super) fn authenticate() -> Option<CancelKey> {
+    let Stage::Prologue(key) = STAGE.get() else { return None };
+    STAGE.set(Stage::Proof);
+    // SAFETY: as `PerformAuthentication` does it, without our hooks, which have done their work for this process. PostgreSQL has begun
+    // to read a message, and has nothing of it yet: so it stands again in the end. Every error ends the process.
+    let prove = |port: *mut Port| unsafe {
+        if let Some(name) = std::mem::replace(&mut (*port).authn_id, std::ptr::null()).as_ref() {
+            pg_sys::pfree(std::ptr::from_ref(name).cast_mut().cast());
+        }
+        (pg_sys::ExitOnAnyError, pg_sys::ClientAuthInProgress) = (true, true);
+        CLIENT_AUTHENTICATION_HOOK = None;
+        enable_timeout_after(timeouts::STATEMENT, AuthenticationTimeout * 1000);
+        pq_endmsgread();
+        pg_guard_ffi_boundary(|| ClientAuthentication(port));
+        disable_timeout(timeouts::STATEMENT, false);
+        CLIENT_AUTHENTICATION_HOOK = OWN_HOOK.get().copied().flatten();
+        STAGE.set(Stage::Rewind);
+        pg_guard_ffi_boundary(|| {
+            pq_startmsgread();
+            pq_peekbyte()
+        });
+        (pg_sys::ExitOnAnyError, pg_sys::ClientAuthInProgress) = (false, false);
+    };
+    FIRST.with_borrow(|first| {
+        let first = first.as_ref().expect("it has offered the login");
+        own_transaction::run(|| at_first_address(first, prove));
+    });
+    STAGE.set(Stage::Over);
+    Some(key)
+}
+
+/// What PostgreSQL reads within [`authenticate`]; `None` at any other time.
+pub(super) fn read(into: &mut [u8]) -> Option<io::Result<usize>> {
+    match STAGE.get() {
+        Stage::Over | Stage::Prologue(_) => None,
+        Stage::Proof => Some(loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0))),
+        Stage::Rewind => Some(Ok(0)),
+    }
+}
