@@ -23,6 +23,7 @@ use skeleton::{ControlFile, tablespaces};
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
 use volume::FlushParts;
 use wal::{Marks, PageWriter, WAL_PAGE_BYTES, encode_page_image, record_start};
+use wire_format::broker::READER_FILE;
 use wire_format::feed::{Drain, StartingPoint};
 use wire_format::final_pages;
 
@@ -109,8 +110,16 @@ impl Running {
         }
     }
 
-    fn note_start(&mut self) {
-        let Some(settings) = self.settings.take() else { return };
+    fn note_start(&mut self) -> Result<(), Ended> {
+        // Only now the endpoint brings a promoted reader its clients: their backends would take the processor from the walsender, for
+        // which each commit waits.
+        match std::fs::remove_file(self.launched.config.data_directory().join(READER_FILE)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(broken(READER_FILE, &error)),
+            _ => {}
+        }
+        let Some(settings) = self.settings.take() else {
+            return Ok(());
+        };
         self.launched.log.has_started();
         let directory = self.launched.config.directory.clone();
         // Syncs take their time, and commits shall not wait for them.
@@ -119,6 +128,7 @@ impl Running {
                 tracing::warn!(%error, "settings.keep: those that worked before stay the ones to go back to");
             }
         });
+        Ok(())
     }
 
     fn control_file(&self) -> Result<ControlFile, Ended> {
@@ -160,7 +170,7 @@ impl Server for Running {
         };
         while let Some(event) = next {
             match event {
-                Event::StreamStarted => self.note_start(),
+                Event::StreamStarted => self.note_start()?,
                 Event::Wal { start, bytes } => {
                     self.bytes_received += bytes.len() as u64;
                     LOG_RECEIVED_BYTES.add(bytes.len() as u64);

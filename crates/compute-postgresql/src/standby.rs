@@ -40,6 +40,8 @@ use crate::{data_directory, inheritance, postgresql, starting_point, state};
 const STOP_LIMIT: Duration = Duration::from_millis(500);
 /// Between two looks at a server that ends or is promoted.
 const PAUSE: Duration = Duration::from_millis(1);
+/// A promoted reader waits so long before it gives its own page cache back, which takes the processor from the first commits.
+const CLIENTS_FIRST: Duration = Duration::from_millis(200);
 /// The line of `postmaster.pid` that tells whether it takes clients (`LOCK_FILE_LINE_PM_STATUS`).
 const STATUS_LINE: usize = 8;
 
@@ -293,11 +295,12 @@ impl Standby for HotStandby {
                 tokio::time::sleep(PAUSE).await;
             }
             tokio::task::spawn_blocking(|| {
+                std::thread::sleep(CLIENTS_FIRST);
                 if let Some(Err(error)) = own_cache.map(Cache::discard) {
                     tracing::warn!(%error, "cache.discard: the reader's memory stays in use");
                 }
             });
-            std::fs::remove_file(data.join(READER_FILE))
+            std::io::Result::Ok(())
         };
         promoting.await.map_err(|error| broken("promote PostgreSQL", &error))
     }

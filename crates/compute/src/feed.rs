@@ -43,6 +43,8 @@ pub(crate) const KEPT_BYTES_MAX: usize = 32 << 20;
 /// On a crowded host, log that becomes durable within this time of a send goes with the next one: each send wakes three processes
 /// of a reader, which take the processor from the writer.
 const GATHERING: Duration = Duration::from_millis(8);
+/// The same with several readers.
+const GATHERING_MAX: Duration = Duration::from_millis(15);
 /// Bytes sent at once, about.
 const SEND_BYTES: usize = 1 << 20;
 /// A reader may call again before the end of its last connection is noticed.
@@ -433,7 +435,7 @@ impl Shared {
                 continue;
             }
             if self.topology.is_host_crowded() {
-                sleep(GATHERING).await;
+                sleep(GATHERING_MAX.min(GATHERING * self.news.receiver_count() as u32)).await;
             }
             tokio::select! {
                 // A directive goes before the log of the statements behind it.

@@ -26,10 +26,14 @@ const SMALL_PAGE_BYTES: usize = 4 << 10;
 const SMALL_PAGES: usize = HUGE_PAGE_BYTES / SMALL_PAGE_BYTES;
 /// So many small pages of a stretch are in use before it becomes a huge one.
 const USED_PAGES_MIN: usize = SMALL_PAGES * 3 / 4;
-/// While others wait for a processor, the thread rests so many times as long as a huge page took.
+/// While no processor is idle, the thread rests so many times as long as a huge page took.
 const RESTS: u32 = 49;
-/// Between two looks at whether they still wait.
+/// Between two looks at whether one is.
 const REST: Duration = Duration::from_millis(100);
+/// So much of one processor's time has to be idle.
+const IDLE_SHARE_MIN: f64 = 0.75;
+/// The unit of `/proc/stat`.
+const KERNEL_TICK: Duration = Duration::from_millis(10);
 /// Between two rounds. The pause doubles while they find nothing.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
@@ -101,6 +105,7 @@ fn start() {
 
 fn run() {
     let (mut huge, mut pause) = (BTreeSet::new(), PAUSE_MIN);
+    let mut idleness = Idleness::new();
     for round in (0..=u32::MAX).cycle() {
         std::thread::sleep(pause);
         let memories: Vec<Range<usize>> = SEGMENT
@@ -122,7 +127,7 @@ fn run() {
                 false => failures_count += 1,
             }
             let until = Instant::now() + RESTS * began.elapsed();
-            while Instant::now() < until && is_host_crowded() {
+            while Instant::now() < until && !idleness.has_processor() {
                 std::thread::sleep(REST.min(until - Instant::now()));
             }
         }
@@ -152,17 +157,41 @@ fn is_used(start: usize, round: u32) -> bool {
     used(start + sample * SMALL_PAGE_BYTES, 1) == 1 && USED_PAGES_MIN <= used(start, SMALL_PAGES)
 }
 
-/// Whether as many other threads want to run just now as there are processors.
-fn is_host_crowded() -> bool {
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let running = load
-        .split([' ', '/'])
-        .nth(3)
-        .and_then(|count| count.parse::<usize>().ok());
-    let processors = std::thread::available_parallelism().ok();
-    running
-        .zip(processors)
-        .is_none_or(|(running, processors)| processors.get() < running)
+/// How idle the host was lately.
+struct Idleness {
+    looked_at: Instant,
+    /// Of all processors together, since the host's start.
+    idle: Option<Duration>,
+    had_processor: bool,
+}
+
+impl Idleness {
+    fn new() -> Idleness {
+        Idleness {
+            looked_at: Instant::now(),
+            idle: idle_time(),
+            had_processor: false,
+        }
+    }
+
+    /// Whether a processor had little to do between the last two looks.
+    fn has_processor(&mut self) -> bool {
+        let elapsed = self.looked_at.elapsed();
+        if REST <= elapsed {
+            let before = std::mem::replace(self, Idleness::new()).idle;
+            let idle = self.idle.zip(before).map(|(now, before)| now.saturating_sub(before));
+            self.had_processor = idle.is_some_and(|idle| IDLE_SHARE_MIN <= idle.div_duration_f64(elapsed));
+        }
+        self.had_processor
+    }
+}
+
+/// The first line has the times of user, nice, system, idle and waiting for a disk.
+fn idle_time() -> Option<Duration> {
+    let times = std::fs::read_to_string("/proc/stat").ok()?;
+    let ticks = times.split_whitespace().skip(4).take(2);
+    let ticks: Option<u64> = ticks.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some(KERNEL_TICK.mul_f64(ticks? as f64))
 }
 
 /// `false`: the kernel holds a page of it just now, has no huge one free, or makes none at all. That costs speed only.

@@ -16,7 +16,7 @@ use units::{Lsn, PAGE_BYTES, RelationKey, fork};
 use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
 use crate::c_string::text;
-use crate::{broker_client, builtin_functions, cache_memory, errors, free_space, log_position};
+use crate::{broker_client, builtin_functions, cache_memory, errors, free_space, last_log_file, log_position};
 
 /// How the startup process takes the signal to promote.
 static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();
@@ -89,7 +89,8 @@ unsafe extern "C-unwind" fn end_replay() {
         }
     });
     // SAFETY: a plain variable of this process, of which PostgreSQL from here on only takes the successor for its own timeline.
-    unsafe { pg_sys::recoveryTargetTLI -= 1 };
+    let timeline = unsafe { std::ptr::replace(&raw mut pg_sys::recoveryTargetTLI, pg_sys::recoveryTargetTLI - 1) };
+    last_log_file::keep(timeline, end);
 }
 
 /// An unlogged relation begins anew as its INIT fork. PostgreSQL would copy that from a file, which has none of its pages.

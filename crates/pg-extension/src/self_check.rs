@@ -119,11 +119,11 @@ pub fn find_storage_manager() -> *mut Table {
     find_words("tables of storage manager functions", &functions).cast()
 }
 
-/// Has the server call `ours` for a function that it imports; in the postmaster. Ends the server if it keeps no address of that.
+/// Has this process and its children call `ours` for a function that the server imports. Ends it if it keeps no address of that.
 pub fn replace_import(name: &str, stock: *const (), ours: *const ()) {
     let slot = find_words(&format!("addresses of {name}"), &[stock as usize]);
     memory_access::make_writable(slot.cast(), size_of::<usize>(), true);
-    // SAFETY: the slot has the address of a function of this type, is writable, and the postmaster has one thread.
+    // SAFETY: the slot has the address of a function of this type, is writable, and the process has one thread.
     unsafe { *slot = ours as usize };
     memory_access::make_writable(slot.cast(), size_of::<usize>(), false);
 }
