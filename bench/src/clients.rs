@@ -21,6 +21,7 @@ const BACKENDS_COUNT: usize = 16;
 const IDLE_BACKENDS_COUNT: usize = 50;
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
 const SELECT: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;\n";
+const THINKING_MS: u32 = 10;
 /// The proxy has two files open for each client, and some beside them.
 const OTHER_FILES: u64 = 400;
 
@@ -141,6 +142,22 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
             ratios(&of_bouncer)?
         )?;
     }
+    // Such a client has another backend for each transaction.
+    std::fs::write(
+        &script,
+        format!("\\set aid random(1, 700000)\n{SELECT}\\sleep {THINKING_MS} ms\n"),
+    )?;
+    let rounds = in_turns(sizes.rounds, [cluster.url(), &url(port)], |url| {
+        let each = (sizes.statements / 200).max(1);
+        let arguments = format!("-n -j 2 -c 200 -t {each} -f {} {url}", script.display());
+        transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
+    })?;
+    let of_bouncer: Vec<f64> = rounds.iter().map(|[ours, bouncer]| ours / bouncer).collect();
+    writeln!(
+        text,
+        "| 200 that think {THINKING_MS} ms after each | 2 | 1 | | {} |",
+        ratios(&of_bouncer)?
+    )?;
     Ok(text)
 }
 

@@ -12,6 +12,8 @@ use crate::machine::Machine;
 use crate::spread::distribution;
 
 const CLIENTS_COUNT: u32 = 32;
+/// Most of a stall is the end of the old backends, so it is measured with fewer, too.
+const FEW_CLIENTS_COUNT: u32 = 8;
 const IDLE_COUNT: usize = 60;
 /// After so many commits all clients are back.
 const COMMITS: usize = 1000;
@@ -43,7 +45,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
          |---|---|---|---|---|---|---|\n",
         sizes.count
     );
-    let mut series = |what: &str, order: &[&str], idle_count: usize| {
+    let mut series = |ledger: &Ledger, what: &str, order: &[&str], idle_count: usize| {
         let idle = (0..idle_count).map(|number| IdleClient::open(&cluster, number));
         let (mut idle, before) = (idle.collect::<Result<Vec<_>>>()?, ledger.troubles());
         let mut stalls = Vec::new();
@@ -53,7 +55,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             sizes.count
         };
         for _ in 0..count {
-            stalls.push(stall(&cluster, &ledger, order)?);
+            stalls.push(stall(&cluster, ledger, order)?);
             idle.iter_mut().try_for_each(IdleClient::check)?;
         }
         let after = ledger.troubles();
@@ -66,13 +68,22 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         )?)
     };
     let (kill, with_idle) = (["kill", "writer"], format!("… with {IDLE_COUNT} idle clients besides"));
-    series("`kill -9` of PostgreSQL, no reader", &kill, 0)?;
-    series(&with_idle, &kill, IDLE_COUNT)?;
+    series(&ledger, "`kill -9` of PostgreSQL, no reader", &kill, 0)?;
+    series(&ledger, &with_idle, &kill, IDLE_COUNT)?;
     cluster.borealis(&["reader", "add"])?;
-    series("`kill -9` of PostgreSQL, a reader takes over", &kill, 0)?;
-    series(&with_idle, &kill, IDLE_COUNT)?;
-    series("`borealis failover` to a reader", &["failover"], 0)?;
-    let (acknowledged, _) = ledger.settle(&cluster)?;
+    series(&ledger, "`kill -9` of PostgreSQL, a reader takes over", &kill, 0)?;
+    series(&ledger, &with_idle, &kill, IDLE_COUNT)?;
+    series(&ledger, "`borealis failover` to a reader", &["failover"], 0)?;
+    let (mut acknowledged, _) = ledger.settle(&cluster)?;
+    cluster.sql("DROP TABLE ledger")?;
+    let ledger = Ledger::start(&cluster, FEW_CLIENTS_COUNT)?;
+    series(
+        &ledger,
+        &format!("… with {FEW_CLIENTS_COUNT} clients"),
+        &["failover"],
+        0,
+    )?;
+    acknowledged += ledger.settle(&cluster)?.0;
     writeln!(
         text,
         "\nAll {acknowledged} acknowledged rows are there, and none that got 40001.\n"
