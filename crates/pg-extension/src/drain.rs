@@ -7,9 +7,10 @@ use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use pgrx::pg_sys::{self, PGPROC};
+use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
+use crate::client_places::{self, Client};
 use crate::shared_memory;
 
 /// How long new transactions wait for a failover.
@@ -70,39 +71,13 @@ pub fn take(step: Drain) {
         // SAFETY: reads the clock.
         shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::Release);
     }
-    let (began, before) = (Instant::now(), clients().collect::<Vec<_>>());
-    let is_busy = |(now, before): (Client, &Client)| match step {
-        Drain::Finish => now.transaction != 0 && now.transaction == before.transaction,
-        Drain::Hold => now.waits_for != HELD && (now.transaction, now.waits_for) != (0, IDLE),
+    let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());
+    let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {
+        (Drain::Finish, Some(now), Some(before)) => now.transaction != 0 && now.transaction == before.transaction,
+        (Drain::Hold, Some(now), _) => now.waits_for != HELD && (now.transaction, now.waits_for) != (0, IDLE),
+        _ => false,
     };
-    while clients().zip(&before).any(is_busy) && began.elapsed() < step.limit() {
+    while client_places::all().zip(&before).any(is_busy) && began.elapsed() < step.limit() {
         std::thread::sleep(PAUSE.max(began.elapsed() / 32));
-    }
-}
-
-/// One place for a client's backend; a free one is idle.
-struct Client {
-    /// Its own number for its transaction; 0: none.
-    transaction: u32,
-    waits_for: u32,
-}
-
-fn clients() -> impl Iterator<Item = Client> {
-    // SAFETY: the first `max_connections` places are the clients' (`InitProcGlobal`). The fields are aligned words, which PostgreSQL
-    // reads without a lock, too. Only a living process owns its latch.
-    unsafe {
-        (0..pg_sys::MaxConnections as usize).map(|index| {
-            let place: *const PGPROC = (*pg_sys::ProcGlobal).allProcs.add(index);
-            match (&raw const (*place).procLatch.owner_pid).read_volatile() {
-                0 => Client {
-                    transaction: 0,
-                    waits_for: IDLE,
-                },
-                _ => Client {
-                    transaction: (&raw const (*place).lxid).read_volatile(),
-                    waits_for: (&raw const (*place).wait_event_info).read_volatile(),
-                },
-            }
-        })
     }
 }

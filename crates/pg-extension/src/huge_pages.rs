@@ -20,20 +20,16 @@ use std::time::{Duration, Instant};
 use pgrx::pg_sys;
 
 use crate::memory_access::{HUGE_PAGE_BYTES, map_shared};
-use crate::{cache_memory, self_check};
+use crate::{cache_memory, client_places, self_check};
 
 const SMALL_PAGE_BYTES: usize = 4 << 10;
 const SMALL_PAGES: usize = HUGE_PAGE_BYTES / SMALL_PAGE_BYTES;
 /// So many small pages of a stretch are in use before it becomes a huge one.
 const USED_PAGES_MIN: usize = SMALL_PAGES * 3 / 4;
-/// While no processor is idle, the thread rests so many times as long as a huge page took.
+/// While others wait for a processor, or the server is a reader without clients, the thread rests so many times as long as a huge page took.
 const RESTS: u32 = 49;
-/// Between two looks at whether one is.
+/// Between two looks at whether they still wait.
 const REST: Duration = Duration::from_millis(100);
-/// So much of one processor's time has to be idle.
-const IDLE_SHARE_MIN: f64 = 0.75;
-/// The unit of `/proc/stat`.
-const KERNEL_TICK: Duration = Duration::from_millis(10);
 /// Between two rounds. The pause doubles while they find nothing.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
@@ -105,7 +101,6 @@ fn start() {
 
 fn run() {
     let (mut huge, mut pause) = (BTreeSet::new(), PAUSE_MIN);
-    let mut idleness = Idleness::new();
     for round in (0..=u32::MAX).cycle() {
         std::thread::sleep(pause);
         let memories: Vec<Range<usize>> = SEGMENT
@@ -127,7 +122,7 @@ fn run() {
                 false => failures_count += 1,
             }
             let until = Instant::now() + RESTS * began.elapsed();
-            while Instant::now() < until && !idleness.has_processor() {
+            while Instant::now() < until && (is_every_processor_taken() || is_unused_reader()) {
                 std::thread::sleep(REST.min(until - Instant::now()));
             }
         }
@@ -157,41 +152,22 @@ fn is_used(start: usize, round: u32) -> bool {
     used(start + sample * SMALL_PAGE_BYTES, 1) == 1 && USED_PAGES_MIN <= used(start, SMALL_PAGES)
 }
 
-/// How idle the host was lately.
-struct Idleness {
-    looked_at: Instant,
-    /// Of all processors together, since the host's start.
-    idle: Option<Duration>,
-    had_processor: bool,
+/// Whether as many other threads want to run just now as there are processors.
+fn is_every_processor_taken() -> bool {
+    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let running = load
+        .split([' ', '/'])
+        .nth(3)
+        .and_then(|count| count.parse::<usize>().ok());
+    let processors = std::thread::available_parallelism().ok();
+    running
+        .zip(processors)
+        .is_none_or(|(running, processors)| processors.get() < running)
 }
 
-impl Idleness {
-    fn new() -> Idleness {
-        Idleness {
-            looked_at: Instant::now(),
-            idle: idle_time(),
-            had_processor: false,
-        }
-    }
-
-    /// Whether a processor had little to do between the last two looks.
-    fn has_processor(&mut self) -> bool {
-        let elapsed = self.looked_at.elapsed();
-        if REST <= elapsed {
-            let before = std::mem::replace(self, Idleness::new()).idle;
-            let idle = self.idle.zip(before).map(|(now, before)| now.saturating_sub(before));
-            self.had_processor = idle.is_some_and(|idle| IDLE_SHARE_MIN <= idle.div_duration_f64(elapsed));
-        }
-        self.had_processor
-    }
-}
-
-/// The first line has the times of user, nice, system, idle and waiting for a disk.
-fn idle_time() -> Option<Duration> {
-    let times = std::fs::read_to_string("/proc/stat").ok()?;
-    let ticks = times.split_whitespace().skip(4).take(2);
-    let ticks: Option<u64> = ticks.map(|ticks| ticks.parse::<u64>().ok()).sum();
-    Some(KERNEL_TICK.mul_f64(ticks? as f64))
+/// Such a one would only take the processor from its writer.
+fn is_unused_reader() -> bool {
+    crate::is_reader() && client_places::all().all(|place| place.is_none())
 }
 
 /// `false`: the kernel holds a page of it just now, has no huge one free, or makes none at all. That costs speed only.

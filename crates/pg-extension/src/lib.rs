@@ -59,6 +59,7 @@ mod relation_bytes;
 mod warm_start;
 
 mod builtin_functions;
+mod client_places;
 mod client_socket;
 mod compare;
 mod counters;
@@ -127,14 +128,14 @@ pub extern "C-unwind" fn _PG_init() {
     handover::install();
     tablespaces::install();
     initial_privileges::install();
-    if starts_as_reader() {
+    if is_reader() {
         replay::install();
         promotion::install();
     }
 }
 
-/// In the postmaster, which works in the data directory.
-fn starts_as_reader() -> bool {
+/// Until a promotion. The server works in its data directory.
+fn is_reader() -> bool {
     std::path::Path::new(READER_FILE).exists()
 }
 
@@ -171,7 +172,7 @@ unsafe extern "C-unwind" fn create_shared_memory() {
     }
     shared_memory::create();
     cache_memory::create(std::fs::read_to_string(READER_FILE).ok().as_deref());
-    if starts_as_reader() {
+    if is_reader() {
         log_position::note_replayed(settings::start_lsn());
     }
 }

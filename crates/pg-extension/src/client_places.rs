@@ -1,0 +1,26 @@
+//! What the backends of clients do, as any process or thread of the server can see it without a lock.
+
+use pgrx::pg_sys::{self, PGPROC};
+
+/// One client's backend.
+pub struct Client {
+    /// Its own number for its transaction; 0: none.
+    pub transaction: u32,
+    /// Its wait event; 0: none.
+    pub waits_for: u32,
+}
+
+/// Each place that the server has for one; `None` where that is free.
+pub fn all() -> impl Iterator<Item = Option<Client>> {
+    // SAFETY: the first `max_connections` places are the clients' (`InitProcGlobal`). The fields are aligned words, which PostgreSQL
+    // reads without a lock, too. Only a living process owns its latch.
+    unsafe {
+        (0..pg_sys::MaxConnections as usize).map(|index| {
+            let place: *const PGPROC = (*pg_sys::ProcGlobal).allProcs.add(index);
+            ((&raw const (*place).procLatch.owner_pid).read_volatile() != 0).then(|| Client {
+                transaction: (&raw const (*place).lxid).read_volatile(),
+                waits_for: (&raw const (*place).wait_event_info).read_volatile(),
+            })
+        })
+    }
+}
