@@ -195,6 +195,11 @@ impl Cluster {
         })
     }
 
+    /// Every later command gets this variable, and so do the processes that it starts.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
     /// `borealis up` again, on the same directory.
     pub fn start(&mut self) -> Result<()> {
         self.start_with(&[])

@@ -16,7 +16,7 @@ const QUESTION_LIMIT: Duration = Duration::from_secs(5);
 /// How long the other copies may take to tell their floors after the first.
 const STANDINGS_LIMIT: Duration = Duration::from_millis(200);
 /// Places that are looked at from the end backwards, before the search halves. A clock that was set back shows a time twice, and
-/// the later one counts if its log is at least so large a part of what is kept.
+/// the later one counts unless both lie between two such places.
 const PROBES: u64 = 256;
 
 /// Why a place was not found.
@@ -105,16 +105,23 @@ impl Moments {
         let is_early = |flush: &Flush| flush.written_at_us <= at_us;
         let first = self.first().await?;
         let step = (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES).max(1);
-        let (mut probe, mut late) = (self.end, self.end);
+        let (mut probe, mut late, mut late_us) = (self.end, self.end, u64::MAX);
         loop {
             let flush = self.at_or_below(probe).await?;
-            if is_early(&flush) {
-                return Ok(self.narrow((flush, probe), late, is_early).await?.0);
+            let mut earliest = (flush, probe);
+            if late_us < flush.written_at_us {
+                // The clock was set back between the two probes.
+                let is_ahead = |flush: &Flush| late_us < flush.written_at_us;
+                let (_, next) = self.narrow(earliest, late, is_ahead).await?;
+                earliest = (self.at_or_below(next).await?, next);
+            }
+            if is_early(&earliest.0) {
+                return Ok(self.narrow(earliest, late, is_early).await?.0);
             }
             if flush.end.lsn <= first.end.lsn {
                 return Err(MomentError::TooEarly(first));
             }
-            late = flush.end.lsn;
+            (late, late_us) = (flush.end.lsn, flush.written_at_us);
             probe = Lsn::from_raw(late.raw().saturating_sub(step)).max(first.end.lsn);
         }
     }

@@ -9,6 +9,7 @@ mod backups;
 mod bounded;
 mod buckets;
 mod cache;
+mod clock;
 mod clones;
 mod cluster_functions;
 mod commands;

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use archive::{ArchiveError, Archiver, Leased, Progress, Task};
+use archive::{ArchiveError, Archiver, Catalog, Leased, Progress, Task};
 use jiff::Timestamp;
 use object_store::Store;
 use tokio::sync::{oneshot, watch};
@@ -253,8 +253,9 @@ impl Worker {
                 report.snapshots = catalog.map_or(0, |catalog| catalog.list.snapshots.len());
                 *end = catalog.and_then(|catalog| Some(catalog.last()?.through.position.lsn));
             }
-            if let Some(last) = report.spans.last_mut() {
-                last.until.0 = last.until.0.max(Time::of_micros(self.archiver.quiet_us()).0);
+            // Earlier rounds may have later times, of a clock that was set back since: those are still to come.
+            if let Some((last, round)) = report.spans.last_mut().zip(catalog.and_then(Catalog::last)) {
+                last.until = Time::of_micros(round.until_us.max(self.archiver.quiet_us()));
             }
             report.is_read = Some(0) < number;
             report.base_bytes = self.archiver.base_bytes();

@@ -91,6 +91,14 @@ impl Places {
         self.moments(history).await?.last().await.map_err(explain)
     }
 
+    /// Whether the history that began with `birth` has log of its own from before a time: the clock may have been set back since.
+    /// One that does not answer has none.
+    async fn has_written_by(&self, history: &History, birth: Leaving, at_us: u64) -> bool {
+        let moments = Moments::of(&history.descriptor, history.end, &self.caller).await;
+        let found = async { moments?.of_time(at_us).await };
+        found.await.is_ok_and(|flush| birth.to < flush.end.lsn.raw())
+    }
+
     /// A time is looked for in the volume that the cluster had then, an LSN in the present one.
     pub(super) async fn find(&self, moment: &Moment) -> Result<(&History, Flush)> {
         tell_if_twice(moment);
@@ -107,8 +115,15 @@ impl Places {
             bail!("{} is before the window: {kept}\nhint:  {LONGER}", shown(at));
         }
         let at_us = at.as_microsecond().unsigned_abs();
-        let was_present = |history: &&History| history.leaving.is_some_and(|leaving| at_us < leaving.at_us);
-        let history = self.left.iter().find(was_present).unwrap_or(&self.present);
+        let mut history = &self.present;
+        for before in self.left.iter().rev() {
+            match before.leaving {
+                Some(leaving) if at_us < leaving.at_us && !self.has_written_by(history, leaving, at_us).await => {
+                    history = before
+                }
+                _ => break,
+            }
+        }
         let flush = self.moments(history).await?.of_time(at_us).await;
         Ok((history, flush.map_err(explain).with_context(|| shown(at))?))
     }
