@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use pgrx::pg_sys;
 
 use crate::memory_access::{HUGE_PAGE_BYTES, map_shared};
-use crate::{cache_memory, client_places, self_check};
+use crate::{cache_memory, client_places, promotion, self_check};
 
 const SMALL_PAGE_BYTES: usize = 4 << 10;
 const SMALL_PAGES: usize = HUGE_PAGE_BYTES / SMALL_PAGE_BYTES;
@@ -167,7 +167,7 @@ fn is_every_processor_taken() -> bool {
 
 /// Such a one would only take the processor from its writer.
 fn is_unused_reader() -> bool {
-    crate::is_reader() && client_places::all().all(|place| place.is_none())
+    promotion::is_reader() && client_places::all().all(|place| place.is_none())
 }
 
 /// `false`: the kernel holds a page of it just now, has no huge one free, or makes none at all. That costs speed only.

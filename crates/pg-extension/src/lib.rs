@@ -128,15 +128,10 @@ pub extern "C-unwind" fn _PG_init() {
     handover::install();
     tablespaces::install();
     initial_privileges::install();
-    if is_reader() {
+    if promotion::is_reader() {
         replay::install();
         promotion::install();
     }
-}
-
-/// Until a promotion. The server works in its data directory.
-fn is_reader() -> bool {
-    std::path::Path::new(READER_FILE).exists()
 }
 
 static mut PREVIOUS_REQUEST: pg_sys::shmem_request_hook_type = None;
@@ -172,7 +167,7 @@ unsafe extern "C-unwind" fn create_shared_memory() {
     }
     shared_memory::create();
     cache_memory::create(std::fs::read_to_string(READER_FILE).ok().as_deref());
-    if is_reader() {
+    if promotion::is_reader() {
         log_position::note_replayed(settings::start_lsn());
     }
 }

@@ -21,6 +21,11 @@ use crate::{broker_client, builtin_functions, cache_memory, errors, free_space, 
 /// How the startup process takes the signal to promote.
 static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();
 
+/// Whether the server is still a reader. It works in its data directory.
+pub fn is_reader() -> bool {
+    std::path::Path::new(READER_FILE).exists()
+}
+
 /// In the postmaster of a reader.
 pub fn install() {
     // SAFETY: the first entry of PostgreSQL's own table, which has neither function; this is the postmaster with its one thread.

@@ -244,7 +244,7 @@ impl Endpoint {
             let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
             let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
             let mut given = wanted.give(&[client.as_fd(), loan.slate().as_fd()]).await;
-            given.login = is_plain.then(|| Login {
+            given.login = (is_plain && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
                 is_superuser,
             });

@@ -74,7 +74,7 @@ impl Introduced {
 pub(crate) struct Given {
     stream: UnixStream,
     pub(crate) pid: Option<i32>,
-    /// `None` if its first client had TLS, or had had another backend.
+    /// `None` if its first client had TLS, asked for another protocol, or had had another backend.
     pub(crate) login: Option<Login>,
 }
 

@@ -10,6 +10,8 @@ use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP
 
 use crate::seats::Class;
 
+/// 3.0.
+const PROTOCOL: u32 = 3 << 16;
 const SSL_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
 /// PostgreSQL's answers to who asks for encryption.
@@ -106,6 +108,12 @@ impl Startup {
             role: role.into(),
             kin: None,
         }
+    }
+
+    /// Whether PostgreSQL answers it by telling which version and options of the protocol it lacks. Only a new process does that.
+    pub(crate) fn needs_negotiation(&self) -> bool {
+        let mut texts = self.message[8..].split(|byte| *byte == 0);
+        self.code != PROTOCOL || texts.any(|text| text.starts_with(b"_pq_."))
     }
 
     /// Whether it asks to cancel another connection's query. PostgreSQL answers by closing the connection.

@@ -198,6 +198,11 @@ fn a_new_client_gets_a_new_process_where_its_session_would_differ() -> Result<()
         assert_eq!(value(&mut Wire::open(&url)?, &question)?, answer, "{trace}");
     }
 
+    // Also the option with which the endpoint itself brings clients back.
+    let negotiating = || Wire::open_with(&url, b"_pq_.borealis_returning\0on\0");
+    let both = [negotiating()?, negotiating()?];
+    assert_ne!(both[0].first_pid(), both[1].first_pid());
+
     // A log that is to show each login shows each.
     order(&mut admin, "ALTER SYSTEM SET log_connections = on")?;
     order(&mut admin, "SELECT pg_reload_conf()")?;

@@ -183,7 +183,7 @@ fn may_connect() -> bool {
             (role.rolconnlimit < 0 || pg_sys::CountUserBackends(role.oid) <= role.rolconnlimit)
                 && (database.datconnlimit == -1 || pg_sys::CountDBConnections(database.oid) <= database.datconnlimit)
         };
-        let right = pg_sys::pg_database_aclcheck(database.oid, role.oid, pg_sys::ACL_CONNECT.into());
+        let right = pg_sys::pg_database_aclcheck(database.oid, role.oid, pg_sys::ACL_CONNECT);
         role.oid == pg_sys::GetAuthenticatedUserId()
             && role.rolcanlogin
             && loan::IS_SUPERUSER.get() == Some(&role.rolsuper)
