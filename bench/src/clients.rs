@@ -22,7 +22,7 @@ const IDLE_BACKENDS_COUNT: usize = 50;
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
 const SELECT: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;\n";
 const THINKING_MS: u32 = 10;
-/// The proxy has two files open for each client, and some beside them.
+/// The proxy has a file open for each client, and some beside them.
 const OTHER_FILES: u64 = 400;
 
 /// How much.
@@ -75,9 +75,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     cluster.sql("SELECT pg_reload_conf()")?;
     cluster.pgbench(&["-i", "-q", "-s", "7"])?;
     let mut text = speeds(&cluster, &stock, sizes)?;
-    let count = sizes
-        .idle
-        .min(files_max.map_or(u64::MAX, |files| (files - OTHER_FILES) / 2));
+    let count = sizes.idle.min(files_max.map_or(u64::MAX, |files| files - OTHER_FILES));
     text += &idle_clients(&cluster, &stock, count as usize)?;
     text += &encrypted(&cluster, &stock, sizes)?;
     machine.publish("Clients that share backends", &text)
@@ -112,6 +110,11 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         sizes.rounds, sizes.statements
     );
     let script = stock.directory().join("script.sql");
+    let rate = |url: &str, clients: usize, threads: usize, statements: usize| {
+        let each = (sizes.statements / statements / clients).max(1);
+        let arguments = format!("-n -j {threads} -c {clients} -t {each} -f {} {url}", script.display());
+        transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
+    };
     // A thread of `pgbench` polls all its clients for each answer: with a thousand of them that is most of the work.
     for (clients, threads, statements) in [(8, 2, 1), (200, 2, 1), (2000, 100, 1), (2000, 2, 1), (200, 2, 5)] {
         let body = if statements == 1 {
@@ -120,11 +123,6 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
             format!("BEGIN;\n{}END;\n", SELECT.repeat(statements))
         };
         std::fs::write(&script, format!("\\set aid random(1, 700000)\n{body}"))?;
-        let rate = |url: &str, clients: usize| {
-            let each = (sizes.statements / statements / clients).max(1);
-            let arguments = format!("-n -j {threads} -c {clients} -t {each} -f {} {url}", script.display());
-            transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
-        };
         let ways = [
             (&*direct, clients.min(BACKENDS_COUNT)),
             (cluster.url(), clients),
@@ -132,7 +130,9 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         ];
         // A few percent show only in many rounds, which are short with few clients.
         let rounds_count = sizes.rounds * if clients <= BACKENDS_COUNT { 5 } else { 1 };
-        let rounds = in_turns(rounds_count, ways, |(url, clients)| rate(url, clients))?;
+        let rounds = in_turns(rounds_count, ways, |(url, clients)| {
+            rate(url, clients, threads, statements)
+        })?;
         let against = |[own, ours, bouncer]: [f64; 3]| (ours / own, ours / bouncer);
         let (of_own, of_bouncer): (Vec<_>, Vec<_>) = rounds.into_iter().map(against).unzip();
         writeln!(
@@ -147,11 +147,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
         &script,
         format!("\\set aid random(1, 700000)\n{SELECT}\\sleep {THINKING_MS} ms\n"),
     )?;
-    let rounds = in_turns(sizes.rounds, [cluster.url(), &url(port)], |url| {
-        let each = (sizes.statements / 200).max(1);
-        let arguments = format!("-n -j 2 -c 200 -t {each} -f {} {url}", script.display());
-        transactions_a_second(&cluster.pgbench(&arguments.split(' ').collect::<Vec<_>>())?)
-    })?;
+    let rounds = in_turns(sizes.rounds, [cluster.url(), &url(port)], |url| rate(url, 200, 2, 1))?;
     let of_bouncer: Vec<f64> = rounds.iter().map(|[ours, bouncer]| ours / bouncer).collect();
     writeln!(
         text,
@@ -241,7 +237,7 @@ fn idle_clients(cluster: &Cluster, stock: &Stock, count: usize) -> Result<String
     let each = (kibibytes(cluster)? - before) / wires.len() as f64;
     Ok(format!(
         "\n| {} clients with a setting and a prepared statement, on {IDLE_BACKENDS_COUNT} backends | |\n|---|---|\n\
-         | memory for each, in the proxy and its slate | {each:.1} KiB |\n\
+         | memory for each, in the proxy and the slates | {each:.1} KiB |\n\
          | new connections a second, one after the other, against stock PostgreSQL where each leaves again | {} |\n",
         wires.len(),
         ratios(&rates)?

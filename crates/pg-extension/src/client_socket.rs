@@ -1,13 +1,13 @@
 //! PostgreSQL's socket to its client, and putting another one in its place.
 //!
-//! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`, `StreamConnection`) of PostgreSQL 15.
+//! Source: libpq-be.h (`Port`), pqcomm.c (`pq_init`, `StreamConnection`), latch.c (`WaitEventSet`) of PostgreSQL 15.
 
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::net::TcpStream;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
@@ -16,8 +16,17 @@ use wire_format::handover::Ends;
 
 use crate::errors;
 
-/// `FeBeWaitSetNEvents` (libpq.h).
-const WAIT_EVENTS: c_int = 3;
+/// The beginning of `WaitEventSet`.
+#[repr(C)]
+struct WaitSet {
+    events_count: [c_int; 2],
+    /// The first is the client's socket (`FeBeWaitSetSocketPos`, libpq.h).
+    events: *mut pg_sys::WaitEvent,
+    latch: *mut pg_sys::Latch,
+    latch_position: c_int,
+    exits_with_postmaster: bool,
+    epoll: c_int,
+}
 
 /// PostgreSQL's `Port`.
 #[repr(C)]
@@ -80,49 +89,64 @@ pub fn connection() -> Option<(ManuallyDrop<TcpStream>, Ends)> {
     Some((client, ends))
 }
 
-/// Closes this process's handle on its client. The number, which it gives, stays taken for the next one.
-pub fn let_go() -> io::Result<c_int> {
+/// Closes this process's handle on its client. The number stays taken for the next one.
+pub fn let_go() -> io::Result<()> {
     static NOTHING: OnceLock<io::Result<File>> = OnceLock::new();
     let nothing = NOTHING
         .get_or_init(|| File::open("/dev/null"))
         .as_ref()
         .map_err(io::Error::kind)?;
+    change_wait_set(libc::EPOLL_CTL_DEL)?;
+    put_in_place(nothing).map(drop)
+}
+
+/// Puts the client's socket in the place of PostgreSQL's, while that neither reads nor sends.
+pub fn take_over(client: OwnedFd) {
+    if let Err(error) = change_wait_set(libc::EPOLL_CTL_DEL).and_then(|()| take_next(client)) {
+        errors::die(
+            format!("cannot take the client's connection over: {error}"),
+            "Connect again.",
+        );
+    }
+}
+
+/// Gives the number of PostgreSQL's socket.
+fn put_in_place(file: impl AsFd) -> io::Result<c_int> {
     let socket = own().ok_or(io::ErrorKind::NotConnected)?;
     // SAFETY: two open files.
-    match unsafe { libc::dup3(nothing.as_raw_fd(), socket, libc::O_CLOEXEC) } {
+    match unsafe { libc::dup3(file.as_fd().as_raw_fd(), socket, libc::O_CLOEXEC) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(socket),
     }
 }
 
-/// Puts the client's socket in the place of PostgreSQL's, while that neither reads nor sends.
-pub fn take_over(client: OwnedFd) {
+/// Adds the socket to what PostgreSQL waits on, or takes it out: the kernel knows it there by its file, not by its number.
+fn change_wait_set(operation: c_int) -> io::Result<()> {
+    // SAFETY: nobody waits on the set now. Before each wait PostgreSQL names the events that it wants, and tells the kernel if they
+    // are not those that stand here.
+    unsafe {
+        let set = &*FeBeWaitSet.cast::<WaitSet>();
+        assert_eq!(Some((*set.events).fd), own());
+        (*set.events).events = 0;
+        let mut event = libc::epoll_event {
+            events: 0,
+            u64: set.events as u64,
+        };
+        match libc::epoll_ctl(set.epoll, operation, (*set.events).fd, &raw mut event) {
+            -1 => Err(io::Error::last_os_error()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// After [`let_go`]: puts the next client's socket in that place.
+pub fn take_next(client: OwnedFd) -> io::Result<()> {
     static HAS_OWN_TEXTS: AtomicBool = AtomicBool::new(false);
-    // SAFETY: this process's own `Port`, whose texts nobody else keeps; `pq_init` made the wait set just like this, and nobody waits on it now. What fails ends the
-    // process, as it would there.
+    let socket = put_in_place(client)?;
+    change_wait_set(libc::EPOLL_CTL_ADD)?;
+    // SAFETY: this process's own `Port`, whose texts nobody else keeps.
     unsafe {
         let port = pg_sys::MyProcPort.cast::<Port>();
-        let socket = (*port).sock;
-        let latch = pg_sys::MyLatch;
-        pg_sys::FreeWaitEventSet(FeBeWaitSet);
-        if libc::dup3(client.as_raw_fd(), socket, libc::O_CLOEXEC) != socket {
-            let error = io::Error::last_os_error();
-            errors::die(
-                format!("cannot take the client's connection over: {error}"),
-                "Connect again.",
-            );
-        }
-        FeBeWaitSet = pg_sys::CreateWaitEventSet(pg_sys::TopMemoryContext, WAIT_EVENTS);
-        let add = |events: u32, socket: c_int, latch: *mut pg_sys::Latch| {
-            pg_sys::AddWaitEventToSet(FeBeWaitSet, events, socket, latch, std::ptr::null_mut());
-        };
-        add(pg_sys::WL_SOCKET_WRITEABLE, socket, std::ptr::null_mut());
-        add(pg_sys::WL_LATCH_SET, pg_sys::PGINVALID_SOCKET, latch);
-        add(
-            pg_sys::WL_POSTMASTER_DEATH,
-            pg_sys::PGINVALID_SOCKET,
-            std::ptr::null_mut(),
-        );
         keep_alive(socket);
         let stream = ManuallyDrop::new(TcpStream::from_raw_fd(socket));
         address_of(&mut (*port).laddr, |address, length| {
@@ -153,6 +177,7 @@ pub fn take_over(client: OwnedFd) {
             (*port).remote_hostname = std::ptr::null_mut();
         }
     }
+    Ok(())
 }
 
 /// The settings that PostgreSQL made for the other socket.

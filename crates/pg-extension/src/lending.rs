@@ -12,6 +12,7 @@ mod loan;
 mod login;
 mod own_transaction;
 mod prepared;
+mod reply;
 mod resumption;
 mod sequences;
 mod session;

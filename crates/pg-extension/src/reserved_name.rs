@@ -18,11 +18,9 @@ pub fn install() {
     if settings::synchronous_name().is_empty() {
         return;
     }
-    // SAFETY: PostgreSQL's list of settings exists once libraries are loaded, with this many entries; an entry that is a
-    // text begins with the common part.
+    // SAFETY: a setting that is a text begins with the common part.
     unsafe {
-        let all = std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize);
-        match all
+        match crate::settings::places()
             .iter()
             .find(|setting| CStr::from_ptr((***setting).name) == c"application_name")
         {

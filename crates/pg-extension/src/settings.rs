@@ -329,3 +329,9 @@ pub fn cache_layout() -> Layout {
     let disk_pages = if cache_disk().is_empty() { 0 } else { cache_disk_pages() };
     Layout::new(cache_pages(), disk_pages)
 }
+
+/// Of all of PostgreSQL's settings. Valid until one is defined or changed.
+pub fn places() -> &'static [*mut pg_sys::config_generic] {
+    // SAFETY: PostgreSQL's list exists once libraries are loaded, with this many entries.
+    unsafe { std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize) }
+}

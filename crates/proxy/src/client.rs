@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use control_plane::message::Instance;
+use slate::Parcel;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -27,6 +28,7 @@ use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, TO_FREE_BACKENDS, refused};
 use crate::passage::OneWay;
 use crate::pool::{Pools, Seat};
 use crate::postmaster::Postmasters;
+use crate::slate_file::SlateFile;
 use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
 use lending::Lent;
@@ -156,8 +158,9 @@ impl Endpoint {
                 HANDED_OVER.increment();
                 TO_FREE_BACKENDS.increment();
                 let client = client.into_std()?;
-                let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
-                Ok(Some((Lent::to_free(client, &loan, seat, free).await, loan)))
+                let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans);
+                loan.unpack(&Parcel::default(), &free.slate)?;
+                Ok(Some((Lent::to_free(client, seat, free).await, loan)))
             }
             Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
             Found::Free(..) => unreachable!("no free backend is without a kin"),
@@ -239,16 +242,18 @@ impl Endpoint {
         let client = client.into_std()?;
         HANDED_OVER.increment();
         if let Some((startup, seat)) = login {
-            seat.note(&wanted.handover);
             let Handover { key, is_superuser, .. } = wanted.handover;
             let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
-            let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans)?;
-            let mut given = wanted.give(&[client.as_fd(), loan.slate().as_fd()]).await;
-            given.login = (is_plain && !startup.needs_negotiation()).then(|| Login {
+            let (loan, slate) = (
+                Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans),
+                SlateFile::new()?,
+            );
+            loan.unpack(&Parcel::default(), &slate)?;
+            let login = (is_plain && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
                 is_superuser,
             });
-            return Ok(Some((Lent::new(client, seat, given), loan)));
+            return Ok(Some((Lent::to_new(client, seat, wanted, slate, login).await, loan)));
         }
         let mut given = wanted.give(&[client.as_fd()]).await;
         tokio::select! {

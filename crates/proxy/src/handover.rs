@@ -22,6 +22,7 @@ use wire_format::handover::{Call, CancelKey, Ends, Handover, LINE_BYTES_MAX, NO,
 
 use crate::loan::Loans;
 use crate::lock::locked;
+use crate::slate_file::SlateFile;
 use crate::startup::Startup;
 
 /// How long a backend may take to ask.
@@ -74,6 +75,12 @@ impl Introduced {
 pub(crate) struct Given {
     stream: UnixStream,
     pub(crate) pid: Option<i32>,
+}
+
+/// One whose clients are lent to it.
+pub(crate) struct Borrower {
+    pub(crate) given: Given,
+    pub(crate) slate: SlateFile,
     /// `None` if its first client had TLS, asked for another protocol, or had had another backend.
     pub(crate) login: Option<Login>,
 }
@@ -84,11 +91,21 @@ pub(crate) struct Login {
     pub(crate) is_superuser: bool,
 }
 
+impl Borrower {
+    /// Asks a backend without a client to let in a new one with this startup message. Gives the client's key, and whether it is a
+    /// superuser; `None`: the backend is to be retired.
+    pub(crate) async fn offer(&mut self, startup: &Startup) -> Option<(CancelKey, bool)> {
+        let login = self.login.as_ref().filter(|login| login.startup == *startup.message());
+        let is_superuser = login?.is_superuser;
+        self.given.say(Order::Login.encode(), &[]).await;
+        Some((self.given.number_after(OFFERS_LOGIN).await?, is_superuser))
+    }
+}
+
 impl Given {
     fn new(stream: UnixStream) -> Given {
         Given {
             pid: stream.peer_cred().ok().and_then(|peer| peer.pid()),
-            login: None,
             stream,
         }
     }
@@ -106,15 +123,6 @@ impl Given {
     /// Returns when the backend has given its client back, with its kin, or has ended. Cancel-safe.
     pub(crate) async fn returned(&mut self) -> Option<u64> {
         self.number_after(RETURNED).await
-    }
-
-    /// Asks a backend without a client to let in a new one with this startup message. Gives the client's key, and whether it is a
-    /// superuser; `None`: the backend is to be retired.
-    pub(crate) async fn offer(&mut self, startup: &Startup) -> Option<(CancelKey, bool)> {
-        let login = self.login.as_ref().filter(|login| login.startup == *startup.message());
-        let is_superuser = login?.is_superuser;
-        self.say(Order::Login.encode(), &[]).await;
-        Some((self.number_after(OFFERS_LOGIN).await?, is_superuser))
     }
 
     async fn number_after(&mut self, word: u8) -> Option<u64> {
@@ -153,8 +161,7 @@ impl Given {
 /// A client that an earlier proxy has lent.
 pub(crate) struct Rejoined {
     pub(crate) client: std::net::TcpStream,
-    pub(crate) slate: OwnedFd,
-    pub(crate) given: Given,
+    pub(crate) backend: Borrower,
 }
 
 struct Expected {
@@ -308,9 +315,14 @@ impl Handovers {
             (Call::List, _) => stream.write_all(&serde_json::to_vec(&self.loans.list(false))?).await,
             (Call::Rejoin, files) => {
                 let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
-                let (client, given) = (std::net::TcpStream::from(client), Given::new(stream));
+                let client = std::net::TcpStream::from(client);
+                let backend = Borrower {
+                    given: Given::new(stream),
+                    slate: SlateFile::of(slate),
+                    login: None,
+                };
                 let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();
-                let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, slate, given }).ok());
+                let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, backend }).ok());
                 taken.ok_or_else(|| io::Error::other("the client's endpoint does not take it just now"))
             }
         }

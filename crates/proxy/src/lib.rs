@@ -17,6 +17,7 @@ mod passage;
 mod pool;
 mod postmaster;
 mod seats;
+mod slate_file;
 mod spread;
 mod startup;
 

@@ -1,25 +1,21 @@
-//! What the endpoint keeps of a client that it lends: the slate, with its own notes on it.
+//! What the endpoint knows of a client that it lends.
 //!
-//! The notes are all that a later proxy needs to go on with the client.
+//! Its notes stand on the slate of the client's backend, too: they are all that a later proxy needs to go on with the client.
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 
 use control_plane::message::Instance;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
-use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN};
-use slate::{Heads, Outlook, fields};
+use slate::{Outlook, Parcel, fields};
 use wire_format::handover::CancelKey;
 
 use crate::lock::locked;
 use crate::seats::Class;
+use crate::slate_file::SlateFile;
 use crate::startup::Startup;
 
 /// A client as `borealis clients` shows it.
@@ -41,9 +37,9 @@ pub struct LentClient {
     pub tie: Option<String>,
 }
 
-/// All clients that are lent, by the cancel keys that their first backends gave them.
+/// All clients that are lent, by the cancel keys that their first backends gave them; those that have a backend with its slate.
 #[derive(Default)]
-pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Arc<File>)>>);
+pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Option<SlateFile>)>>);
 
 impl Loans {
     /// Cancels the statement of the client that has this key, as PostgreSQL's postmaster does. `false`: there is no such client.
@@ -72,7 +68,7 @@ impl Loans {
             .values()
             .filter(|(client, _)| client.pid.is_some() || !with_backend_only);
         let listed = wanted.map(|(client, slate)| LentClient {
-            tie: match client.pid.map(|_| heads(slate).map(|heads| heads.outlook())) {
+            tie: match slate.as_ref().map(|slate| slate.heads().map(|heads| heads.outlook())) {
                 Some(Ok(Outlook::Tied { tie, .. })) => Some(tie.name().to_owned()),
                 _ => None,
             },
@@ -80,13 +76,6 @@ impl Loans {
         });
         listed.collect()
     }
-}
-
-/// How the client of this slate stands.
-pub(crate) fn heads(slate: &File) -> io::Result<Heads> {
-    let mut heads = Heads([0; HEADS_BYTES]);
-    slate.read_exact_at(&mut heads.0, 0)?;
-    Ok(heads)
 }
 
 /// What the endpoint notes on a slate.
@@ -120,6 +109,11 @@ impl Notes {
         ])
     }
 
+    /// As an earlier proxy has left them.
+    pub(crate) fn on(slate: &SlateFile) -> io::Result<Notes> {
+        Notes::decode(&slate.notes()?).ok_or_else(|| io::Error::other("its slate has no notes"))
+    }
+
     fn decode(mut bytes: &[u8]) -> Option<Notes> {
         let [startup, key, is_superuser, name, address] = fields::take(&mut bytes)?;
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
@@ -139,7 +133,6 @@ impl Notes {
 
 /// See the module.
 pub(crate) struct Loan {
-    slate: Arc<File>,
     pub(crate) notes: Notes,
     /// Whose backends it can have.
     pub(crate) class: Class,
@@ -147,25 +140,8 @@ pub(crate) struct Loan {
 }
 
 impl Loan {
-    /// For a client that is about to get its first backend.
-    pub(crate) fn new(notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> io::Result<Loan> {
-        let slate = File::from(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?);
-        slate.set_len(FILE_BYTES as u64)?;
-        let loan = Loan::enrol(slate, notes, address, loans);
-        loan.write_notes()?;
-        Ok(loan)
-    }
-
-    /// As an earlier proxy has noted it.
-    pub(crate) fn of_slate(slate: OwnedFd, address: Option<SocketAddr>, loans: &Arc<Loans>) -> io::Result<Loan> {
-        let (slate, mut notes) = (File::from(slate), vec![0; ORIGIN.len()]);
-        slate.read_exact_at(&mut notes, ORIGIN.start as u64)?;
-        let notes = Notes::decode(&notes).ok_or_else(|| io::Error::other("its slate has no notes"))?;
-        Ok(Loan::enrol(slate, notes, address, loans))
-    }
-
-    fn enrol(slate: File, notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> Loan {
-        let (slate, class) = (Arc::new(slate), notes.startup.class());
+    pub(crate) fn new(notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> Loan {
+        let class = notes.startup.class();
         let client = LentClient {
             address,
             role: class.role.to_string(),
@@ -179,49 +155,36 @@ impl Loan {
             pid: None,
             tie: None,
         };
-        locked(&loans.0).insert(notes.key, (client, slate.clone()));
+        locked(&loans.0).insert(notes.key, (client, None));
         Loan {
-            slate,
             notes,
             class,
             loans: loans.clone(),
         }
     }
 
-    fn write_notes(&self) -> io::Result<()> {
-        let notes = self.notes.encode();
-        assert!(notes.len() <= ORIGIN.len(), "a startup message and a name are short");
-        self.slate.write_all_at(&notes, ORIGIN.start as u64)
-    }
-
     /// A backend of this instance is about to get the client.
-    pub(crate) fn note_instance(&mut self, instance: Instance) -> io::Result<()> {
-        if self.notes.instance == instance {
-            return Ok(());
-        }
-        self.change(|client| client.instance.clone_from(&instance.name));
-        self.notes.instance = instance;
-        self.write_notes()
-    }
-
-    /// This backend has the client; `None`: it has none.
-    pub(crate) fn note_backend(&self, pid: Option<i32>) {
-        self.change(|client| client.pid = pid);
-    }
-
-    fn change(&self, change: impl FnOnce(&mut LentClient)) {
-        if let Some((client, _)) = locked(&self.loans.0).get_mut(&self.notes.key) {
-            change(client);
+    pub(crate) fn note_instance(&mut self, instance: Instance) {
+        if self.notes.instance != instance {
+            self.change(|(client, _)| client.instance.clone_from(&instance.name));
+            self.notes.instance = instance;
         }
     }
 
-    /// Exact while it has no backend.
-    pub(crate) fn outlook(&self) -> io::Result<Outlook> {
-        Ok(heads(&self.slate)?.outlook())
+    /// Puts the client on the slate of that backend.
+    pub(crate) fn unpack(&self, parcel: &Parcel, slate: &SlateFile) -> io::Result<()> {
+        slate.unpack(parcel, &self.notes.encode())
     }
 
-    pub(crate) fn slate(&self) -> &Arc<File> {
-        &self.slate
+    /// The backend with this pid and slate has the client; `None`: it has none.
+    pub(crate) fn note_backend(&self, pid: Option<i32>, slate: Option<&SlateFile>) {
+        self.change(|known| (known.0.pid, known.1) = (pid, slate.cloned()));
+    }
+
+    fn change(&self, change: impl FnOnce(&mut (LentClient, Option<SlateFile>))) {
+        if let Some(known) = locked(&self.loans.0).get_mut(&self.notes.key) {
+            change(known);
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use control_plane::message::Instance;
 use tokio::sync::{oneshot, watch};
 use wire_format::handover::{Handover, Turn};
 
-use crate::handover::Given;
+use crate::handover::Borrower;
 use crate::lock::locked;
 use crate::seats::{Class, Grant, Limits, Seats};
 
@@ -65,13 +65,13 @@ impl Pools {
 /// Those of one instance. A free backend ends when its connection is dropped.
 pub(crate) struct Pool {
     seats_max: usize,
-    seats: Mutex<Seats<oneshot::Sender<Granted>, Given>>,
+    seats: Mutex<Seats<oneshot::Sender<Granted>, Borrower>>,
     /// After which turn backends are to give their clients back, if they are.
     recall: watch::Sender<Option<Turn>>,
 }
 
 /// A seat, and what comes with it.
-pub(crate) type Granted = (Seat, Grant<Given>);
+pub(crate) type Granted = (Seat, Grant<Borrower>);
 
 impl Pool {
     /// Stands in line; a new client with its `startup` message.
@@ -97,7 +97,7 @@ impl Pool {
 
     fn change<R>(
         self: &Arc<Pool>,
-        change: impl FnOnce(&mut Seats<oneshot::Sender<Granted>, Given>, Instant) -> R,
+        change: impl FnOnce(&mut Seats<oneshot::Sender<Granted>, Borrower>, Instant) -> R,
     ) -> R {
         let (mut seats, now) = (locked(&self.seats), Instant::now());
         let changed = change(&mut seats, now);
@@ -183,7 +183,7 @@ impl Seat {
     }
 
     /// Its backend has given its client back.
-    pub(crate) fn free(mut self, kin: u64, backend: Given) {
+    pub(crate) fn free(mut self, kin: u64, backend: Borrower) {
         if let Some(class) = self.class.take() {
             let startup = backend.login.as_ref().map(|login| login.startup.clone());
             self.pool

@@ -143,8 +143,8 @@ pub struct Conversation {
     pub(crate) volume: [u8; 16],
     /// The session may have seen that volume's log up to here. No reader that has less goes on with it.
     pub seen: u64,
-    /// Whether backends wait for the client's next request.
-    pub patience: Patience,
+    /// Whether backends wait for the client's next request, for each [`Wait`](crate::Wait).
+    pub patience: [Patience; 2],
 }
 
 impl Conversation {
@@ -166,6 +166,32 @@ impl Conversation {
         [
             self.records.receiving.0.to_le_bytes(),
             self.records.sending.0.to_le_bytes(),
+        ]
+    }
+
+    /// Start and end of each part of the slate that another backend needs, as the endpoint reads them. The kernel receives behind the first.
+    #[inline]
+    pub fn needed(&self) -> [[[u8; 4]; 2]; 4] {
+        let part = |area: Area, start: usize, end: usize| {
+            [start, end].map(|at| ((area.range().start + at) as u32).to_le_bytes())
+        };
+        let inbox = part(Area::Inbox, self.needed_from(), self.received);
+        let records = part(
+            Area::Records,
+            self.records.opened as usize,
+            self.records.received as usize,
+        );
+        let (first, second) = if self.records.is_used {
+            (records, inbox)
+        } else {
+            (inbox, records)
+        };
+        let outbox = part(Area::Outbox, self.sent, self.outbox.written);
+        [
+            first,
+            second,
+            outbox,
+            part(self.journal_area(), 0, self.journal.written),
         ]
     }
 

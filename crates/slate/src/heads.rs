@@ -1,6 +1,8 @@
 //! What the endpoint reads of a slate, and does with that for a client that has no backend.
 
-use crate::layout::{Area, HEADS_BYTES, NUMBERS_AT, RECEIVED_AT, head_at};
+use std::ops::Range;
+
+use crate::layout::{Area, FILE_BYTES, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, head_at};
 use crate::message::request;
 use crate::outlook::Outlook;
 use crate::record::{self, CONTENT_BYTES_MAX, Content, Number, Secrets};
@@ -16,7 +18,7 @@ impl Heads {
     pub fn outlook(&self) -> Outlook {
         let head = self.head();
         match Outlook::decode([head[0], head[1]]) {
-            Outlook::Idle if head[RECEIVED_AT..RECEIVED_AT + 4] != [0; 4] => Outlook::Waiting { has_all: true },
+            Outlook::Idle if self.word(RECEIVED_AT) != 0 => Outlook::Waiting { has_all: true },
             outlook => outlook,
         }
     }
@@ -38,20 +40,28 @@ impl Heads {
         records
     }
 
-    /// Whether an idle client that sends these bytes first says goodbye with them. `heads` gives its slate's, if they are needed.
-    pub fn is_goodbye<E>(first: &mut [u8], heads: impl FnOnce() -> Result<Heads, E>) -> Result<bool, E> {
+    /// Whether an idle client that sends these bytes first says goodbye with them.
+    pub fn is_goodbye(&self, first: &mut [u8]) -> bool {
         let Some(record) = record::wanted_bytes(first).and_then(|wanted| first.get_mut(..wanted)) else {
-            return Ok(matches!(first, [] | [request::TERMINATE, ..]));
+            return matches!(first, [] | [request::TERMINATE, ..]);
         };
-        let heads = heads()?;
-        let [number, _] = heads.numbers();
-        let content = heads
+        let [number, _] = self.numbers();
+        let content = self
             .secrets()
             .and_then(|secrets| secrets.client_key().open(number, record));
-        Ok(matches!(
-            content,
-            Some(Content::End | Content::Data([request::TERMINATE, ..]))
-        ))
+        matches!(content, Some(Content::End | Content::Data([request::TERMINATE, ..])))
+    }
+
+    /// The parts of the slate behind them that the next backend needs.
+    pub(crate) fn needed(&self) -> impl Iterator<Item = Range<usize>> {
+        let counted = [self.word(RECEIVED_AT), 0, 0, 0];
+        let parts = (NEEDED_AT..).step_by(8).zip(counted);
+        let parts = parts.map(|(at, counted)| self.word(at)..FILE_BYTES.min(self.word(at + 4) + counted));
+        parts.filter(|part| !part.is_empty())
+    }
+
+    fn word(&self, at: usize) -> usize {
+        u32::from_le_bytes(self.head()[at..].as_chunks().0[0]) as usize
     }
 
     fn head(&self) -> &[u8] {

@@ -3,7 +3,7 @@
 //! | at | what | who writes it |
 //! |---|---|---|
 //! | 0 | which of the two heads counts, a `u32` | the backend |
-//! | [`head_at`] | a head: [`Outlook`](crate::Outlook) as two bytes, the kernel's counts, the numbers of records, the [`Conversation`](crate::Conversation) | the backend |
+//! | [`head_at`] | a head: [`Outlook`](crate::Outlook) as two bytes, the kernel's counts, the numbers of records, the parts that are needed, the [`Conversation`](crate::Conversation) | the backend |
 //! | [`ORIGIN`] | how the client came, and where it is now | the endpoint |
 //! | [`Area::range`] | the secrets of TLS, the inbox, the outbox, the records of TLS, and the two journals of the session | the backend |
 
@@ -17,6 +17,8 @@ pub const HEAD_BYTES: usize = 512;
 pub const RECEIVED_AT: usize = 64;
 /// In a head: [`Conversation::numbers`](crate::Conversation::numbers).
 pub const NUMBERS_AT: usize = 136;
+/// In a head: [`Conversation::needed`](crate::Conversation::needed).
+pub const NEEDED_AT: usize = 152;
 /// What the endpoint reads to know how a client stands.
 pub const HEADS_BYTES: usize = head_at(2) + SECRETS_BYTES;
 /// The endpoint's own notes. A startup message has 10,000 bytes at most.

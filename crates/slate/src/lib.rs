@@ -1,8 +1,8 @@
 //! What a client's session is, written where it outlives the backend.
 //!
-//! The endpoint lends a client's socket to a backend, together with a file in memory: the slate. All bytes between the two pass
-//! through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone, the
-//! next one goes on from the slate. That holds for TLS, too: keys and the numbers of the records stand there.
+//! The endpoint lends a client's socket to a backend, with which it shares a file in memory: the slate. All bytes between client and
+//! backend pass through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone,
+//! the endpoint brings that to the next one's slate. That holds for TLS, too: keys and the numbers of the records stand there.
 //!
 //! Invariants:
 //! - A backend may be killed at any instruction. What it published last, with the kernel's counts, is true then.
@@ -16,6 +16,7 @@ mod heads;
 pub mod layout;
 pub mod message;
 mod outlook;
+mod parcel;
 mod patience;
 mod record;
 mod session;
@@ -24,7 +25,8 @@ mod slate;
 pub use conversation::{Block, Commit, Completion, Conversation, Rest};
 pub use heads::{GOODBYE_BYTES_MAX, Heads};
 pub use outlook::{Outlook, Tie};
-pub use patience::Patience;
+pub use parcel::Parcel;
+pub use patience::{Patience, Wait};
 pub use record::{Number, Secrets};
 pub use session::{Change, Session, Topic};
 pub use slate::{Answer, Board, Loss, Resumption, Slate, Verdict};

@@ -6,6 +6,15 @@
 /// A client that is always late is waited for once, and then not in so many turns.
 const TURNS_UNAWAITED_MAX: u8 = 15;
 
+/// How long a backend waits. A client that is late for a short wait may be in time for a long one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wait {
+    /// About a way to the client and back.
+    Short,
+    /// Also for the client to get a processor.
+    Long,
+}
+
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Patience {

@@ -95,6 +95,15 @@ impl<'a> Session<'a> {
         Some(Session { topics })
     }
 
+    /// Whether a journal comes to a statement without a name.
+    pub(crate) fn has_unnamed(mut journal: &[u8]) -> bool {
+        std::iter::from_fn(|| Change::take(&mut journal)).fold(false, |has, change| match change {
+            Change::Set(Topic::Unnamed, ..) => true,
+            Change::Clear(Topic::Unnamed) => false,
+            _ => has,
+        })
+    }
+
     /// The value of a name.
     pub fn get(&self, topic: Topic, name: &[u8]) -> Option<&'a [u8]> {
         self.topics[topic as usize].get(name).copied()

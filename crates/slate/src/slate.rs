@@ -17,6 +17,7 @@ use crate::conversation::{Commit, Conversation, Phase, Request, Rest};
 use crate::layout::Area;
 use crate::message::request;
 use crate::outlook::Tie;
+use crate::patience::Wait;
 use crate::record::{Key, Secrets};
 
 /// The slate's memory and the client's socket, as a backend has them.
@@ -82,7 +83,7 @@ impl<B: Board> Slate<B> {
             is_discarding: left.unhanded != 0,
             message: Vec::new(),
             unnamed: None,
-            has_unnamed: left.has_begun(),
+            has_unnamed: false,
             is_amid_message: false,
         };
         slate.conversation.attempts += 1;
@@ -98,6 +99,11 @@ impl<B: Board> Slate<B> {
     /// Its memory and socket.
     pub fn board(&self) -> &B {
         &self.board
+    }
+
+    /// The same, for the next client.
+    pub fn into_board(self) -> B {
+        self.board
     }
 
     /// Whether the message at hand is a `Sync`, which commits when all else is answered.
@@ -123,8 +129,8 @@ impl<B: Board> Slate<B> {
     }
 
     /// A backend has looked for the next request of a client that others wait behind, as [`Conversation::patience`] said.
-    pub fn note_look(&mut self, was_silent: bool) {
-        self.conversation.patience.note_look(was_silent);
+    pub fn note_look(&mut self, wait: Wait, was_silent: bool) {
+        self.conversation.patience[wait as usize].note_look(was_silent);
     }
 
     /// A statement is about to be executed: no backend does that a second time.

@@ -3,7 +3,7 @@
 mod encryption;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::io;
+use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -65,7 +65,24 @@ impl World {
         slate
     }
 
+    /// What the endpoint reads.
+    fn heads(&self) -> Heads {
+        let mut heads = Heads(*self.memory.first_chunk().expect("a slate"));
+        let head = &mut heads.0[layout::head_at(0)..];
+        head[layout::RECEIVED_AT..][..4].copy_from_slice(&(self.counts.0 as u32).to_le_bytes());
+        head[layout::NUMBERS_AT..][..16].copy_from_slice(self.published.numbers().as_flattened());
+        head[layout::NEEDED_AT..][..32].copy_from_slice(self.published.needed().as_flattened().as_flattened());
+        heads
+    }
+
+    /// Another backend, whose slate has nothing but what the endpoint brings.
     fn take_up(&mut self) -> Slate<&mut World> {
+        let heads = self.heads();
+        self.memory[..HEADS_BYTES].copy_from_slice(&heads.0);
+        let last = std::mem::replace(&mut self.memory, vec![0; FILE_BYTES]);
+        let parcel = Parcel::pack(|at, bytes| (&last[at..]).read_exact(bytes)).expect("all parts lie within the slate");
+        let unpacked = parcel.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
+        unpacked.expect("and within the next one");
         let left = self.left();
         Slate::take_up(self, left)
     }

@@ -12,7 +12,7 @@ use std::str::FromStr;
 
 /// The longest line.
 pub const LINE_BYTES_MAX: usize = 224;
-/// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and its slate if the endpoint knows its startup message.
+/// After [`Call::Handover`] the client's socket comes with this (`SCM_RIGHTS`), and a slate if the endpoint knows its startup message.
 pub const YES: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it. Everything stays as it is.
 pub const NO: u8 = b'n';
@@ -42,7 +42,7 @@ pub enum Turn {
 pub enum Order {
     /// The backend is to give its client back after such a turn, as soon as that can move and is between transactions.
     Recall(Turn),
-    /// The socket and the slate of another client come with this. With a turn, that one is recalled already.
+    /// The socket of another client comes with this, which stands on the backend's slate now. With a turn, that one is recalled already.
     Next(Option<Turn>),
     /// A new client has the startup message of this backend's first one. The backend ends, or offers to let it in: then that is the
     /// next client, with an empty slate.
@@ -74,7 +74,7 @@ impl Order {
 /// Stands in the place of a protocol's version in a request to cancel a query.
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 
-const GREETING: &str = "borealis-handover-3";
+const GREETING: &str = "borealis-handover-4";
 
 /// Names a connection from the endpoint to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -250,7 +250,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in "(borealis-handover-3 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
+        fn any_text_is_read_or_refused(text in "(borealis-handover-4 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
             if let Ok(call) = text.parse::<Call>() {
                 prop_assert!(call.to_string().parse() == Ok(call));
             }

@@ -1,4 +1,4 @@
-//! The slate's memory, which the endpoint keeps, and the client's socket.
+//! The slate's memory, which the endpoint has, too, and the client's socket.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null_mut;
 use std::sync::atomic::{Ordering, compiler_fence};
 
-use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, head_at};
+use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, head_at};
 use slate::{Board, Conversation};
 
 /// What is published. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
@@ -20,6 +20,7 @@ struct Head {
     receiving: libc::mmsghdr,
     sending: libc::mmsghdr,
     numbers: [[u8; 8]; 2],
+    needed: [[[u8; 4]; 2]; 4],
     conversation: Conversation,
 }
 
@@ -27,13 +28,14 @@ const _: () = {
     assert!(size_of::<Head>() <= HEAD_BYTES);
     assert!(offset_of!(Head, receiving) + offset_of!(libc::mmsghdr, msg_len) == RECEIVED_AT);
     assert!(offset_of!(Head, numbers) == NUMBERS_AT);
+    assert!(offset_of!(Head, needed) == NEEDED_AT);
     assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
 };
 
 /// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
 /// [`Conversation`], which is kept as it stands in memory. Another version of the library takes no client up.
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
@@ -50,7 +52,7 @@ pub struct SharedBoard {
 }
 
 impl SharedBoard {
-    /// Maps the slate of the client that is, or is about to be, on PostgreSQL's `socket`.
+    /// Maps this backend's slate. Each of its clients is on PostgreSQL's `socket`.
     pub fn map(file: OwnedFd, socket: c_int) -> io::Result<SharedBoard> {
         if rustix::fs::fstat(&file)?.st_size != FILE_BYTES as i64 {
             return Err(io::Error::other("its slate has another size"));
@@ -153,7 +155,7 @@ impl Drop for SharedBoard {
 impl Board for SharedBoard {
     fn area(&mut self, area: Area) -> &mut [u8] {
         let range = area.range();
-        // SAFETY: a part of the mapping that only the client's one backend touches.
+        // SAFETY: a part of the mapping that the endpoint writes only while this backend has no client.
         unsafe { std::slice::from_raw_parts_mut(self.memory.add(range.start), range.len()) }
     }
 
@@ -165,6 +167,7 @@ impl Board for SharedBoard {
         unsafe {
             (*head).outlook = conversation.outlook().encode();
             (*head).numbers = conversation.numbers();
+            (*head).needed = conversation.needed();
             ((*head).receiving.msg_len, (*head).sending.msg_len) = (0, 0);
             (&raw mut (*head).conversation).write(*conversation);
             compiler_fence(Ordering::SeqCst);

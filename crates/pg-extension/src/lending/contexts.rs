@@ -1,8 +1,13 @@
 //! What PostgreSQL keeps to itself, found by the names of its memory contexts.
 
 use std::ffi::{CStr, c_char};
+use std::ptr::null_mut;
+use std::sync::atomic::{AtomicPtr, Ordering};
 
 use pgrx::pg_sys::{self, MemoryContext, MemoryContextData};
+
+/// An empty context, which stands in the list only as a place.
+static MARK: AtomicPtr<MemoryContextData> = AtomicPtr::new(null_mut());
 
 /// Those right below `parent`. Valid until one is made or deleted.
 pub(super) fn children(parent: MemoryContext) -> impl Iterator<Item = &'static MemoryContextData> {
@@ -14,6 +19,27 @@ pub(super) fn children(parent: MemoryContext) -> impl Iterator<Item = &'static M
 pub(super) fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
     // SAFETY: set when the process begins.
     children(unsafe { pg_sys::TopMemoryContext })
+}
+
+/// Those of them that were made since the last [`mark`]: PostgreSQL puts a new one first.
+pub(super) fn lasting_since_mark() -> impl Iterator<Item = &'static MemoryContextData> {
+    lasting().take_while(|context| !std::ptr::eq(*context, MARK.load(Ordering::Relaxed)))
+}
+
+pub(super) fn mark() {
+    // SAFETY: a context of this process's, which nobody uses or deletes. Its name lives for ever.
+    unsafe {
+        if MARK.load(Ordering::Relaxed).is_null() {
+            let (name, bytes) = (c"borealis mark".as_ptr(), pg_sys::ALLOCSET_SMALL_INITSIZE as usize);
+            MARK.store(
+                pg_sys::AllocSetContextCreateInternal(null_mut(), name, 0, bytes, bytes),
+                Ordering::Relaxed,
+            );
+        }
+        for parent in [null_mut(), pg_sys::TopMemoryContext] {
+            pg_sys::MemoryContextSetParent(MARK.load(Ordering::Relaxed), parent);
+        }
+    }
 }
 
 /// Whether a context's name, or its further one, is this.

@@ -97,9 +97,12 @@ pub(super) fn in_request<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
 
 /// The slate stays as it is, and the client hears nothing more from this process.
 pub(super) fn leave() {
-    if let Ok(mut loan) = LOAN.0.try_borrow_mut() {
-        *loan = None;
-    }
+    take();
+}
+
+/// The same, in a backend that goes on with the slate.
+pub(super) fn take() -> Option<Loan> {
+    LOAN.0.try_borrow_mut().ok()?.take()
 }
 
 /// Whether this process has a client that an endpoint keeps, and its server was told to stop. Safe in a signal handler.

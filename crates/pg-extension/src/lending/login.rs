@@ -216,16 +216,10 @@ fn has_repeatable_method(first: &First) -> bool {
 /// The new client's slate gets an empty session, which the backend restores like any other.
 pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
     let application = FIRST.with_borrow(|first| first.as_ref().map(|first| first.application.clone()));
-    let (identity, application) = (session::identity(), application.expect("it has offered the login"));
+    session::note_identity(&application.expect("it has offered the login"));
     let libraries = previous.get(Topic::Libraries, &[]).unwrap_or_default();
     loan::with(|loan| {
-        for (topic, name, value) in [
-            (Topic::Identity, &[][..], &identity[..]),
-            (Topic::Identity, APPLICATION.to_bytes(), application.to_bytes_with_nul()),
-            (Topic::Libraries, &[], libraries),
-        ] {
-            loan.slate.note(Change::Set(topic, name, value));
-        }
+        loan.slate.note(Change::Set(Topic::Libraries, &[], libraries));
         loan.slate.settle();
     });
     STAGE.set(Stage::Prologue(key));

@@ -85,7 +85,8 @@ fn stock(at: usize) -> builtin_functions::Function {
 
 /// The sequences that have given this backend a value.
 fn own() -> Vec<Entry> {
-    let Some(context) = contexts::lasting().find(|context| contexts::is(context.ident, c"Sequence values")) else {
+    let Some(context) = contexts::lasting_since_mark().find(|context| contexts::is(context.ident, c"Sequence values"))
+    else {
         return Vec::new();
     };
     // SAFETY: a table's context is named by the text right behind the table, which is checked. The scan is run to its end.
@@ -154,8 +155,9 @@ pub(super) fn take_from_backend() {
             .extend(own.iter().map(|entry| (entry.sequence.to_u32(), entry.last)));
         loan.sequences.last = last.unwrap_or(loan.sequences.last);
     });
-    // SAFETY: as `DISCARD SEQUENCES`.
+    // SAFETY: as `DISCARD SEQUENCES`, which deletes the table's context.
     unsafe { ResetSequenceCaches() };
+    contexts::mark();
 }
 
 /// What PostgreSQL's `lastval` tells a superuser: an identity column takes values that its role may not see.

@@ -3,6 +3,7 @@
 //! Settings count as they are between transactions: a transaction that is lost takes its own along. They are looked at only after
 //! something that can change them: a utility statement, `set_config`, or a setting of an extension that is not as it was.
 
+use std::ffi::CStr;
 use std::sync::OnceLock;
 use std::time::Instant;
 
@@ -39,6 +40,16 @@ pub(super) fn identity() -> Vec<u8> {
     both.iter().flat_map(|id| id.to_u32().to_le_bytes()).collect()
 }
 
+/// Of a new client, which has given this name.
+pub(super) fn note_identity(application: &CStr) {
+    let (identity, application) = (identity(), application.to_bytes_with_nul());
+    loan::with(|loan| {
+        loan.slate.note(Change::Set(Topic::Identity, &[], &identity));
+        loan.slate
+            .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
+    });
+}
+
 /// Before `ReadyForQuery`; `is_idle`: it says that there is no transaction.
 pub(super) fn note_ready(is_idle: bool) {
     // SAFETY: adds up the lengths of a few names.
@@ -58,15 +69,7 @@ pub(super) fn note_ready(is_idle: bool) {
         return;
     };
     if !conversation.has_begun() {
-        let (identity, application) = (identity(), settings::default_of(APPLICATION));
-        loan::with(|loan| {
-            loan.slate.note(Change::Set(Topic::Identity, &[], &identity));
-            loan.slate.note(Change::Set(
-                Topic::Identity,
-                APPLICATION.to_bytes(),
-                application.to_bytes_with_nul(),
-            ));
-        });
+        note_identity(&settings::default_of(APPLICATION));
     }
     if has_loaded {
         note_libraries(libraries_bytes);

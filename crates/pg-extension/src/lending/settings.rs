@@ -13,6 +13,7 @@ use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config
 use slate::fields;
 
 use crate::errors;
+use crate::settings::places;
 
 /// The one setting of a login in which the clients of a backend may differ.
 pub(super) const APPLICATION: &CStr = c"application_name";
@@ -45,12 +46,6 @@ thread_local! {
 }
 
 /// Valid until a setting is defined or changed.
-fn places() -> &'static [*mut config_generic] {
-    // SAFETY: PostgreSQL's list has this many entries.
-    unsafe { std::slice::from_raw_parts(pg_sys::get_guc_variables(), pg_sys::GetNumConfigOptions() as usize) }
-}
-
-/// Likewise.
 fn all() -> impl Iterator<Item = &'static config_generic> {
     // SAFETY: each begins with the common part.
     places().iter().map(|setting| unsafe { &**setting })

@@ -10,24 +10,18 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use pgrx::pg_sys;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::rand::{GetRandomFlags, getrandom};
 use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 use wire_format::handover::{Turn, cancel_key};
 
 use super::board::SharedBoard;
-use super::{loan, login, resumption, sequences, session, settings, watch};
+use super::{loan, login, reply, resumption, sequences, session, settings, watch};
 use crate::{client_socket, encryption, errors};
 
-/// A change of clients costs as much as two short transactions. So a client that goes on at once keeps its backend for so many,
+/// A change of clients costs as much as a short transaction. So a client that goes on at once keeps its backend for so many,
 const TURN_TRANSACTIONS_MAX: u32 = 16;
-/// or so long after the first,
+/// or so long after the first.
 const TURN: Duration = Duration::from_millis(40);
-/// and may take so long for each next request.
-const REPLY_LIMIT: Timespec = Timespec {
-    tv_sec: 0,
-    tv_nsec: 4_000_000,
-};
 
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
@@ -73,25 +67,7 @@ pub(super) fn is_turn_over(turn: Turn) -> bool {
         let is_long = loan
             .answered_at
             .is_some_and(|answered_at| TURN <= answered_at.elapsed());
-        if transactions_max <= loan.transactions_count || is_long {
-            return true;
-        }
-        if outlook != Outlook::Idle {
-            return false;
-        }
-        let (board, patience) = (loan.slate.board(), loan.slate.conversation().patience);
-        let limit = if patience.waits() {
-            REPLY_LIMIT
-        } else {
-            Timespec::default()
-        };
-        board.expect_input();
-        let is_silent = poll(
-            &mut [PollFd::from_borrowed_fd(board.files()[0], PollFlags::IN)],
-            Some(&limit),
-        ) == Ok(0);
-        loan.slate.note_look(is_silent);
-        is_silent
+        transactions_max <= loan.transactions_count || is_long || (outlook == Outlook::Idle && reply::is_silent(loan))
     });
     is_over == Some(true)
 }
@@ -114,7 +90,7 @@ pub(super) fn change_client() -> bool {
         loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
         return false;
     }
-    loan::leave();
+    let board = loan::take().expect("it has settled").slate.into_board();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
     unsafe { pg_sys::ExitOnAnyError = true };
     let mut key = None;
@@ -125,8 +101,8 @@ pub(super) fn change_client() -> bool {
         key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
         key
     };
-    let next = client_socket::let_go().map(|socket| (socket, watch::next_client(offer_login)));
-    let taken = next.and_then(|(socket, files)| take_up(socket, files, key.is_some()));
+    let next = client_socket::let_go().map(|()| watch::next_client(offer_login));
+    let taken = next.and_then(|client| take_up(board, client, key.is_some()));
     if let Err(error) = taken {
         errors::die(format!("cannot go on with another client: {error}"), "");
     }
@@ -139,13 +115,13 @@ pub(super) fn change_client() -> bool {
     true
 }
 
-fn take_up(socket: i32, [client, slate]: [OwnedFd; 2], is_new: bool) -> io::Result<()> {
-    let board = SharedBoard::map(slate, socket)?;
+fn take_up(board: SharedBoard, client: OwnedFd, is_new: bool) -> io::Result<()> {
+    board.expect_input();
     let left = board.left();
     if left.has_begun() == is_new {
         return Err(io::Error::other("it is not the one that was announced"));
     }
-    client_socket::take_over(client);
+    client_socket::take_next(client)?;
     loan::begin(Slate::take_up(board, left), true);
     // The last client may know the numbers that `random()` gives next.
     let seed = f64::from(random()?) / -f64::from(i32::MIN);

@@ -3,12 +3,13 @@
 //! A client outlives its backend only while an endpoint has its socket, too. When the endpoint ends, the backend gives the next one
 //! socket and slate, as soon as it waits for its client.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
+use std::ptr::null_mut;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -32,6 +33,8 @@ unsafe extern "C-unwind" {
 thread_local! {
     /// Open as long as this process lives.
     static ENDPOINT: RefCell<ManuallyDrop<Option<UnixStream>>> = const { RefCell::new(ManuallyDrop::new(None)) };
+    /// What a backend without a client waits on, once it has had none. It names that connection.
+    static WAIT_SET: Cell<*mut pg_sys::WaitEventSet> = const { Cell::new(null_mut()) };
 }
 
 /// Something has happened to the connection, or there is none.
@@ -47,15 +50,29 @@ pub(super) fn begin(endpoint: UnixStream) {
 }
 
 fn keep(endpoint: UnixStream) {
-    // SAFETY: an open socket. If the kernel refuses, the endpoint's end goes unnoticed, and the client ends with this backend.
+    // SAFETY: an open socket, and a set on which nobody waits. If the kernel refuses, the endpoint's end goes unnoticed, and the client
+    // ends with this backend.
     unsafe {
-        libc::fcntl(endpoint.as_raw_fd(), libc::F_SETOWN, libc::getpid());
         libc::fcntl(endpoint.as_raw_fd(), libc::F_SETFL, libc::O_ASYNC | libc::O_NONBLOCK);
+        if let Some(set) = WAIT_SET.replace(null_mut()).as_mut() {
+            pg_sys::FreeWaitEventSet(set);
+        }
     }
     ENDPOINT.with_borrow_mut(|kept| **kept = Some(endpoint));
     IS_WATCHED.store(true, Ordering::Relaxed);
-    // It may have ended before the kernel was asked to tell.
+    ask_for_signals(true);
+}
+
+/// A backend without a client waits on the connection itself, which is cheaper.
+fn ask_for_signals(is_wanted: bool) {
+    // SAFETY: a plain variable of this process; the call takes any number for a socket.
+    unsafe { libc::fcntl(socket(), libc::F_SETOWN, if is_wanted { pg_sys::MyProcPid } else { 0 }) };
+    // Something may have happened before the kernel was asked to tell.
     IS_DUE.store(true, Ordering::Relaxed);
+}
+
+fn socket() -> c_int {
+    ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().map_or(pg_sys::PGINVALID_SOCKET, AsRawFd::as_raw_fd))
 }
 
 unsafe extern "C-unwind" fn on_signal(_number: c_int) {
@@ -88,6 +105,7 @@ pub(super) fn recall() -> Option<Turn> {
 /// Tells the endpoint that it has the client back. `false`: it has ended, and the client stays.
 pub(super) fn give_back(kin: u64) -> bool {
     ORDER.store(0, Ordering::Relaxed);
+    ask_for_signals(false);
     tell(RETURNED, kin)
 }
 
@@ -97,27 +115,50 @@ fn tell(word: u8, number: u64) -> bool {
     ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(say))
 }
 
-/// Waits for the socket and the slate of the next client. Ends the backend if none will come, or if `offer_login` has no key
+/// Waits for the socket of the next client. Ends the backend if none will come, or if `offer_login` has no key
 /// for a new client of which the endpoint tells.
-pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) -> [OwnedFd; 2] {
+pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) -> OwnedFd {
     loop {
-        // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c), and ends without one.
-        unsafe {
-            match hear().map(|(word, files)| (word, files.try_into())) {
-                Ok((word, Ok(files))) if matches!(Order::decode(word), Some(Order::Next(_))) => {
-                    ORDER.store(word, Ordering::Relaxed);
-                    return files;
-                }
-                Ok((word, _))
-                    if word == Order::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
-                Err(Errno::AGAIN) => {}
-                Ok(_) | Err(_) => {
-                    pg_sys::on_proc_exit(Some(hang_up), pg_sys::Datum::null());
-                    pg_sys::proc_exit(0)
-                }
+        wait();
+        match hear().map(|(word, files)| (word, <[OwnedFd; 1]>::try_from(files))) {
+            Ok((word, Ok([client]))) if matches!(Order::decode(word), Some(Order::Next(_))) => {
+                ORDER.store(word, Ordering::Relaxed);
+                ask_for_signals(true);
+                return client;
             }
-            let events = pg_sys::WL_LATCH_SET | pg_sys::WL_EXIT_ON_PM_DEATH;
-            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, -1, pg_sys::PG_WAIT_CLIENT);
+            Ok((word, _))
+                if word == Order::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
+            Err(Errno::AGAIN) => {}
+            // SAFETY: as PostgreSQL ends without a client.
+            Ok(_) | Err(_) => unsafe {
+                pg_sys::on_proc_exit(Some(hang_up), pg_sys::Datum::null());
+                pg_sys::proc_exit(0)
+            },
+        }
+    }
+}
+
+/// For the endpoint's word, or an interrupt.
+fn wait() {
+    // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c). The backend keeps its latch to its end.
+    unsafe {
+        if WAIT_SET.get().is_null() {
+            let events = [
+                (pg_sys::WL_LATCH_SET, pg_sys::PGINVALID_SOCKET, pg_sys::MyLatch),
+                (pg_sys::WL_EXIT_ON_PM_DEATH, pg_sys::PGINVALID_SOCKET, null_mut()),
+                (pg_sys::WL_SOCKET_READABLE, socket(), null_mut()),
+            ];
+            WAIT_SET.set(pg_sys::CreateWaitEventSet(
+                pg_sys::TopMemoryContext,
+                events.len() as c_int,
+            ));
+            for (event, socket, latch) in events {
+                pg_sys::AddWaitEventToSet(WAIT_SET.get(), event, socket, latch, null_mut());
+            }
+        }
+        let mut event: pg_sys::WaitEvent = std::mem::zeroed();
+        pg_sys::WaitEventSetWait(WAIT_SET.get(), -1, &raw mut event, 1, pg_sys::PG_WAIT_CLIENT);
+        if event.events & pg_sys::WL_LATCH_SET != 0 {
             pg_sys::ResetLatch(pg_sys::MyLatch);
             pg_sys::ProcessClientReadInterrupt(true);
         }

@@ -3,24 +3,24 @@
 //! Invariant: at most one backend has a client. The endpoint takes it back only when the backend has said so or has ended, and kills one
 //! that could wake up.
 
-use std::fs::File;
 use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsFd;
-use std::sync::Arc;
 use std::time::Duration;
 
-use slate::{GOODBYE_BYTES_MAX, Heads, Outlook};
+use rustix::net::SendFlags;
+use slate::{GOODBYE_BYTES_MAX, Outlook, Parcel};
 use tokio::net::TcpStream;
 use wire_format::handover::Order;
 
 use super::Endpoint;
 use super::routing::{Found, Wish};
 use crate::backend::First;
-use crate::handover::{Given, Rejoined};
-use crate::loan::{Loan, heads};
+use crate::handover::{Borrower, Login, Rejoined, Wanted};
+use crate::loan::{Loan, Notes};
 use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
 use crate::pool::Seat;
+use crate::slate_file::SlateFile;
 use crate::startup::{StartupError, fatal};
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
@@ -29,7 +29,7 @@ const REJOIN_GRACE: Duration = Duration::from_secs(1);
 /// A client without a backend. If that is dropped, the proxy is ending, and tells the client so.
 struct Kept {
     client: Option<TcpStream>,
-    slate: Arc<File>,
+    parcel: Parcel,
     /// Whether the client stands between two messages.
     may_be_told: bool,
 }
@@ -41,10 +41,7 @@ impl Kept {
 
     /// Closes the client with these whole messages. One that does not read gets none.
     fn close_with(&mut self, messages: &[u8]) {
-        let tell = |client| {
-            let bytes = heads(&self.slate)?.last_words(messages);
-            io::Result::Ok(rustix::net::send(client, &bytes, rustix::net::SendFlags::NOSIGNAL)?)
-        };
+        let tell = |client| rustix::net::send(client, &self.parcel.heads().last_words(messages), SendFlags::NOSIGNAL);
         if let Some(client) = self.client.take().filter(|_| self.may_be_told)
             && let Err(error) = tell(client)
         {
@@ -56,7 +53,7 @@ impl Kept {
     async fn speaks(&self) -> io::Result<bool> {
         let mut first = [0; GOODBYE_BYTES_MAX];
         let count = self.client().peek(&mut first).await?;
-        Ok(!Heads::is_goodbye(&mut first[..count], || heads(&self.slate))?)
+        Ok(!self.parcel.heads().is_goodbye(&mut first[..count]))
     }
 
     fn close(&mut self, code: &str, text: &str) {
@@ -74,25 +71,37 @@ impl Drop for Kept {
 pub(super) struct Lent {
     client: std::net::TcpStream,
     seat: Seat,
-    given: Given,
+    backend: Borrower,
     is_recalled: bool,
 }
 
 impl Lent {
-    pub(super) fn new(client: std::net::TcpStream, seat: Seat, given: Given) -> Lent {
+    fn new(client: std::net::TcpStream, seat: Seat, backend: Borrower) -> Lent {
         Lent {
             client,
             seat,
-            given,
+            backend,
             is_recalled: false,
         }
     }
 
-    /// Gives the client to a backend that has none.
-    pub(super) async fn to_free(client: std::net::TcpStream, loan: &Loan, seat: Seat, free: Given) -> Lent {
+    /// Gives the client to a new backend, with the slate on which it stands.
+    pub(super) async fn to_new(
+        client: std::net::TcpStream,
+        seat: Seat,
+        new: Wanted,
+        slate: SlateFile,
+        login: Option<Login>,
+    ) -> Lent {
+        seat.note(&new.handover);
+        let given = new.give(&[client.as_fd(), slate.as_fd()]).await;
+        Lent::new(client, seat, Borrower { given, slate, login })
+    }
+
+    /// Gives the client to a backend that has none, and on whose slate it stands.
+    pub(super) async fn to_free(client: std::net::TcpStream, seat: Seat, free: Borrower) -> Lent {
         let recall = seat.recall();
-        free.say(Order::Next(recall).encode(), &[client.as_fd(), loan.slate().as_fd()])
-            .await;
+        free.given.say(Order::Next(recall).encode(), &[client.as_fd()]).await;
         Lent {
             is_recalled: recall.is_some(),
             ..Lent::new(client, seat, free)
@@ -104,60 +113,61 @@ impl Lent {
         while !self.is_recalled {
             tokio::select! {
                 biased;
-                back = self.given.returned() => return back,
-                turn = self.seat.wanted() => self.given.say(Order::Recall(turn).encode(), &[]).await,
+                back = self.backend.given.returned() => return back,
+                turn = self.seat.wanted() => self.backend.given.say(Order::Recall(turn).encode(), &[]).await,
             }
             self.is_recalled = true;
         }
-        self.given.returned().await
+        self.backend.given.returned().await
     }
 }
 
 impl Endpoint {
     /// Goes on with a client that an earlier proxy has lent.
     pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
-        let Rejoined {
-            client,
-            slate,
-            mut given,
-        } = rejoined;
+        let Rejoined { client, mut backend } = rejoined;
         let pools = self
             .pools
             .as_ref()
             .ok_or_else(|| io::Error::other("no client is lent any more"))?;
-        let loan = Loan::of_slate(slate, client.peer_addr().ok(), &self.handovers.loans)?;
+        let loan = Loan::new(
+            Notes::on(&backend.slate)?,
+            client.peer_addr().ok(),
+            &self.handovers.loans,
+        );
         let seat = pools.of(&loan.notes.instance).seat(loan.class.clone());
-        loan.note_backend(given.pid);
+        loan.note_backend(backend.given.pid, Some(&backend.slate));
         // Either way the next step finds out whether it has ended.
-        let _ = tokio::time::timeout(REJOIN_GRACE, given.ended()).await;
-        self.watch(Lent::new(client, seat, given), loan).await
+        let _ = tokio::time::timeout(REJOIN_GRACE, backend.given.ended()).await;
+        self.watch(Lent::new(client, seat, backend), loan).await
     }
 
     /// Serves a client that was given to this backend to its end, over as many backends as it takes.
     pub(super) async fn watch(&self, mut lent: Lent, mut loan: Loan) -> Result<(), StartupError> {
         loop {
-            loan.note_backend(lent.given.pid);
+            loan.note_backend(lent.backend.given.pid, Some(&lent.backend.slate));
             loan.class.kin = tokio::select! {
                 biased;
                 back = lent.back() => back,
                 () = self.replaced(&loan.notes.instance) => {
-                    if !loan.outlook()?.can_move() {
+                    if !lent.backend.slate.heads()?.outlook().can_move() {
                         CUT.increment();
                         tracing::info!("proxy.cut: the writer was replaced");
                         // The backend has it, too: closing our end would cut nothing.
                         return Ok(lent.client.shutdown(Shutdown::Both)?);
                     }
-                    lent.given.kill()?;
-                    lent.given.ended().await;
+                    lent.backend.given.kill()?;
+                    lent.backend.given.ended().await;
                     None
                 }
             };
-            loan.note_backend(None);
+            loan.note_backend(None, None);
+            let parcel = lent.backend.slate.pack()?;
             match loan.class.kin {
-                Some(kin) => lent.seat.free(kin, lent.given),
-                None => drop((lent.seat, lent.given)),
+                Some(kin) => lent.seat.free(kin, lent.backend),
+                None => drop((lent.seat, lent.backend)),
             }
-            match self.keep(TcpStream::from_std(lent.client)?, &mut loan).await? {
+            match self.keep(TcpStream::from_std(lent.client)?, parcel, &mut loan).await? {
                 Some(next) => lent = next,
                 None => return Ok(()),
             }
@@ -166,11 +176,11 @@ impl Endpoint {
     }
 
     /// Keeps a client without a backend until it needs one, and lends it to that. `None`: the client is closed.
-    async fn keep(&self, client: TcpStream, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
-        let (outlook, _counted) = (loan.outlook()?, KEPT.hold());
+    async fn keep(&self, client: TcpStream, parcel: Parcel, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
+        let (outlook, _counted) = (parcel.heads().outlook(), KEPT.hold());
         let mut kept = Kept {
             client: Some(client),
-            slate: loan.slate().clone(),
+            parcel,
             may_be_told: outlook.may_be_told(),
         };
         match outlook {
@@ -204,7 +214,7 @@ impl Endpoint {
             declined: None,
         };
         let (instance, seat, backend) = match self.find(kept.client(), wish).await? {
-            Found::Free(instance, seat, given) => (instance, seat, Ok(given)),
+            Found::Free(instance, seat, free) => (instance, seat, Ok(free)),
             Found::New(routed) => match routed.first {
                 First::Wanted(wanted) => (routed.instance, routed.seat.expect("it has asked for one"), Err(wanted)),
                 First::Answered(error) => {
@@ -219,15 +229,15 @@ impl Endpoint {
                 return Ok(None);
             }
         };
-        loan.note_instance(instance)?;
+        loan.note_instance(instance);
+        let slate = backend
+            .as_ref()
+            .map_or_else(|_| SlateFile::new(), |free| Ok(free.slate.clone()))?;
+        loan.unpack(&kept.parcel, &slate)?;
         let client = kept.client.take().expect("it was not closed").into_std()?;
         Ok(Some(match backend {
-            Ok(free) => Lent::to_free(client, loan, seat, free).await,
-            Err(new) => {
-                seat.note(&new.handover);
-                let given = new.give(&[client.as_fd(), loan.slate().as_fd()]).await;
-                Lent::new(client, seat, given)
-            }
+            Ok(free) => Lent::to_free(client, seat, free).await,
+            Err(new) => Lent::to_new(client, seat, new, slate, None).await,
         }))
     }
 }

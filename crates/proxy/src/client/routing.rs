@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Endpoint;
 use crate::backend::{Backend, First};
-use crate::handover::{Given, Introduced};
+use crate::handover::{Borrower, Introduced};
 use crate::loan::Notes;
 use crate::metrics::{HELD, Reason, WAITING, refused};
 use crate::pool::{Granted, Seat, Ticket};
@@ -50,9 +50,9 @@ pub(super) struct Routed {
 pub(super) enum Found {
     New(Routed),
     /// A backend that has given another client back.
-    Free(Instance, Seat, Given),
+    Free(Instance, Seat, Borrower),
     /// Such a one, which will let this new client in.
-    Offered(Notes, Seat, Given),
+    Offered(Notes, Seat, Borrower),
     Nothing(Refusal),
 }
 
@@ -119,8 +119,8 @@ impl Endpoint {
             return Ok(None);
         };
         drop(counted);
-        if let Grant::InPlaceOf(given) = grant {
-            given.retire().await;
+        if let Grant::InPlaceOf(free) = grant {
+            free.given.retire().await;
         }
         Ok(Some((client.admit(), seat)))
     }
@@ -191,15 +191,15 @@ impl Endpoint {
             }
         }
         let seat = match granted {
-            Some((seat, Grant::Free(given))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, given))),
-            Some((seat, Grant::InPlaceOf(mut given))) => {
-                let offer = given.offer(wish.startup).await;
+            Some((seat, Grant::Free(free))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, free))),
+            Some((seat, Grant::InPlaceOf(mut free))) => {
+                let offer = free.offer(wish.startup).await;
                 if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.loans.has(*key)) {
                     let notes = Notes::new(wish.startup, key, is_superuser, instance.clone());
-                    return Ok(Step::Found(Found::Offered(notes, seat, given)));
+                    return Ok(Step::Found(Found::Offered(notes, seat, free)));
                 }
                 // PostgreSQL forks meanwhile. The new process takes the old one's place only when it has the client's message.
-                let ((), connected) = tokio::join!(given.retire(), self.connected(instance, declined));
+                let ((), connected) = tokio::join!(free.given.retire(), self.connected(instance, declined));
                 declined = Some(connected?);
                 Some(seat)
             }

@@ -3,6 +3,7 @@
 use super::{Board, Catching, Slate};
 use crate::conversation::{Block, Completion, Rest, Written};
 use crate::message;
+use crate::session::Session;
 
 /// Whether a commit came through, as far as the next backend can tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,6 +119,7 @@ impl<B: Board> Slate<B> {
             (conversation.sent, conversation.outbox) = (0, Written::default());
         }
         self.publish();
+        self.has_unnamed = Session::has_unnamed(self.journal());
         if matches!(resumption.answer, Answer::Error(_)) {
             // The request may have replaced it.
             self.drop_unnamed();

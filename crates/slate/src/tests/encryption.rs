@@ -86,13 +86,12 @@ fn the_endpoint_goes_on_with_the_keys_and_numbers_of_the_last_backend() {
     flush(&mut slate);
     let numbers = slate.conversation().numbers();
     assert_eq!(numbers.map(u64::from_le_bytes), [1 << 48 | 1; 2]);
-    let mut heads: [u8; HEADS_BYTES] = *world.memory.first_chunk().expect("a slate");
-    heads[layout::head_at(0) + layout::NUMBERS_AT..][..16].copy_from_slice(numbers.as_flattened());
-    let is_goodbye = |first: &[u8]| Heads::is_goodbye(&mut first.to_vec(), || Ok::<_, ()>(Heads(heads)));
+    let heads = world.heads();
+    let is_goodbye = |first: &[u8]| heads.is_goodbye(&mut first.to_vec());
     let goodbye = world.from_client.make_contiguous();
-    assert_eq!((is_goodbye(goodbye), is_goodbye(&goodbye[..9])), (Ok(true), Ok(false)));
+    assert_eq!((is_goodbye(goodbye), is_goodbye(&goodbye[..9])), (true, false));
     assert!(goodbye.len() <= GOODBYE_BYTES_MAX);
-    world.to_client.extend(Heads(heads).last_words(b"why"));
+    world.to_client.extend(heads.last_words(b"why"));
     let ready = whole(message::READY, b"I");
     assert_eq!(heard(&world.to_client), ([&ready, &ready, &b"why"[..]].concat(), true));
 }
