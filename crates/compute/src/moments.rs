@@ -71,6 +71,12 @@ impl Moments {
         })
     }
 
+    /// Without what lies below this LSN.
+    pub fn since(mut self, lsn: Lsn) -> Moments {
+        self.floor = lsn.clamp(self.floor, self.end);
+        self
+    }
+
     /// The last flush.
     pub async fn last(&mut self) -> Result<Flush, MomentError> {
         self.at_or_below(self.end).await

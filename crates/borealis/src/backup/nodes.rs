@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Left, Look, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
-use control_plane::message::{BackupHold, Leaving};
+use control_plane::message::{BackupHold, Histories};
 use node_link::Credentials;
 use tokio::runtime::Runtime;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
@@ -97,24 +97,31 @@ impl Nodes {
     }
 
     /// The volumes that backtracks have left, oldest first.
-    fn read_left(&self) -> Result<Vec<(VolumeDescriptor, Leaving)>> {
-        let left = self
-            .runtime
-            .block_on(self.layout.control().histories())?
-            .left
-            .into_iter();
-        left.map(|left| Ok((VolumeDescriptor::parse(&left.descriptor)?, left.leaving)))
-            .collect()
+    fn read_left(&self) -> Result<Vec<Left>> {
+        let left = self.runtime.block_on(self.layout.control().histories())?.left;
+        let left = left.iter().map(|left| {
+            Ok(Left {
+                volume: VolumeDescriptor::parse(&left.descriptor)?.volume,
+                end: Lsn::from_raw(left.leaving.end),
+                next_from: Lsn::from_raw(left.leaving.to),
+            })
+        });
+        left.collect()
     }
 
     fn read_descriptor_of(&self, volume: VolumeId) -> Result<VolumeDescriptor> {
-        let present = self.read_descriptor()?;
-        if present.volume == volume {
-            return Ok(present);
+        let Histories { present, left, .. } = self.runtime.block_on(self.layout.control().histories())?;
+        for text in present
+            .descriptor
+            .into_iter()
+            .chain(left.into_iter().map(|left| left.descriptor))
+        {
+            let descriptor = VolumeDescriptor::parse(&text)?;
+            if descriptor.volume == volume {
+                return Ok(descriptor);
+            }
         }
-        let mut left = self.read_left()?.into_iter().map(|(descriptor, _)| descriptor);
-        left.find(|left| left.volume == volume)
-            .context("the history that a backtrack left is not kept any more")
+        bail!("the history that a backtrack left is not kept any more")
     }
 
     fn known(&self) -> Result<&VolumeDescriptor> {
@@ -311,13 +318,7 @@ impl Source for Nodes {
     }
 
     fn left(&mut self) -> Result<Vec<Left>, ArchiveError> {
-        let left = self.read_left().map_err(of_source)?.into_iter();
-        let left = left.map(|(descriptor, leaving)| Left {
-            volume: descriptor.volume,
-            end: Lsn::from_raw(leaving.end),
-            next_from: Lsn::from_raw(leaving.to),
-        });
-        Ok(left.collect())
+        self.read_left().map_err(of_source)
     }
 
     fn look_back(&mut self, left: &Left) -> Result<Look, ArchiveError> {

@@ -92,11 +92,19 @@ impl Places {
     }
 
     /// Whether the history that began with `birth` has log of its own from before a time: the clock may have been set back since.
-    /// One that does not answer has none.
+    /// One that does not answer keeps no older one from being found.
     async fn has_written_by(&self, history: &History, birth: Leaving, at_us: u64) -> bool {
+        let born = Lsn::from_raw(birth.to);
         let moments = Moments::of(&history.descriptor, history.end, &self.caller).await;
-        let found = async { moments?.of_time(at_us).await };
-        found.await.is_ok_and(|flush| birth.to < flush.end.lsn.raw())
+        match async { moments?.since(born).of_time(at_us).await }.await {
+            Ok(flush) => born < flush.end.lsn,
+            Err(MomentError::TooEarly(_)) => false,
+            Err(error) => {
+                let since = shown(of_micros(birth.at_us));
+                eprintln!("warning: the history that began at {since} is not searched: {error}");
+                false
+            }
+        }
     }
 
     /// A time is looked for in the volume that the cluster had then, an LSN in the present one.
