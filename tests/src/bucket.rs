@@ -76,8 +76,9 @@ impl Drop for Server {
 #[derive(Clone, Default)]
 pub struct Relay {
     /// What each request takes longer.
-    delay: Duration,
+    delay: Arc<Mutex<Duration>>,
     is_rough: Arc<AtomicBool>,
+    refuses_deletes: Arc<AtomicBool>,
     /// The first lines of the requests that it has failed.
     faults: Arc<Mutex<Vec<String>>>,
 }
@@ -85,10 +86,19 @@ pub struct Relay {
 impl Relay {
     /// One that is as far away as a real store.
     pub fn with_delay(delay: Duration) -> Relay {
-        Relay {
-            delay,
-            ..Relay::default()
-        }
+        let relay = Relay::default();
+        relay.set_delay(delay);
+        relay
+    }
+
+    /// What each request takes longer from now on.
+    pub fn set_delay(&self, delay: Duration) {
+        *self.delay.lock().expect("nobody panics with it") = delay;
+    }
+
+    /// Whether it answers from now on as a store does to a key without the right to delete.
+    pub fn set_refusing_deletes(&self, refuses: bool) {
+        self.refuses_deletes.store(refuses, Ordering::Relaxed);
     }
 
     /// Whether it fails from now on.
@@ -128,13 +138,22 @@ impl Relay {
         let mut body = vec![0; length.unwrap_or("0").parse()?];
         reader.read_exact(&mut body)?;
         let line = head.lines().next().unwrap_or_default().to_owned();
+        if line.starts_with("DELETE ") && self.refuses_deletes.load(Ordering::Relaxed) {
+            let body = "<Error><Code>AccessDenied</Code></Error>";
+            let head = format!(
+                "HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: {}",
+                body.len()
+            );
+            return Ok(write!(client, "{head}\r\n\r\n{body}")?);
+        }
         let mut faults = self.faults.lock().expect("nobody panics with it");
         // Twice at most for one request: by chance it could meet more faults than a client makes attempts.
         let is_due = number.is_multiple_of(3) && faults.iter().filter(|one| **one == line).count() < 2;
         let fault = (is_due && self.is_rough.load(Ordering::Relaxed)).then_some(number / 3 % 3);
         faults.extend(fault.map(|_| line));
         drop(faults);
-        std::thread::sleep(self.delay);
+        let delay = *self.delay.lock().expect("nobody panics with it");
+        std::thread::sleep(delay);
         if fault == Some(0) {
             return Ok(client.write_all(b"HTTP/1.1 503 Slow Down\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")?);
         }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use segment::{PartId, Taken};
 use tokio::sync::mpsc;
 use units::SegmentId;
-use wire_format::message::{Response, VersionCursor, Versions};
+use wire_format::message::{Request, Response, VersionCursor, Versions};
 
 use crate::metrics::{REPAIR_BYTES, REPAIR_FAILED, REPAIR_SERVED_BYTES};
 use crate::node::Node;
@@ -43,6 +43,9 @@ pub(crate) fn rest(node: &Node, bytes: u64) {
 pub(crate) fn give(node: &Node, mut queue: mpsc::Receiver<ReadWork>) {
     upkeep::yield_to_others();
     while let Some(work) = queue.blocking_recv() {
+        if let Request::OutlineSegment { .. } = work.request {
+            node.fetching.note_urgent();
+        }
         let Some((work, response)) = reads::answer(node, work) else {
             continue;
         };

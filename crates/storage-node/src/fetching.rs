@@ -21,6 +21,8 @@ use crate::{copies, reads, upkeep};
 /// Threads for the pieces that reads wait for, and for all others.
 const AWAITED_THREADS: u64 = 8;
 const BACKGROUND_THREADS: u64 = 4;
+/// All of those but one rest for so long after a read or a restore has waited: they share the store, the disk and the processors with it.
+const GIVING_WAY: Duration = Duration::from_secs(1);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The pause after a piece that could not be had.
@@ -54,13 +56,12 @@ fn start(node: &Arc<Node>) -> io::Result<Arc<AtomicBool>> {
     let is_wanted = Arc::new(AtomicBool::new(true));
     for number in 0..AWAITED_THREADS + BACKGROUND_THREADS {
         let (node, is_wanted) = (node.clone(), is_wanted.clone());
-        let work = if number < AWAITED_THREADS {
-            fetch_awaited
-        } else {
-            fetch_rest
-        };
         let named = thread::Builder::new().name("fetch".to_owned());
-        named.spawn(move || work(&node, &is_wanted))?;
+        named.spawn(move || match number {
+            ..AWAITED_THREADS => fetch_awaited(&node, &is_wanted),
+            AWAITED_THREADS => fetch_rest(&node, &is_wanted, Duration::ZERO),
+            _ => fetch_rest(&node, &is_wanted, GIVING_WAY),
+        })?;
     }
     Ok(is_wanted)
 }
@@ -88,9 +89,13 @@ fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
 }
 
 /// It yields to all other threads, and rests while log comes in, as repair does.
-fn fetch_rest(node: &Node, is_wanted: &AtomicBool) {
+fn fetch_rest(node: &Node, is_wanted: &AtomicBool, giving_way: Duration) {
     upkeep::yield_to_others();
     while is_wanted.load(Ordering::Relaxed) {
+        if node.fetching.was_urgent_within(giving_way) {
+            thread::sleep(LOOK_PAUSE);
+            continue;
+        }
         let room = node.fetching.archives.require_room();
         match node.store.next_fetch() {
             Some(piece) => {

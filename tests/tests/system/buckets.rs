@@ -1,19 +1,29 @@
 //! Backups and snapshots in the bucket of a real S3 server, MinIO, which each test starts on loopback, behind a relay that fails.
 
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use system_tests::bucket::{KEY, Relay, SECRET, Server, command};
 use system_tests::exposition::get;
-use system_tests::{SOON, endpoint};
+use system_tests::{Cluster, Ledger, SOON, endpoint, random_below};
 
-use crate::backups::{Shelf, change, check, check_restore, refused, with_table};
+use crate::backups::{Shelf, change, check, check_restore, files, refused, with_table};
 use crate::restores::ways;
 
 fn succeeds(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Starts a server, and backs the cluster up there through the relay.
+fn backed_up(cluster: &Cluster, shelf: &Shelf, relay: &Relay, options: &[&str]) -> Result<Server> {
+    let server = Server::start(&shelf.path("server"))?;
+    let to = [&["backup", "to", "s3://backups/shop"], options].concat();
+    server.wait_until_ready(cluster)?;
+    succeeds(&mut command(cluster, &to, (&relay.start(&server)?, SECRET)))?;
+    cluster.borealis(&["backup", "now"]).map(|_| server)
 }
 
 #[test]
@@ -89,4 +99,74 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata()?) & 0o777, 0o600);
     ensure!(!cluster.borealis(&["status", "--json"])?.contains(SECRET));
     Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn commits_notice_nothing_of_a_bucket_that_takes_five_seconds_for_each_answer() -> Result<()> {
+    let (shelf, cluster, relay) = (Shelf::new("bucket")?, with_table("slow-bucket", "0")?, Relay::default());
+    let _server = backed_up(&cluster, &shelf, &relay, &["--every", "1s"])?;
+    let ledger = Ledger::start(&cluster, 2)?;
+    relay.set_delay(Duration::from_secs(5));
+    let noted = change(&cluster, 5_000)?;
+    ledger.wait_for_more(100, SOON)?;
+    cluster.borealis(&["backup", "now"])?;
+    let (_, stall) = ledger.settle(&cluster)?;
+    ensure!(stall < Duration::from_secs(5), "a commit has waited for {stall:?}");
+    relay.set_delay(Duration::ZERO);
+    check_restore(&cluster, &["--at", &noted.at], &noted)
+}
+
+#[test]
+fn without_the_right_to_delete_the_backup_goes_on_and_old_objects_go_once_it_has_that() -> Result<()> {
+    let (shelf, cluster, relay) = (Shelf::new("bucket")?, with_table("no-deletes", "0")?, Relay::default());
+    relay.set_refusing_deletes(true);
+    let _server = backed_up(&cluster, &shelf, &relay, &["--keep", "1s", "--every", "1s"])?;
+    let first = files(&shelf.path("server/data/backups/shop/data"))?;
+    let left_count = || first.iter().filter(|object| object.exists()).count();
+    cluster.wait_for("the refusal to be told", SOON, |cluster| {
+        change(cluster, 10)?;
+        Ok(cluster.borealis(&["status"])?.contains("AccessDenied"))
+    })?;
+    // A restore could not remove its lease now, which would keep old objects for a week.
+    for command in ["now", "verify"] {
+        cluster.borealis(&["backup", command])?;
+    }
+    ensure!(1 < first.len() && left_count() == first.len());
+    relay.set_refusing_deletes(false);
+    cluster.wait_for("the first generation to go", SOON, |cluster| {
+        change(cluster, 10)?;
+        // Later generations name the same settings.
+        Ok(left_count() == 1 && !cluster.borealis(&["status"])?.contains("AccessDenied"))
+    })?;
+    check_restore(&cluster, &[], &change(&cluster, 10)?)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn a_restore_that_is_killed_five_times_under_load_goes_on_and_ends_without_the_store() -> Result<()> {
+    let (shelf, original, relay) = (Shelf::new("bucket")?, with_table("far-bucket", "0")?, Relay::default());
+    let noted = change(&original, 1_500_000)?;
+    let server = backed_up(&original, &shelf, &relay, &[])?;
+    original.borealis(&["down"])?;
+    relay.set_delay(Duration::from_secs(1));
+    let mut cluster = Cluster::prepare("killed-restore", &[])?;
+    let port = cluster.port().to_string();
+    let up = ["up", "--port", &port, "--restore", "s3://backups/shop"];
+    succeeds(&mut command(&cluster, &up, (&relay.start(&server)?, SECRET)))?;
+    cluster.connect()?;
+    let ledger = Ledger::start(&cluster, 2)?;
+    for _ in 0..5 {
+        ledger.wait_for_more(20, SOON)?;
+        std::thread::sleep(random_below(Duration::from_secs(1)));
+        ensure!(!cluster.status()?["unfetched"].is_null(), "it has everything too early");
+        cluster.kill_everything()?;
+        cluster.start()?;
+    }
+    relay.set_delay(Duration::from_millis(30));
+    ledger.settle(&cluster)?;
+    cluster.wait_for("everything to be here", SOON, |cluster| Ok(ways(cluster)?.is_empty()))?;
+    drop(server);
+    cluster.borealis(&["storage", "scrub", "--all", "--wait"])?;
+    check(cluster.url(), &noted)
 }

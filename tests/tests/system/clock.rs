@@ -3,14 +3,65 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, endpoint};
+use system_tests::{Cluster, Session, endpoint, random_below};
 
 use crate::backups::{Shelf, change, check, check_restore};
 
 const HOUR: i64 = 3600;
+const STATE: &str = "SELECT count(*), sum(token) FROM entries";
+
+/// A time within or right after a commit of the only client.
+struct Moment {
+    at: String,
+    /// Before that commit, and after it.
+    states: [String; 2],
+}
+
+impl Moment {
+    fn check(&self, url: &str, way: &str) -> Result<()> {
+        let state = Session::open(url)?.sql(STATE)?;
+        ensure!(
+            self.states.contains(&state),
+            "{way} to {}: {state}, not one of {:?}",
+            self.at,
+            self.states
+        );
+        Ok(())
+    }
+
+    fn check_clone_and_restore(&self, cluster: &Cluster) -> Result<()> {
+        for way in ["clone", "restore"] {
+            self.check(endpoint(&cluster.borealis(&[way, "then", "--at", &self.at])?)?, way)?;
+            cluster.borealis(&["cluster", "stop", "then"])?;
+            cluster.borealis(&["cluster", "remove", "then"])?;
+        }
+        Ok(())
+    }
+}
+
+/// Commits a hundred rows, and gives so many moments among them.
+fn write_entries(cluster: &Cluster, moments_count: usize) -> Result<Vec<Moment>> {
+    let (session, mut moments) = (Session::open(cluster.url())?, Vec::new());
+    for number in 0..100 {
+        let before = session.sql(STATE)?;
+        let begun = session.sql("WITH made AS (INSERT INTO entries DEFAULT VALUES) SELECT clock_timestamp()")?;
+        std::thread::sleep(random_below(Duration::from_millis(2)));
+        if number % (100 / moments_count) == 3 {
+            let at = session.sql(&format!(
+                "SELECT '{begun}'::timestamptz + random() * (clock_timestamp() - '{begun}')"
+            ))?;
+            moments.push(Moment {
+                at,
+                states: [before, session.sql(STATE)?],
+            });
+        }
+    }
+    Ok(moments)
+}
 
 /// Gives the cluster a clock of its own, and a function that puts that ahead by some seconds.
 fn with_own_clock(cluster: &mut Cluster, shelf: &Shelf) -> Result<impl Fn(i64) -> Result<()> + use<>> {
@@ -67,4 +118,39 @@ fn times_before_and_after_a_wrong_clock_are_found_over_its_backtracks_and_failov
     let until = spans.last().and_then(|span| span["until"].as_str()).context("a span")?;
     assert_eq!(cluster.sql(&format!("SELECT '{until}' < now()"))?, "t", "{report}");
     Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn each_of_a_hundred_moments_has_the_commits_that_were_acknowledged_by_then() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, Cluster::prepare("moments", &[])?);
+    let shift = with_own_clock(&mut cluster, &shelf)?;
+    cluster.start_with(&["--retention", "3h", "--readers", "1"])?;
+    cluster.sql("CREATE TABLE entries (token bigint DEFAULT random() * 1e15)")?;
+    cluster.borealis(&["backup", "to", &shelf.url("shop"), "--every", "1s"])?;
+    cluster.borealis(&["backup", "now"])?;
+    let mut moments: Vec<Moment> = Vec::new();
+    for ahead in [0, HOUR, 0, HOUR, 0] {
+        shift(ahead)?;
+        let mut own = write_entries(&cluster, 5)?;
+        cluster.kill_writer()?;
+        own.extend(write_entries(&cluster, 5)?);
+        let earlier = moments.get(moments.len() / 2).unwrap_or(&own[2]);
+        cluster.borealis(&["backtrack", "--to", &earlier.at])?;
+        earlier.check(cluster.url(), "backtrack")?;
+        own.extend(write_entries(&cluster, 5)?);
+        cluster.wait_until_available()?;
+        cluster.replace_writer(&["failover"])?;
+        own.extend(write_entries(&cluster, 5)?);
+        match ahead {
+            0 => moments.extend(own),
+            // They lie in the future afterwards.
+            _ => own
+                .iter()
+                .try_for_each(|moment| moment.check_clone_and_restore(&cluster))?,
+        }
+    }
+    moments
+        .iter()
+        .try_for_each(|moment| moment.check_clone_and_restore(&cluster))
 }

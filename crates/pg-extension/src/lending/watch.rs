@@ -106,7 +106,11 @@ pub(super) fn recall() -> Option<Turn> {
 pub(super) fn give_back(kin: u64) -> bool {
     ORDER.store(0, Ordering::Relaxed);
     ask_for_signals(false);
-    tell(RETURNED, kin)
+    let is_told = tell(RETURNED, kin);
+    if !is_told {
+        ask_for_signals(true);
+    }
+    is_told
 }
 
 fn tell(word: u8, number: u64) -> bool {
