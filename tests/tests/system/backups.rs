@@ -93,8 +93,18 @@ pub fn check(url: &str, noted: &Noted) -> Result<()> {
 
 /// Restores beside the cluster, compares, and removes what was restored.
 pub fn check_restore(cluster: &Cluster, arguments: &[&str], noted: &Noted) -> Result<()> {
-    let said = cluster.borealis(&[&["restore", "trial"], arguments].concat())?;
-    check(endpoint(&said)?, noted)?;
+    check_fork(cluster, "restore", arguments, |url| check(url, noted))
+}
+
+/// Makes a further cluster by `clone` or `restore`, has `check` look at its URL, and removes it.
+pub fn check_fork(
+    cluster: &Cluster,
+    command: &str,
+    arguments: &[&str],
+    check: impl FnOnce(&str) -> Result<()>,
+) -> Result<()> {
+    let said = cluster.borealis(&[&[command, "trial"], arguments].concat())?;
+    check(endpoint(&said)?)?;
     cluster.borealis(&["cluster", "stop", "trial"])?;
     cluster.borealis(&["cluster", "remove", "trial"]).map(drop)
 }

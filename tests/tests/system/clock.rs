@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Session, endpoint, random_below};
+use system_tests::{Cluster, Session, random_below};
 
-use crate::backups::{Shelf, change, check, check_restore};
+use crate::backups::{Shelf, change, check, check_fork, check_restore};
 
 const HOUR: i64 = 3600;
 const STATE: &str = "SELECT count(*), sum(token) FROM entries";
@@ -35,9 +35,7 @@ impl Moment {
 
     fn check_clone_and_restore(&self, cluster: &Cluster) -> Result<()> {
         for way in ["clone", "restore"] {
-            self.check(endpoint(&cluster.borealis(&[way, "then", "--at", &self.at])?)?, way)?;
-            cluster.borealis(&["cluster", "stop", "then"])?;
-            cluster.borealis(&["cluster", "remove", "then"])?;
+            check_fork(cluster, way, &["--at", &self.at], |url| self.check(url, way))?;
         }
         Ok(())
     }
@@ -104,12 +102,7 @@ fn times_before_and_after_a_wrong_clock_are_found_over_its_backtracks_and_failov
     change(&cluster, 100)?;
     for noted in &noted {
         check_restore(&cluster, &["--at", &noted.at], noted)?;
-        check(
-            endpoint(&cluster.borealis(&["clone", "then", "--at", &noted.at])?)?,
-            noted,
-        )?;
-        cluster.borealis(&["cluster", "stop", "then"])?;
-        cluster.borealis(&["cluster", "remove", "then"])?;
+        check_fork(&cluster, "clone", &["--at", &noted.at], |url| check(url, noted))?;
     }
 
     // An alert on the backup's age would be blind for as long as this lies ahead.
