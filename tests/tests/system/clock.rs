@@ -17,8 +17,8 @@ const STATE: &str = "SELECT count(*), sum(token) FROM entries";
 /// A time within or right after a commit of the only client.
 struct Moment {
     at: String,
-    /// Before that commit, and after it.
-    states: [String; 2],
+    /// After that commit; before it, too, unless it was acknowledged by then.
+    states: Vec<String>,
 }
 
 impl Moment {
@@ -47,15 +47,16 @@ fn write_entries(cluster: &Cluster, moments_count: usize) -> Result<Vec<Moment>>
     for number in 0..100 {
         let before = session.sql(STATE)?;
         let begun = session.sql("WITH made AS (INSERT INTO entries DEFAULT VALUES) SELECT clock_timestamp()")?;
+        let acknowledged = session.sql("SELECT clock_timestamp()")?;
         std::thread::sleep(random_below(Duration::from_millis(2)));
         if number % (100 / moments_count) == 3 {
             let at = session.sql(&format!(
                 "SELECT '{begun}'::timestamptz + random() * (clock_timestamp() - '{begun}')"
             ))?;
-            moments.push(Moment {
-                at,
-                states: [before, session.sql(STATE)?],
-            });
+            let is_in_flight = session.sql(&format!("SELECT '{at}'::timestamptz < '{acknowledged}'"))? == "t";
+            let mut states = vec![session.sql(STATE)?];
+            states.extend(is_in_flight.then_some(before));
+            moments.push(Moment { at, states });
         }
     }
     Ok(moments)
