@@ -159,6 +159,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "archive",
             "object-store",
             "units",
+            "timeline",
             "engine",
             "redo",
             "innodb-redo",

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use object_store::Store;
+use timeline::{Doubt, Passage};
 use units::Lsn;
 
 use crate::catalog::Catalog;
@@ -16,7 +17,8 @@ use crate::objects::read;
 pub enum Wanted {
     /// The last one that the archive has.
     Newest,
-    /// What users saw at this time, in microseconds since 1970: the last cut of all timelines that was written by then.
+    /// What users saw at this time, in microseconds since 1970: the last cut of all timelines that was written by then, but see
+    /// [`Passage`].
     Time(u64),
     /// The last cut at or below this, along the newest history.
     Lsn(Lsn),
@@ -27,8 +29,13 @@ pub enum Wanted {
 impl Catalog {
     /// What makes the volume as it is wanted.
     pub fn plan(&self, store: &dyn Store, wanted: &Wanted) -> Result<Plan, ArchiveError> {
+        Ok(self.plan_with_doubt(store, wanted)?.0)
+    }
+
+    /// The same, and whether a time may mean another state.
+    pub fn plan_with_doubt(&self, store: &dyn Store, wanted: &Wanted) -> Result<(Plan, Option<Doubt>), ArchiveError> {
         if let Wanted::Snapshot(name) = wanted {
-            return read(store, &self.snapshot(name)?.plan);
+            return Ok((read(store, &self.snapshot(name)?.plan)?, None));
         }
         let (footing, rounds) = (self.footing(), self.rounds());
         let nothing = || self.unread.first().cloned().unwrap_or(ArchiveError::Empty);
@@ -37,17 +44,17 @@ impl Catalog {
         let found = match *wanted {
             Wanted::Time(at_us) => {
                 self.require_time(at_us)?;
-                let may_have = |round: &Round| round.earliest_us <= at_us;
-                self.last_cut(store, &footing, may_have, |cut| cut.at_us <= at_us)?
+                cut_of_time(&self.cuts_around(store, &footing, at_us)?, at_us, last.until_us)
             }
             Wanted::Lsn(lsn) => {
                 holder(last.path.position_of(lsn)).ok_or(ArchiveError::NotThere(lsn))?;
                 let fits = |cut: &Cut| cut.position.lsn <= lsn && last.path.sees(cut.position);
                 self.last_cut(store, &footing, |round| round.after.lsn < lsn, fits)?
+                    .map(|cut| (cut, None))
             }
-            _ => Some(last.through),
+            _ => Some((last.through, None)),
         };
-        let cut = found.ok_or_else(nothing)?;
+        let (cut, doubt) = found.ok_or_else(nothing)?;
         let top = holder(cut.position).ok_or_else(nothing)?;
         let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
         chain.reverse();
@@ -75,7 +82,7 @@ impl Catalog {
             plan.epoch_max = plan.epoch_max.max(round.through.position.epoch);
             plan.data.extend_from_slice(&round.data);
         }
-        Ok(plan)
+        Ok((plan, doubt))
     }
 
     fn require_time(&self, at_us: u64) -> Result<(), ArchiveError> {
@@ -91,6 +98,25 @@ impl Catalog {
                 .max(),
             after_us: spans.iter().map(|span| span.from_us).filter(|from| at_us < *from).min(),
         })
+    }
+
+    /// All cuts of the rounds in which the clock has passed a time, and the ends of the others, lowest first.
+    fn cuts_around(&self, store: &dyn Store, footing: &Footing, at_us: u64) -> Result<Vec<Cut>, ArchiveError> {
+        let mut cuts = Vec::new();
+        for round in footing.whole().map(|place| &self.rounds()[place]) {
+            if (round.earliest_us..round.until_us).contains(&at_us) {
+                cuts.extend(cuts_of(store, round)?);
+                continue;
+            }
+            // Its first and last time tell how far the clock has moved from round to round.
+            if !round.is_beside() && round.after != round.through.position {
+                let at_us = round.earliest_us;
+                cuts.push(Cut { at_us, ..round.through });
+            }
+            cuts.push(round.through);
+        }
+        cuts.sort_by_key(|cut| cut.position);
+        Ok(cuts)
     }
 
     /// The highest cut that fits. Only the cuts of rounds that may have a higher one are read.
@@ -109,17 +135,40 @@ impl Catalog {
             if best.is_some_and(|best| round.through.position <= best.position) {
                 break;
             }
-            let cuts = match &round.cuts {
-                Some(name) if !fits(&round.through) => read(store, name)?,
-                _ => Cuts::default(),
+            let found = match fits(&round.through) {
+                true => Some(round.through),
+                false => cuts_of(store, round)?.into_iter().rfind(&fits),
             };
-            let cuts = cuts.0.into_iter().map(|(end, at_us)| Cut {
-                position: round.path.position_of(end),
-                at_us,
-            });
-            let found = cuts.chain([round.through]).rfind(&fits);
             best = best.into_iter().chain(found).max_by_key(|cut| cut.position);
         }
         Ok(best)
     }
+}
+
+/// Lowest first, with its end.
+fn cuts_of(store: &dyn Store, round: &Round) -> Result<Vec<Cut>, ArchiveError> {
+    let cuts = round.cuts.as_ref().map(|name| read(store, name)).transpose()?;
+    let Cuts(cuts) = cuts.unwrap_or_default();
+    let cuts = cuts.into_iter().map(|(end, at_us)| Cut {
+        position: round.path.position_of(end),
+        at_us,
+    });
+    Ok(cuts.chain([round.through]).collect())
+}
+
+/// The one of these cuts that a time means, in an archive that ends at `end_us`.
+fn cut_of_time(cuts: &[Cut], at_us: u64, end_us: u64) -> Option<(Cut, Option<Doubt>)> {
+    let last_by = |before: usize| cuts[..before].iter().rposition(|cut| cut.at_us <= at_us);
+    let passage = |place: usize| Passage {
+        end: cuts[place].position.lsn,
+        pause_us: (cuts.get(place + 1).map_or(end_us, |next| next.at_us)).saturating_sub(cuts[place].at_us),
+    };
+    let later = last_by(cuts.len())?;
+    let ahead = cuts[..later].iter().rposition(|cut| at_us < cut.at_us);
+    let Some((ahead, earlier)) = ahead.and_then(|ahead| Some((ahead, last_by(ahead)?))) else {
+        return Some((cuts[later], None));
+    };
+    let doubt = passage(later).doubt(passage(earlier), cuts[ahead].at_us - cuts[ahead + 1].at_us);
+    let is_jump = doubt.is_some_and(|doubt| doubt.is_jump);
+    Some((cuts[if is_jump { earlier } else { later }], doubt))
 }

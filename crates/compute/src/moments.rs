@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use node_link::Caller;
+use timeline::{Doubt, Passage};
 use units::{GroupId, Lsn, Position};
 use volume::VolumeDescriptor;
 use volume::descriptor::DescriptorError;
@@ -106,23 +107,53 @@ impl Moments {
         }
     }
 
+    /// The flush that a time means, when it is `now_us`: see [`Passage`].
+    pub async fn of_time(&mut self, at_us: u64, now_us: u64) -> Result<(Flush, Option<Doubt>), MomentError> {
+        let (flush, later) = self.last_passage(at_us, self.end, now_us).await?;
+        let set_back = match later.may_be_jump() {
+            true => self.last_set_back(at_us, flush).await?,
+            false => None,
+        };
+        let Some((before, after)) = set_back else {
+            return Ok((flush, None));
+        };
+        let (earlier_flush, earlier) = match self.last_passage(at_us, before.end.lsn, now_us).await {
+            Err(MomentError::TooEarly(_)) => return Ok((flush, None)),
+            found => found?,
+        };
+        let doubt = later.doubt(earlier, before.written_at_us - after.written_at_us);
+        let is_jump = doubt.is_some_and(|doubt| doubt.is_jump);
+        Ok((if is_jump { earlier_flush } else { flush }, doubt))
+    }
+
     /// The last flush that was written at or before a time.
-    pub async fn of_time(&mut self, at_us: u64) -> Result<Flush, MomentError> {
+    pub async fn last_by(&mut self, at_us: u64) -> Result<Flush, MomentError> {
+        Ok(self.last_passage(at_us, self.end, at_us).await?.0)
+    }
+
+    /// The same at or below `end`, with its passage.
+    async fn last_passage(&mut self, at_us: u64, end: Lsn, now_us: u64) -> Result<(Flush, Passage), MomentError> {
         let is_early = |flush: &Flush| flush.written_at_us <= at_us;
-        let first = self.first().await?;
-        let step = (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES).max(1);
-        let (mut probe, mut late, mut late_us) = (self.end, self.end, u64::MAX);
+        let (first, step) = self.first_and_step().await?;
+        let (mut probe, mut late, mut late_us) = (end, end, u64::MAX);
         loop {
             let flush = self.at_or_below(probe).await?;
-            let mut earliest = (flush, probe);
-            if late_us < flush.written_at_us {
-                // The clock was set back between the two probes.
-                let is_ahead = |flush: &Flush| late_us < flush.written_at_us;
-                let (_, next) = self.narrow(earliest, late, is_ahead).await?;
-                earliest = (self.at_or_below(next).await?, next);
-            }
-            if is_early(&earliest.0) {
-                return Ok(self.narrow(earliest, late, is_early).await?.0);
+            let earliest = match late_us < flush.written_at_us {
+                true => self.set_back_between(flush, late, late_us).await?.1,
+                false => flush,
+            };
+            if is_early(&earliest) {
+                let (early, until_us) = if probe == end {
+                    (earliest, now_us)
+                } else {
+                    let (early, next) = self.narrow((earliest, earliest.end.lsn), late, is_early).await?;
+                    (early, self.at_or_below(next).await?.written_at_us)
+                };
+                let passage = Passage {
+                    end: early.end.lsn,
+                    pause_us: until_us.saturating_sub(early.written_at_us),
+                };
+                return Ok((early, passage));
             }
             if flush.end.lsn <= first.end.lsn {
                 return Err(MomentError::TooEarly(first));
@@ -130,6 +161,36 @@ impl Moments {
             (late, late_us) = (flush.end.lsn, flush.written_at_us);
             probe = Lsn::from_raw(late.raw().saturating_sub(step)).max(first.end.lsn);
         }
+    }
+
+    /// The last two flushes up to this one between which the clock was set back from beyond a time.
+    async fn last_set_back(&mut self, at_us: u64, mut late: Flush) -> Result<Option<(Flush, Flush)>, MomentError> {
+        let (first, step) = self.first_and_step().await?;
+        while first.end.lsn < late.end.lsn {
+            let probe = Lsn::from_raw(late.end.lsn.raw().saturating_sub(step)).max(first.end.lsn);
+            let flush = self.at_or_below(probe).await?;
+            if late.written_at_us < flush.written_at_us {
+                let (before, after) = self.set_back_between(flush, late.end.lsn, late.written_at_us).await?;
+                if at_us < before.written_at_us {
+                    return Ok(Some((before, after)));
+                }
+            }
+            late = flush;
+        }
+        Ok(None)
+    }
+
+    /// The two flushes between which the clock was set back, above one whose time is later than that of the flush at `late`.
+    async fn set_back_between(&mut self, ahead: Flush, late: Lsn, late_us: u64) -> Result<(Flush, Flush), MomentError> {
+        let is_ahead = |flush: &Flush| late_us < flush.written_at_us;
+        let (before, after) = self.narrow((ahead, ahead.end.lsn), late, is_ahead).await?;
+        Ok((before, self.at_or_below(after).await?))
+    }
+
+    /// The first flush that is kept, and the distance between two probes.
+    async fn first_and_step(&mut self) -> Result<(Flush, u64), MomentError> {
+        let first = self.first().await?;
+        Ok((first, (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES).max(1)))
     }
 
     /// The last flush that `is_early`, and the end of the next one. The flush at `low` is early, and that at `high` is not.

@@ -4,6 +4,8 @@
 //! knows nothing of what the parent wrote above it. Crash recovery, failover, rewind, clone and restore are all the same
 //! step: one more branch.
 
+mod passage;
 mod path;
 
+pub use passage::{Doubt, Passage};
 pub use path::{Branch, InvalidPath, Path};

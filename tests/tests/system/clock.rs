@@ -115,6 +115,31 @@ fn times_before_and_after_a_wrong_clock_are_found_over_its_backtracks_and_failov
 }
 
 #[test]
+fn a_time_that_the_clock_has_jumped_over_when_it_was_put_right_means_the_one_that_it_has_shown() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("shelf")?, Cluster::prepare("clock-behind", &[])?);
+    let shift = with_own_clock(&mut cluster, &shelf)?;
+    cluster.start_with(&["--retention", "3h"])?;
+    cluster.sql("CREATE TABLE entries (token bigint DEFAULT random() * 1e15)")?;
+    cluster.borealis(&["backup", "to", &shelf.url("shop")])?;
+    cluster.borealis(&["backup", "now"])?;
+    let mut moments = write_entries(&cluster, 1)?;
+    shift(-HOUR)?;
+    write_entries(&cluster, 1)?;
+    cluster.borealis(&["backup", "now"])?;
+    shift(0)?;
+    moments.extend(write_entries(&cluster, 1)?);
+    (moments.iter()).try_for_each(|moment| moment.check_clone_and_restore(&cluster))?;
+
+    let told = cluster.borealis_output(&["backtrack", "--to", &moments[0].at])?;
+    let warning = String::from_utf8(told.stderr)?;
+    ensure!(
+        told.status.success() && warning.contains("the first passage counts"),
+        "{warning}"
+    );
+    moments[0].check(cluster.url(), "backtrack")
+}
+
+#[test]
 #[ignore = "takes minutes"]
 fn each_of_a_hundred_moments_has_the_commits_that_were_acknowledged_by_then() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("shelf")?, Cluster::prepare("moments", &[])?);

@@ -3,6 +3,7 @@
 use jiff::civil::{DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp, ToSpan, ZonedDateTime};
+use timeline::Doubt;
 use units::Lsn;
 
 const FORMS: &str =
@@ -85,6 +86,19 @@ pub fn tell_if_twice(moment: &Moment) {
             shown(at)
         );
     }
+}
+
+/// Says which one counts of a time that the writer's clock may have shown twice.
+pub fn tell_doubt(Doubt { is_jump, other }: Doubt) {
+    let (counts, not) = if is_jump {
+        ("first", "second")
+    } else {
+        ("second", "first")
+    };
+    eprintln!(
+        "warning: the writer's clock was set back, and then jumped over that time or passed it again while nothing was written: \
+         the {counts} passage counts\nhint:  for the {not} one, give {other} in the place of the time"
+    );
 }
 
 /// In local time, to the second; `parse` takes it.

@@ -9,7 +9,7 @@ use node_link::Caller;
 use units::Lsn;
 use volume::VolumeDescriptor;
 
-use super::moment::{Moment, of_micros, shown, tell_if_twice};
+use super::moment::{Moment, of_micros, shown, tell_doubt, tell_if_twice};
 use super::retention;
 use crate::asking::caller;
 use crate::layout::{Cluster, Layout, Stage};
@@ -96,7 +96,7 @@ impl Places {
     async fn has_written_by(&self, history: &History, birth: Leaving, at_us: u64) -> bool {
         let born = Lsn::from_raw(birth.to);
         let moments = Moments::of(&history.descriptor, history.end, &self.caller).await;
-        match async { moments?.since(born).of_time(at_us).await }.await {
+        match async { moments?.since(born).last_by(at_us).await }.await {
             Ok(flush) => born < flush.end.lsn,
             Err(MomentError::TooEarly(_)) => false,
             Err(error) => {
@@ -132,8 +132,12 @@ impl Places {
                 _ => break,
             }
         }
-        let flush = self.moments(history).await?.of_time(at_us).await;
-        Ok((history, flush.map_err(explain).with_context(|| shown(at))?))
+        let now_us = Timestamp::now().as_microsecond().unsigned_abs();
+        let end_us = history.leaving.map_or(now_us, |leaving| leaving.at_us);
+        let found = self.moments(history).await?.of_time(at_us, end_us).await;
+        let (flush, doubt) = found.map_err(explain).with_context(|| shown(at))?;
+        doubt.into_iter().for_each(tell_doubt);
+        Ok((history, flush))
     }
 }
 

@@ -136,9 +136,10 @@ impl StateArguments {
         }
         let catalog = Catalog::load(&*store).map_err(explain)?;
         catalog.unread.iter().for_each(|lost| eprintln!("warning: {lost}"));
-        let plan = catalog
-            .plan(&*store, &wanted)
+        let (plan, doubt) = catalog
+            .plan_with_doubt(&*store, &wanted)
             .map_err(|error| refusal(error, &catalog))?;
+        doubt.into_iter().for_each(moment::tell_doubt);
         let origin = match wanted {
             Wanted::Snapshot(name) => format!("the snapshot {name} in {location} is"),
             Wanted::Time(at_us) => format!("{location} was at {}", shown(of_micros(at_us))),
