@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
 use std::net::TcpStream;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
@@ -68,6 +68,9 @@ unsafe extern "C" {
     pub static mut FeBeWaitSet: *mut pg_sys::WaitEventSet;
 }
 
+/// Whether PostgreSQL's socket is a connection, and stands in its wait set.
+static HAS_CLIENT: AtomicBool = AtomicBool::new(true);
+
 /// The socket of this process's client.
 pub fn own() -> Option<c_int> {
     // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
@@ -97,12 +100,13 @@ pub fn let_go() -> io::Result<()> {
         .as_ref()
         .map_err(io::Error::kind)?;
     change_wait_set(libc::EPOLL_CTL_DEL)?;
+    HAS_CLIENT.store(false, Ordering::Relaxed);
     put_in_place(nothing).map(drop)
 }
 
 /// Puts the client's socket in the place of PostgreSQL's, while that neither reads nor sends.
 pub fn take_over(client: OwnedFd) {
-    if let Err(error) = change_wait_set(libc::EPOLL_CTL_DEL).and_then(|()| take_next(client)) {
+    if let Err(error) = take_next(client.as_fd()) {
         errors::die(
             format!("cannot take the client's connection over: {error}"),
             "Connect again.",
@@ -139,9 +143,12 @@ fn change_wait_set(operation: c_int) -> io::Result<()> {
     }
 }
 
-/// After [`let_go`]: puts the next client's socket in that place.
-pub fn take_next(client: OwnedFd) -> io::Result<()> {
+/// Puts the next client's socket in the place of the last one's.
+pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
     static HAS_OWN_TEXTS: AtomicBool = AtomicBool::new(false);
+    if HAS_CLIENT.swap(true, Ordering::Relaxed) {
+        change_wait_set(libc::EPOLL_CTL_DEL)?;
+    }
     let socket = put_in_place(client)?;
     change_wait_set(libc::EPOLL_CTL_ADD)?;
     // SAFETY: this process's own `Port`, whose texts nobody else keeps.

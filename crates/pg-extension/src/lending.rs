@@ -2,7 +2,8 @@
 //!
 //! Everything between the two passes through the client's slate (`transport`), on which the backend also notes what statements do
 //! (`statements`) and what the session has (`session`). A backend that gets a slate that was written on goes on from there
-//! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`).
+//! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`), or have several
+//! at once (`party`), which take `turns`.
 //!
 //! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
 
@@ -11,6 +12,7 @@ mod contexts;
 mod loan;
 mod login;
 mod own_transaction;
+mod party;
 mod prepared;
 mod reply;
 mod resumption;
@@ -21,6 +23,9 @@ mod sharing;
 mod statements;
 mod ties;
 mod transport;
+mod turn_timer;
+mod turns;
+mod wait_set;
 mod watch;
 
 use std::ffi::c_int;

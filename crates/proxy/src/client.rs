@@ -2,8 +2,10 @@
 
 mod lending;
 mod mysql;
+mod party;
 mod routing;
 
+use std::borrow::Borrow;
 use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsFd;
@@ -114,7 +116,7 @@ impl Endpoint {
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
                 Found::New(routed) => routed,
                 Found::Nothing(refusal) => return self.refuse(client, &startup, refusal).await,
-                Found::Free(..) | Found::Offered(..) => unreachable!("it has asked for no seat"),
+                Found::Free(..) | Found::Invited(..) | Found::Offered(..) => unreachable!("it has asked for no seat"),
             };
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
@@ -134,7 +136,7 @@ impl Endpoint {
             return self.refuse(client, &startup, Refusal::without_place()).await;
         }
         if let Some(key) = startup.cancel_key()
-            && self.handovers.loans.cancel(key)?
+            && self.handovers.loans.cancel(key).await?
         {
             return Ok(None);
         }
@@ -163,7 +165,7 @@ impl Endpoint {
                 Ok(Some((Lent::to_free(client, seat, free).await, loan)))
             }
             Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
-            Found::Free(..) => unreachable!("no free backend is without a kin"),
+            Found::Free(..) | Found::Invited(..) => unreachable!("no free backend and no party is without a kin"),
         }
     }
 
@@ -192,15 +194,17 @@ impl Endpoint {
 
     /// Returns when this instance is the writer no more. A reader's clients stay, also when it becomes the writer; then they go with its
     /// reign.
-    async fn replaced(&self, instance: &Instance) {
+    fn replaced<I: Borrow<Instance>>(&self, instance: I) -> impl Future<Output = ()> + use<I> {
         let (mut writer, mut was_writer) = (self.writer.clone(), self.spread.is_none());
-        let is_replaced = |now: &Option<Instance>| {
-            let is_writer = now.as_ref() == Some(instance);
+        let is_replaced = move |now: &Option<Instance>| {
+            let is_writer = now.as_ref() == Some(instance.borrow());
             now.is_some() && std::mem::replace(&mut was_writer, is_writer) && !is_writer
         };
-        if writer.wait_for(is_replaced).await.is_err() {
-            // The proxy is ending, and its clients stay with their backends.
-            std::future::pending().await
+        async move {
+            if writer.wait_for(is_replaced).await.is_err() {
+                // The proxy is ending, and its clients stay with their backends.
+                std::future::pending().await
+            }
         }
     }
 

@@ -11,14 +11,17 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rustix::io::Errno;
-use rustix::net::RecvFlags;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
-use wire_format::handover::{Call, CancelKey, Ends, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, RETURNED, YES};
+use wire_format::handover::{
+    Call, CancelKey, Ends, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, PARTED, Parting, RETURNED,
+    YES,
+};
 
 use crate::loan::Loans;
 use crate::lock::locked;
@@ -120,6 +123,25 @@ impl Given {
         }
     }
 
+    /// The same for an order, without a wait. After an error the backend has not got it.
+    pub(crate) fn try_say(&self, order: Order, files: &[BorrowedFd<'_>]) -> io::Result<()> {
+        Ok(file_passing::send(&self.stream, &[order.encode()], files).map(drop)?)
+    }
+
+    /// Returns when the backend has ended its party; `None` if it has ended itself. Tells of each guest that `has_left` before that.
+    /// Cancel-safe.
+    pub(crate) async fn parted(&mut self, mut has_left: impl FnMut(usize)) -> Option<Parting> {
+        loop {
+            // It is sent whole, and the backend's next words may follow.
+            let mut said = [0; 9];
+            match (self.stream.read(&mut said).await, said) {
+                (Ok(9), [GUEST_LEFT, number @ ..]) => has_left(u64::from_le_bytes(number) as usize),
+                (Ok(9), [PARTED, number @ ..]) => return Some(Parting::decode(u64::from_le_bytes(number))),
+                _ => return None,
+            }
+        }
+    }
+
     /// Returns when the backend has given its client back, with its kin, or has ended. Cancel-safe.
     pub(crate) async fn returned(&mut self) -> Option<u64> {
         self.number_after(RETURNED).await
@@ -136,7 +158,7 @@ impl Given {
 
     /// Returns when the backend has ended. Cancel-safe.
     pub(crate) async fn ended(&mut self) {
-        while self.returned().await.is_some() {}
+        while let Ok(1..) = self.stream.read(&mut [0; 16]).await {}
     }
 
     /// Has a backend without a client end, and returns when its server has room for another.
@@ -150,8 +172,9 @@ impl Given {
     pub(crate) fn kill(&self) -> io::Result<()> {
         let pid = self.pid.ok_or(io::ErrorKind::Unsupported)?;
         let backend = Process::of(pid.cast_unsigned());
-        // While the connection is open, no other process has got that pid.
-        let is_open = rustix::net::recv(&self.stream, &mut [0], RecvFlags::PEEK) == Err(Errno::AGAIN);
+        // While the connection is open, no other process has got that pid. The backend's last words may wait in it.
+        let mut stream = [PollFd::new(&self.stream, PollFlags::empty())];
+        let is_open = retry_on_intr(|| poll(&mut stream, Some(&Timespec::default())))? == 0;
         backend
             .filter(|_| is_open)
             .map_or(Ok(()), |backend| backend.signal(Signal::KILL))
@@ -293,7 +316,7 @@ impl Handovers {
             }
             (Call::Cancel(key), _) => {
                 stream
-                    .write_all(&[if self.loans.cancel(key)? { YES } else { NO }])
+                    .write_all(&[if self.loans.cancel(key).await? { YES } else { NO }])
                     .await
             }
             (Call::Handover(handover), _) => {
@@ -313,12 +336,12 @@ impl Handovers {
                 Ok(())
             }
             (Call::List, _) => stream.write_all(&serde_json::to_vec(&self.loans.list(false))?).await,
-            (Call::Rejoin, files) => {
+            (Call::Rejoin(number), files) => {
                 let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
                 let client = std::net::TcpStream::from(client);
                 let backend = Borrower {
                     given: Given::new(stream),
-                    slate: SlateFile::of(slate),
+                    slate: SlateFile::of(slate, number),
                     login: None,
                 };
                 let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();

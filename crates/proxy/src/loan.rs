@@ -11,6 +11,7 @@ use control_plane::message::Instance;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use slate::{Outlook, Parcel, fields};
+use tokio::sync::mpsc;
 use wire_format::handover::CancelKey;
 
 use crate::lock::locked;
@@ -37,23 +38,39 @@ pub struct LentClient {
     pub tie: Option<String>,
 }
 
-/// All clients that are lent, by the cancel keys that their first backends gave them; those that have a backend with its slate.
+/// How a backend has a client.
+pub(crate) enum Stay {
+    /// It has no other one.
+    Alone(SlateFile),
+    /// A message here asks the party to end. It is closed when each guest's entry tells where that is afterwards.
+    Guest(mpsc::Sender<()>),
+}
+
+/// All clients that are lent, by the cancel keys that their first backends gave them.
 #[derive(Default)]
-pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Option<SlateFile>)>>);
+pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Option<Stay>)>>);
 
 impl Loans {
     /// Cancels the statement of the client that has this key, as PostgreSQL's postmaster does. `false`: there is no such client.
-    pub(crate) fn cancel(&self, key: CancelKey) -> io::Result<bool> {
+    pub(crate) async fn cancel(&self, key: CancelKey) -> io::Result<bool> {
+        let party = match locked(&self.0).get(&key) {
+            Some((_, Some(Stay::Guest(party)))) => Some(party.clone()),
+            _ => None,
+        };
+        // A signal might meet another guest's statement. One that still runs at the party's end stays with the backend.
+        if let Some(party) = party
+            && party.send(()).await.is_ok()
+        {
+            party.closed().await;
+        }
         // While this is locked, the backend gets no other client.
         let loans = locked(&self.0);
-        let Some((client, _)) = loans.get(&key) else {
-            return Ok(false);
-        };
-        client
-            .pid
-            .and_then(Pid::from_raw)
-            .map_or(Ok(()), |pid| kill_process_group(pid, Signal::INT))?;
-        Ok(true)
+        if let Some((client, Some(Stay::Alone(_)))) = loans.get(&key)
+            && let Some(pid) = client.pid.and_then(Pid::from_raw)
+        {
+            kill_process_group(pid, Signal::INT)?;
+        }
+        Ok(loans.contains_key(&key))
     }
 
     /// Whether a client has this key.
@@ -61,14 +78,16 @@ impl Loans {
         locked(&self.0).contains_key(&key)
     }
 
-    /// All of them, or those that have a backend: only these can be tied.
-    pub(crate) fn list(&self, with_backend_only: bool) -> Vec<LentClient> {
+    /// All of them, or those that have a backend of their own: only these can be tied.
+    pub(crate) fn list(&self, alone_only: bool) -> Vec<LentClient> {
         let loans = locked(&self.0);
-        let wanted = loans
-            .values()
-            .filter(|(client, _)| client.pid.is_some() || !with_backend_only);
+        let slates = loans.values().map(|(client, stay)| match stay {
+            Some(Stay::Alone(slate)) => (client, Some(slate)),
+            Some(Stay::Guest(_)) | None => (client, None),
+        });
+        let wanted = slates.filter(|(_, slate)| slate.is_some() || !alone_only);
         let listed = wanted.map(|(client, slate)| LentClient {
-            tie: match slate.as_ref().map(|slate| slate.heads().map(|heads| heads.outlook())) {
+            tie: match slate.map(|slate| slate.heads().map(|heads| heads.outlook())) {
                 Some(Ok(Outlook::Tied { tie, .. })) => Some(tie.name().to_owned()),
                 _ => None,
             },
@@ -176,12 +195,12 @@ impl Loan {
         slate.unpack(parcel, &self.notes.encode())
     }
 
-    /// The backend with this pid and slate has the client; `None`: it has none.
-    pub(crate) fn note_backend(&self, pid: Option<i32>, slate: Option<&SlateFile>) {
-        self.change(|known| (known.0.pid, known.1) = (pid, slate.cloned()));
+    /// The backend with this pid has the client; `None`: it has none.
+    pub(crate) fn note_backend(&self, pid: Option<i32>, stay: Option<Stay>) {
+        self.change(|known| (known.0.pid, known.1) = (pid, stay));
     }
 
-    fn change(&self, change: impl FnOnce(&mut (LentClient, Option<SlateFile>))) {
+    fn change(&self, change: impl FnOnce(&mut (LentClient, Option<Stay>))) {
         if let Some(known) = locked(&self.loans.0).get_mut(&self.notes.key) {
             change(known);
         }

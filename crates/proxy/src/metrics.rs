@@ -27,6 +27,8 @@ telemetry::metrics! {
     pub(crate) TO_FREE_BACKENDS: Counter = Counter::new("proxy_connections_to_free_backends_total");
     /// Connections that were let in, and have no backend just now: an idle client gets one when it speaks.
     pub(crate) KEPT: Gauge = Gauge::new("proxy_connections_kept");
+    /// Connections that are guests of a party just now: lent to one backend together, which serves whichever of them speaks.
+    pub(crate) GUESTS: Gauge = Gauge::new("proxy_connections_guests");
     /// Times that a client was lent to a backend after its first.
     pub(crate) MOVED: Counter = Counter::new("proxy_connections_moved_total");
     /// Connections whose sessions hold something that cannot move, by the first reason.

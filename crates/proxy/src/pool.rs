@@ -1,19 +1,24 @@
 //! The backends of each instance, which all endpoints share: the shell around [`Seats`].
 
 use std::collections::HashMap;
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use control_plane::message::Instance;
-use tokio::sync::{oneshot, watch};
+use slate::Parcel;
+use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::handover::{Handover, Turn};
 
 use crate::handover::Borrower;
+use crate::loan::Loan;
 use crate::lock::locked;
 use crate::seats::{Class, Grant, Limits, Seats};
 
 /// How often free backends are retired, and the reserve is thought of.
 const TICK: Duration = Duration::from_millis(250);
+/// While clients wait: between two looks whether a party is in their way.
+const CLAIM_PAUSE: Duration = Duration::from_millis(5);
 /// So many backends are started before one has told how many its server takes.
 const FIRST_SEATS: usize = 32;
 
@@ -65,13 +70,39 @@ impl Pools {
 /// Those of one instance. A free backend ends when its connection is dropped.
 pub(crate) struct Pool {
     seats_max: usize,
-    seats: Mutex<Seats<oneshot::Sender<Granted>, Borrower>>,
+    seats: Mutex<AllSeats>,
     /// After which turn backends are to give their clients back, if they are.
     recall: watch::Sender<Option<Turn>>,
 }
 
-/// A seat, and what comes with it.
-pub(crate) type Granted = (Seat, Grant<Borrower>);
+type AllSeats = Seats<oneshot::Sender<Granted>, Borrower, Door>;
+
+/// What a waiter gets.
+pub(crate) enum Granted {
+    /// A seat, and what comes with it.
+    Seat(Seat, Grant<Borrower>),
+    /// No seat of its own.
+    Invitation(Door),
+}
+
+/// To a party. It has as many invitations as slates.
+pub(crate) type Door = mpsc::UnboundedSender<(Guest, Parcel)>;
+
+/// A client in a party. If that is dropped, the client is closed.
+pub(crate) struct Guest {
+    pub(crate) client: TcpStream,
+    pub(crate) loan: Loan,
+    /// The client's own task waits for this.
+    pub(crate) back: oneshot::Sender<(TcpStream, Loan, Whereabouts)>,
+}
+
+/// Where a client is that is no guest.
+pub(crate) enum Whereabouts {
+    /// With a backend; whether that was told to give it back.
+    Lent(Seat, Borrower, bool),
+    /// With the endpoint.
+    Kept(Parcel),
+}
 
 impl Pool {
     /// Stands in line; a new client with its `startup` message.
@@ -95,13 +126,14 @@ impl Pool {
         }
     }
 
-    fn change<R>(
-        self: &Arc<Pool>,
-        change: impl FnOnce(&mut Seats<oneshot::Sender<Granted>, Borrower>, Instant) -> R,
-    ) -> R {
+    fn change<R>(self: &Arc<Pool>, change: impl FnOnce(&mut AllSeats, Instant) -> R) -> R {
         let (mut seats, now) = (locked(&self.seats), Instant::now());
         let changed = change(&mut seats, now);
         let grants: Vec<_> = std::iter::from_fn(|| seats.next_grant(now)).collect();
+        while let Some((client, door)) = seats.next_guest(now) {
+            // A client that has left just now needs none.
+            let _ = client.send(Granted::Invitation(door.clone()));
+        }
         let recall = seats.recall();
         self.recall
             .send_if_modified(|was| std::mem::replace(was, recall) != recall);
@@ -112,7 +144,7 @@ impl Pool {
                 class: Some(class),
             };
             // The seat of a client that has left just now is released as it is dropped.
-            let _ = client.send((seat, grant));
+            let _ = client.send(Granted::Seat(seat, grant));
         }
         changed
     }
@@ -180,6 +212,35 @@ impl Seat {
         let mut recall = self.pool.recall.subscribe();
         let turn = recall.wait_for(Option::is_some).await.ok().and_then(|turn| *turn);
         turn.expect("the seat keeps its pool")
+    }
+
+    /// Begins a party on its free backend, if one is to begin there. Gives the party's number.
+    pub(crate) fn gather(&self, door: impl FnOnce() -> Door) -> Option<u64> {
+        let class = self.class.as_ref()?;
+        self.pool.change(|seats, now| seats.gather(now, class, door))
+    }
+
+    /// Returns when its backend's party is to end for a waiter. Meanwhile it shows the waiters that time passes.
+    pub(crate) async fn claimed(&self, party: u64) {
+        loop {
+            self.wanted().await;
+            if self.pool.change(|seats, now| seats.makes_way(now, party)) {
+                return;
+            }
+            tokio::time::sleep(CLAIM_PAUSE).await;
+        }
+    }
+
+    /// Its backend's party takes no more guests.
+    pub(crate) fn close(&self, party: u64) {
+        self.pool.change(|seats, _| seats.close(party));
+    }
+
+    /// So many guests of that party have come back without a turn.
+    pub(crate) fn note_unserved(&self, count: u32) {
+        if let Some(class) = &self.class {
+            self.pool.change(|seats, now| seats.note_unserved(now, class, count));
+        }
     }
 
     /// Its backend has given its client back.

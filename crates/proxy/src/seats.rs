@@ -3,18 +3,23 @@
 //! Each backend has a seat, from before its login to its end. While there are seats, every client gets one. After that clients wait,
 //! each in the queue of its class, and backends that give their clients back are free for the next of the same class. A backend makes
 //! way for one of another class if that has clearly fewer seats, or if its queue stands still. A new client is of a class of its own,
-//! and takes the place of a backend that began with its startup message if there is one: that may let it in.
+//! and takes the place of a backend that began with its startup message if there is one: that may let it in. Waiters may
+//! also become guests of a backend that has a party (`parties.rs`).
 //!
 //! Invariants:
 //! - A backend serves one class.
 //! - No limit is passed, but by the reserve, and by backends that were there before the limit.
 //! - No client waits while a seat or a free backend could be its own.
 
+mod parties;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use wire_format::handover::Turn;
+
+use parties::Parties;
 
 /// A queue that has not moved for so long takes a seat from another class. A new backend costs some milliseconds.
 const STALLED_AFTER: Duration = Duration::from_millis(50);
@@ -65,6 +70,7 @@ struct Waiter<W> {
 
 struct Queue<W> {
     waiters: VecDeque<Waiter<W>>,
+    /// When it began, or one of it last got a seat.
     moved_at: Instant,
 }
 
@@ -75,8 +81,8 @@ struct Free<B> {
     backend: B,
 }
 
-/// See the module. `W` stands for a client that waits, `B` for a backend.
-pub(crate) struct Seats<W, B> {
+/// See the module. `W` stands for a client that waits, `B` for a backend, `D` for the door to a party.
+pub(crate) struct Seats<W, B, D> {
     pub(crate) limits: Limits,
     /// Those of free backends, too. There are as many classes as seats at most.
     taken: BTreeMap<Class, usize>,
@@ -85,25 +91,27 @@ pub(crate) struct Seats<W, B> {
     /// The one that was given back first comes first.
     free: VecDeque<Free<B>>,
     queues: BTreeMap<Class, Queue<W>>,
+    parties: Parties<D>,
     tickets_count: u64,
     granted_at: Instant,
 }
 
-impl<W, B> Seats<W, B> {
-    pub(crate) fn new(now: Instant, limits: Limits) -> Seats<W, B> {
+impl<W, B, D> Seats<W, B, D> {
+    pub(crate) fn new(now: Instant, limits: Limits) -> Seats<W, B, D> {
         Seats {
             limits,
             taken: BTreeMap::new(),
             ordinary_roles: Vec::new(),
             free: VecDeque::new(),
             queues: BTreeMap::new(),
+            parties: Parties::new(now),
             tickets_count: 0,
             granted_at: now,
         }
     }
 
     /// A client wants a backend; a new one tells its `startup` message. Gives its ticket. After this and every other change, the caller
-    /// asks for [`Seats::next_grant`].
+    /// asks for [`Seats::next_grant`], and then for [`Seats::next_guest`].
     pub(crate) fn wait(
         &mut self,
         now: Instant,
@@ -206,12 +214,8 @@ impl<W, B> Seats<W, B> {
             self.check();
             return None;
         };
-        let queue = self.queues.get_mut(&class).expect("it was chosen");
-        let waiter = queue.waiters.pop_front().expect("no queue is empty");
-        (queue.moved_at, self.granted_at) = (now, now);
-        if queue.waiters.is_empty() {
-            self.queues.remove(&class);
-        }
+        self.queues.get_mut(&class).expect("it was chosen").moved_at = now;
+        let client = self.first_waiter(now, &class);
         self.take(class.clone());
         let grant = free.and_then(|at| self.free.remove(at)).map_or(Grant::Room, |free| {
             self.release(&free.class);
@@ -220,7 +224,23 @@ impl<W, B> Seats<W, B> {
                 false => Grant::InPlaceOf(free.backend),
             }
         });
-        Some((class, waiter.client, grant))
+        Some((class, client, grant))
+    }
+
+    fn first_waiter(&mut self, now: Instant, class: &Class) -> W {
+        let queue = self.queues.get_mut(class).expect("it was chosen");
+        let waiter = queue.waiters.pop_front().expect("no queue is empty");
+        self.granted_at = now;
+        if queue.waiters.is_empty() {
+            self.queues.remove(class);
+        }
+        waiter.client
+    }
+
+    /// Whether a backend of the `other` class makes way for the first of this queue, though it has work.
+    fn has_claim(&self, now: Instant, (class, queue): (&Class, &Queue<W>), other: &Class) -> bool {
+        let seats = |class: &Class| self.taken.get(class).copied().unwrap_or(0);
+        queue.moved_at + STALLED_AFTER <= now || seats(class) + 1 < seats(other)
     }
 
     /// The class whose first waiter is next, and the free backend that it gets or replaces.
@@ -228,12 +248,10 @@ impl<W, B> Seats<W, B> {
         let mut queues: Vec<_> = self.queues.iter().collect();
         queues.sort_by_key(|(_, queue)| queue.waiters[0].ticket);
         let own = |class: &Class| self.free_for(class);
-        let seats = |class: &Class| self.taken.get(class).copied().unwrap_or(0);
         let with_room = |&(class, _): &(&Class, _)| self.fits(class, None).then(|| (class.clone(), own(class)));
         let in_anothers_place = |&(class, queue): &(&Class, &Queue<W>)| {
-            let is_stalled = queue.moved_at + STALLED_AFTER <= now;
             let makes_way =
-                |other: &Class| is_stalled || !self.queues.contains_key(other) || seats(class) + 1 < seats(other);
+                |other: &Class| !self.queues.contains_key(other) || self.has_claim(now, (class, queue), other);
             let may_go = |free: &Free<B>| makes_way(&free.class) && self.fits(class, Some(&free.class));
             let startup = &queue.waiters[0].startup;
             let is_alike = |free: &Free<B>| startup.is_some() && free.startup == *startup && may_go(free);
@@ -311,6 +329,7 @@ impl<W, B> Seats<W, B> {
         assert!(self.free.len() <= self.taken.values().sum());
         assert!(self.queues.values().all(|queue| !queue.waiters.is_empty()));
         if cfg!(test) {
+            self.check_parties();
             for class in self.queues.keys() {
                 assert!(!self.fits(class, None));
                 assert!(

@@ -1,4 +1,4 @@
-//! A backend's slate, as the endpoint has it: a file in memory, which outlives that backend.
+//! A backend's slate, as the endpoint has it: a part of a file in memory, which outlives that backend.
 
 use std::fs::File;
 use std::io;
@@ -6,55 +6,75 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use rustix::fs::{MemfdFlags, memfd_create};
-use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN};
+use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
+use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN, SLATE_BYTES, slate_behind};
 use slate::{Heads, Parcel};
 
 /// See the module.
 #[derive(Clone)]
-pub(crate) struct SlateFile(Arc<File>);
+pub(crate) struct SlateFile {
+    file: Arc<File>,
+    number: u8,
+    /// Where the slate of that number begins.
+    start: u64,
+}
 
 impl SlateFile {
     /// For a new backend.
     pub(crate) fn new() -> io::Result<SlateFile> {
-        let slate = SlateFile::of(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?);
-        slate.0.set_len(FILE_BYTES as u64)?;
+        let slate = SlateFile::of(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?, 0);
+        slate.file.set_len(FILE_BYTES)?;
         Ok(slate)
     }
 
     /// As a backend has brought it.
-    pub(crate) fn of(file: OwnedFd) -> SlateFile {
-        SlateFile(Arc::new(file.into()))
+    pub(crate) fn of(file: OwnedFd, number: u8) -> SlateFile {
+        let (file, (number, start)) = (Arc::new(file.into()), slate_behind(number, 0));
+        SlateFile { file, number, start }
+    }
+
+    /// The slate of the same backend that comes so many behind this one.
+    pub(crate) fn behind(&self, count: usize) -> SlateFile {
+        let (file, (number, start)) = (self.file.clone(), slate_behind(self.number, count));
+        SlateFile { file, number, start }
+    }
+
+    /// Gives the memory of the backend's other slates back.
+    pub(crate) fn clear_others(&self) -> io::Result<()> {
+        let others = [0..self.start, self.start + SLATE_BYTES as u64..FILE_BYTES];
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let mut parts = others.into_iter().filter(|part| !part.is_empty());
+        Ok(parts.try_for_each(|part| fallocate(&self.file, flags, part.start, part.end - part.start))?)
     }
 
     /// How its client stands.
     pub(crate) fn heads(&self) -> io::Result<Heads> {
         let mut heads = Heads([0; HEADS_BYTES]);
-        self.0.read_exact_at(&mut heads.0, 0)?;
+        self.file.read_exact_at(&mut heads.0, self.start)?;
         Ok(heads)
     }
 
     /// What an endpoint has noted of its client, and any bytes behind that.
     pub(crate) fn notes(&self) -> io::Result<Vec<u8>> {
         let mut notes = vec![0; ORIGIN.len()];
-        self.0.read_exact_at(&mut notes, ORIGIN.start as u64)?;
+        self.file.read_exact_at(&mut notes, self.start + ORIGIN.start as u64)?;
         Ok(notes)
     }
 
     /// Once its backend has given the client back, or has ended.
     pub(crate) fn pack(&self) -> io::Result<Parcel> {
-        Parcel::pack(|at, bytes| self.0.read_exact_at(bytes, at as u64))
+        Parcel::pack(|at, bytes| self.file.read_exact_at(bytes, self.start + at as u64))
     }
 
     /// Before its backend gets the client.
     pub(crate) fn unpack(&self, parcel: &Parcel, notes: &[u8]) -> io::Result<()> {
         assert!(notes.len() <= ORIGIN.len(), "a startup message and a name are short");
-        parcel.unpack(notes, |at, bytes| self.0.write_all_at(bytes, at as u64))
+        parcel.unpack(notes, |at, bytes| self.file.write_all_at(bytes, self.start + at as u64))
     }
 }
 
 impl AsFd for SlateFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.file.as_fd()
     }
 }

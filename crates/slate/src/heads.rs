@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::layout::{Area, FILE_BYTES, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, head_at};
+use crate::layout::{Area, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SLATE_BYTES, head_at};
 use crate::message::request;
 use crate::outlook::Outlook;
 use crate::record::{self, CONTENT_BYTES_MAX, Content, Number, Secrets};
@@ -56,7 +56,7 @@ impl Heads {
     pub(crate) fn needed(&self) -> impl Iterator<Item = Range<usize>> {
         let counted = [self.word(RECEIVED_AT), 0, 0, 0];
         let parts = (NEEDED_AT..).step_by(8).zip(counted);
-        let parts = parts.map(|(at, counted)| self.word(at)..FILE_BYTES.min(self.word(at + 4) + counted));
+        let parts = parts.map(|(at, counted)| self.word(at)..SLATE_BYTES.min(self.word(at + 4) + counted));
         parts.filter(|part| !part.is_empty())
     }
 

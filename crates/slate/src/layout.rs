@@ -1,4 +1,4 @@
-//! Where things stand in a slate's file. It has memory only where something was written.
+//! Where things stand in a slate. A backend's file has a ring of slates, and memory only where something was written.
 //!
 //! | at | what | who writes it |
 //! |---|---|---|
@@ -29,8 +29,18 @@ pub const BOX_BYTES: usize = 64 << 10;
 pub const SESSION_BYTES_MAX: usize = 16 << 20;
 /// A journal is written anew when it has twice the session's size.
 const JOURNAL_BYTES: usize = 3 * SESSION_BYTES_MAX;
+/// The length of a slate.
+pub const SLATE_BYTES: usize = Area::Journal(true).range().end;
+/// A file has one for each guest of a party. Each guest takes one of the 330 open files that PostgreSQL leaves to a library by default.
+pub const SLATES_COUNT: usize = 200;
 /// The length of the file.
-pub const FILE_BYTES: usize = Area::Journal(true).range().end;
+pub const FILE_BYTES: u64 = (SLATES_COUNT * SLATE_BYTES) as u64;
+
+/// The number of the slate that comes so many behind this one, and where it begins in the file.
+pub fn slate_behind(number: u8, count: usize) -> (u8, u64) {
+    let number = (usize::from(number) + count) % SLATES_COUNT;
+    (number as u8, (number * SLATE_BYTES) as u64)
+}
 
 /// Where the first or the second head begins.
 #[inline]
@@ -54,7 +64,7 @@ pub enum Area {
 }
 
 impl Area {
-    /// Its place in the file.
+    /// Its place in the slate.
     #[inline]
     pub const fn range(self) -> Range<usize> {
         let (at, bytes) = match self {

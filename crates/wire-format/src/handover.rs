@@ -19,6 +19,10 @@ pub const NO: u8 = b'n';
 /// A backend has given its client back. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can
 /// have each other's clients.
 pub const RETURNED: u8 = b'b';
+/// A backend has ended its party ([`Order::Gather`]). Eight bytes follow: a [`Parting`].
+pub const PARTED: u8 = b'p';
+/// A guest has said goodbye, and another one is at hand. Eight bytes follow, little-endian: which it was, as a [`Parting`] counts them.
+pub const GUEST_LEFT: u8 = b'q';
 /// A backend answers [`Order::Login`]. Eight bytes follow, little-endian: the [`CancelKey`] that the client will get.
 pub const OFFERS_LOGIN: u8 = b'o';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
@@ -47,6 +51,11 @@ pub enum Order {
     /// A new client has the startup message of this backend's first one. The backend ends, or offers to let it in: then that is the
     /// next client, with an empty slate.
     Login,
+    /// As [`Order::Next`], and this client is the first guest of a party: the backend serves whichever guest speaks, until it ends the
+    /// party. It does so when it is recalled, or by itself.
+    Gather,
+    /// The socket of a further guest comes with this, which stands on the slate behind the last guest's. Without a party it means nothing.
+    Join,
 }
 
 impl Order {
@@ -59,6 +68,8 @@ impl Order {
             Order::Next(Some(Turn::Usual)) => b'C',
             Order::Next(Some(Turn::Shortest)) => b'1',
             Order::Login => b'l',
+            Order::Gather => b'g',
+            Order::Join => b'j',
         }
     }
 
@@ -66,15 +77,39 @@ impl Order {
     pub fn decode(byte: u8) -> Option<Order> {
         let turns = [Turn::Usual, Turn::Shortest].into_iter();
         let all = turns.flat_map(|turn| [Order::Recall(turn), Order::Next(Some(turn))]);
-        all.chain([Order::Next(None), Order::Login])
+        all.chain([Order::Next(None), Order::Login, Order::Gather, Order::Join])
             .find(|order| order.encode() == byte)
+    }
+}
+
+/// How a party has ended. Guests count from 0, in the order in which they came.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Parting {
+    /// This guest stays with the backend. The endpoint has all others back, also those that the backend has not heard of yet.
+    pub staying: u32,
+    /// So many have had a turn.
+    pub served_count: u32,
+}
+
+impl Parting {
+    /// Its number.
+    pub fn encode(self) -> u64 {
+        u64::from(self.served_count) << 32 | u64::from(self.staying)
+    }
+
+    /// The parting that has this number.
+    pub fn decode(number: u64) -> Parting {
+        Parting {
+            staying: number as u32,
+            served_count: (number >> 32) as u32,
+        }
     }
 }
 
 /// Stands in the place of a protocol's version in a request to cancel a query.
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 
-const GREETING: &str = "borealis-handover-4";
+const GREETING: &str = "borealis-handover-5";
 
 /// Names a connection from the endpoint to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -125,8 +160,9 @@ pub enum Call {
     Cancel(CancelKey),
     /// See there.
     Handover(Handover),
-    /// The endpoint that lent the client has ended. Its socket and its slate come with this line, for the next one to watch.
-    Rejoin,
+    /// The endpoint that lent the client has ended. Its socket and the file of slates come with this line, for the next one to watch. The
+    /// client stands on the slate of this number.
+    Rejoin(u8),
     /// A command asks which clients there are. The answer is JSON, up to the end of the connection.
     List,
 }
@@ -155,7 +191,7 @@ impl fmt::Display for Call {
                 "{GREETING} handover {} {} {sent} {received} {key} {room} {reserve} {is_superuser}",
                 ends.endpoint, ends.server_port
             ),
-            Call::Rejoin => writeln!(out, "{GREETING} rejoin"),
+            Call::Rejoin(slate) => writeln!(out, "{GREETING} rejoin {slate}"),
             Call::List => writeln!(out, "{GREETING} list"),
         }
     }
@@ -200,7 +236,7 @@ impl FromStr for Call {
                 reserve: parsed(reserve)?,
                 is_superuser: parsed(is_superuser)?,
             })),
-            [GREETING, "rejoin"] => Ok(Call::Rejoin),
+            [GREETING, "rejoin", slate] => parsed(slate).map(Call::Rejoin),
             [GREETING, "list"] => Ok(Call::List),
             _ => Err(NotACall),
         }
@@ -238,7 +274,7 @@ mod tests {
                 Call::Introduce(ends),
                 Call::Cancel(u64::MAX),
                 Call::Handover(handover),
-                Call::Rejoin,
+                Call::Rejoin(u8::MAX),
                 Call::List,
             ] {
                 let line = call.to_string();
@@ -250,7 +286,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in "(borealis-handover-4 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
+        fn any_text_is_read_or_refused(text in "(borealis-handover-5 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
             if let Ok(call) = text.parse::<Call>() {
                 prop_assert!(call.to_string().parse() == Ok(call));
             }

@@ -40,6 +40,7 @@ mod object_ids;
 mod ordinary_sql;
 mod overlay_limits;
 mod ownership;
+mod parties;
 mod postgresql_log;
 mod promotion;
 mod reader_limits;

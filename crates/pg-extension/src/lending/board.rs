@@ -7,9 +7,12 @@ use std::mem::offset_of;
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null_mut;
+use std::rc::Rc;
 use std::sync::atomic::{Ordering, compiler_fence};
 
-use slate::layout::{Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, head_at};
+use slate::layout::{
+    Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SLATE_BYTES, head_at, slate_behind,
+};
 use slate::{Board, Conversation};
 
 /// What is published. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
@@ -40,10 +43,17 @@ const VERSION: u32 = 3;
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
 
+/// Where a slate is.
+#[derive(Clone)]
+pub(super) struct Place {
+    file: Rc<OwnedFd>,
+    pub(super) number: u8,
+}
+
 /// See the module.
 pub struct SharedBoard {
     memory: *mut u8,
-    file: OwnedFd,
+    place: Place,
     socket: c_int,
     /// Something was sent since the last read.
     has_sent: Cell<bool>,
@@ -52,23 +62,30 @@ pub struct SharedBoard {
 }
 
 impl SharedBoard {
-    /// Maps this backend's slate. Each of its clients is on PostgreSQL's `socket`.
+    /// Maps this backend's first slate. Each of its clients is on PostgreSQL's `socket`.
     pub fn map(file: OwnedFd, socket: c_int) -> io::Result<SharedBoard> {
         if rustix::fs::fstat(&file)?.st_size != FILE_BYTES as i64 {
             return Err(io::Error::other("its slate has another size"));
         }
+        let file = Rc::new(file);
+        SharedBoard::map_behind(&Place { file, number: 0 }, 0, socket)
+    }
+
+    /// Maps the slate that comes so many behind another one.
+    pub(super) fn map_behind(other: &Place, count: usize, socket: c_int) -> io::Result<SharedBoard> {
+        let (file, (number, start)) = (other.file.clone(), slate_behind(other.number, count));
         let (access, sharing) = (
             libc::PROT_READ | libc::PROT_WRITE,
             libc::MAP_SHARED | libc::MAP_NORESERVE,
         );
-        // SAFETY: a new mapping of a file that has this length, and that nobody cuts.
-        let memory = unsafe { libc::mmap(null_mut(), FILE_BYTES, access, sharing, file.as_raw_fd(), 0) };
+        // SAFETY: a new mapping of a part of a file that nobody cuts.
+        let memory = unsafe { libc::mmap(null_mut(), SLATE_BYTES, access, sharing, file.as_raw_fd(), start as i64) };
         if memory == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
         let board = SharedBoard {
             memory: memory.cast(),
-            file,
+            place: Place { file, number },
             socket,
             has_sent: Cell::new(false),
             waits_left: 0,
@@ -94,15 +111,19 @@ impl SharedBoard {
         self.socket
     }
 
+    pub(super) fn place(&self) -> &Place {
+        &self.place
+    }
+
     /// The caller waits for the client by itself.
     pub(super) fn expect_input(&self) {
         self.has_sent.set(false);
     }
 
-    /// The client's socket and the slate.
+    /// The client's socket and the file of slates.
     pub(super) fn files(&self) -> [BorrowedFd<'_>; 2] {
         // SAFETY: PostgreSQL keeps its socket open to the end of the process.
-        [unsafe { BorrowedFd::borrow_raw(self.socket) }, self.file.as_fd()]
+        [unsafe { BorrowedFd::borrow_raw(self.socket) }, self.place.file.as_fd()]
     }
 
     fn selector(&self) -> u32 {
@@ -148,7 +169,7 @@ impl SharedBoard {
 impl Drop for SharedBoard {
     fn drop(&mut self) {
         // SAFETY: the mapping, of which nothing is borrowed any more.
-        unsafe { libc::munmap(self.memory.cast(), FILE_BYTES) };
+        unsafe { libc::munmap(self.memory.cast(), SLATE_BYTES) };
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use rustix::fs::{Mode, OFlags};
-use slate::{Completion, Resumption, Slate};
+use slate::{Completion, Outlook, Resumption, Slate};
 use units::VolumeId;
 use wire_format::reign::{REIGN_FILE, Reign};
 
@@ -93,6 +93,19 @@ pub(super) fn in_request<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
     // SAFETY: a plain variable of this process.
     let is_ending = unsafe { pgrx::pg_sys::proc_exit_inprogress };
     with(|loan| (loan.prologue.is_none() && !is_ending).then(|| step(loan)))?
+}
+
+pub(super) fn outlook() -> Option<Outlook> {
+    with(|loan| loan.slate.conversation().outlook())
+}
+
+pub(super) fn is_between_transactions() -> bool {
+    with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true)
+}
+
+/// Whether the client has ended its session between two transactions, so that the backend can go on with another.
+pub(super) fn has_left() -> bool {
+    outlook() == Some(Outlook::Over) && is_between_transactions() && in_request(|_| ()).is_some()
 }
 
 /// The slate stays as it is, and the client hears nothing more from this process.

@@ -28,7 +28,7 @@ pub(super) fn overhear(kind: u8, body: &[u8]) {
             parameters.insert(message::first_text(body).to_vec(), body.to_vec())
         })),
         // The last one of the greeting (`PostgresMain`, postgres.c).
-        message::KEY => restore(&Session::default()),
+        message::KEY => drop(restore(&Session::default())),
         _ => {}
     }
 }
@@ -46,8 +46,9 @@ pub(super) fn give_up() {
     });
 }
 
-/// Makes the client's session out of the `previous` one. What both have stays as it is, with its plans.
-pub(super) fn restore(previous: &Session<'_>) {
+/// Makes the client's session out of the `previous` one. What both have stays as it is, with its plans. Gives whether they
+/// differ in libraries, settings or statements.
+pub(super) fn restore(previous: &Session<'_>) -> bool {
     let conversation = enter_volume();
     let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
     let journal = loan::with(|loan| {
@@ -84,7 +85,8 @@ pub(super) fn restore(previous: &Session<'_>) {
     let [made, libraries] = [Topic::Settings, Topic::Libraries].map(|topic| kept.get(topic, &[]).unwrap_or_default());
     let has_libraries = is_same(Topic::Libraries, &[]);
     let has_settings = stays(Topic::Identity, APPLICATION.to_bytes());
-    if !has_libraries || !has_settings || lacking.peek().is_some() {
+    let differs = !has_libraries || !has_settings || lacking.peek().is_some();
+    if differs {
         own_transaction::run(|| {
             if !has_libraries {
                 session::load_libraries(libraries);
@@ -123,6 +125,7 @@ pub(super) fn restore(previous: &Session<'_>) {
     });
     // SAFETY: as before each `ReadyForQuery`.
     unsafe { pg_sys::ReportChangedGUCOptions() };
+    differs
 }
 
 /// How far the client is on this server's volume. Closes one that was amid a transaction on another.

@@ -3,9 +3,10 @@
 //! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
 //! the same database with the same settings, cipher suite and certificate, and have the same libraries loaded.
 
+use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -25,6 +26,11 @@ const TURN: Duration = Duration::from_millis(40);
 
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
+
+thread_local! {
+    /// As they were when the backend last told its kin.
+    static KIN_SIGNS: Cell<(usize, i32)> = const { Cell::new((0, 0)) };
+}
 
 /// At the end of the greeting, before any session is restored.
 pub(super) fn note_login() {
@@ -56,6 +62,17 @@ fn kin(session: &Session<'_>) -> u64 {
     hasher.finish()
 }
 
+/// One of them changes with the kin: a process never unloads a library.
+fn kin_signs() -> (usize, i32) {
+    // SAFETY: adds up the lengths of a few names; a plain variable of this process.
+    unsafe { (pg_sys::EstimateLibraryStateSpace(), pg_sys::num_temp_buffers) }
+}
+
+/// Whether the backend is still of the kin that it has last told.
+pub(super) fn keeps_kin() -> bool {
+    KIN_SIGNS.get() == kin_signs()
+}
+
 /// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
 pub(super) fn is_turn_over(turn: Turn) -> bool {
     let transactions_max = match turn {
@@ -74,8 +91,38 @@ pub(super) fn is_turn_over(turn: Turn) -> bool {
 
 /// Gives the client back, waits for the next one, and restores its session. `false`: there is no endpoint, and the client stays.
 pub(super) fn change_client() -> bool {
+    let Some(journal) = settle() else { return false };
+    let previous = Session::read(&journal).expect("a session has written it");
+    if !watch::give_back(kin(&previous)) {
+        loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
+        return false;
+    }
+    KIN_SIGNS.set(kin_signs());
+    change(&previous, |board| {
+        let mut key = None;
+        let offer_login = || {
+            let secret = random().ok()?;
+            // SAFETY: a plain variable of this process.
+            let offered = cancel_key(unsafe { pg_sys::MyProcPid }, secret);
+            key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
+            key
+        };
+        client_socket::let_go()?;
+        let (client, slate) = (watch::next_client(offer_login), board.place().clone());
+        take_up(board, client.as_fd(), key.is_some())?;
+        watch::gather(client, slate);
+        if let Some(key) = key {
+            login::begin(&previous, key);
+        }
+        Ok(())
+    });
+    true
+}
+
+/// Leaves all of the session on its slate, and gives its journal. `None`: it does not fit there.
+pub(super) fn settle() -> Option<Vec<u8>> {
     sequences::take_from_backend();
-    let journal = loan::with(|loan| {
+    loan::with(|loan| {
         let sequences = loan.sequences.encode();
         if !sequences.is_empty() {
             loan.slate.note(Change::Set(Topic::Sequences, &[], &sequences));
@@ -83,39 +130,26 @@ pub(super) fn change_client() -> bool {
         loan.slate.settle();
         let fits = !loan.slate.conversation().is_tied(Tie::Size);
         fits.then(|| loan.slate.journal().to_vec())
-    });
-    let Some(journal) = journal.flatten() else { return false };
-    let previous = Session::read(&journal).expect("a session has written it");
-    if !watch::give_back(kin(&previous)) {
-        loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
-        return false;
-    }
+    })?
+}
+
+/// Goes from a session that has settled to the one that `take_next` takes up, which gets the last one's slate. Gives whether settings
+/// or statements had to be made anew.
+pub(super) fn change(previous: &Session<'_>, take_next: impl FnOnce(SharedBoard) -> io::Result<()>) -> bool {
     let board = loan::take().expect("it has settled").slate.into_board();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
     unsafe { pg_sys::ExitOnAnyError = true };
-    let mut key = None;
-    let offer_login = || {
-        let secret = random().ok()?;
-        // SAFETY: as above.
-        let offered = cancel_key(unsafe { pg_sys::MyProcPid }, secret);
-        key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
-        key
-    };
-    let next = client_socket::let_go().map(|()| watch::next_client(offer_login));
-    let taken = next.and_then(|client| take_up(board, client, key.is_some()));
-    if let Err(error) = taken {
+    if let Err(error) = take_next(board) {
         errors::die(format!("cannot go on with another client: {error}"), "");
     }
-    if let Some(key) = key {
-        login::begin(&previous, key);
-    }
-    resumption::restore(&previous);
+    let is_costly = resumption::restore(previous);
     // SAFETY: as above.
     unsafe { pg_sys::ExitOnAnyError = false };
-    true
+    is_costly
 }
 
-fn take_up(board: SharedBoard, client: OwnedFd, is_new: bool) -> io::Result<()> {
+/// The client of this slate and socket is the backend's from now on.
+pub(super) fn take_up(board: SharedBoard, client: BorrowedFd<'_>, is_new: bool) -> io::Result<()> {
     board.expect_input();
     let left = board.left();
     if left.has_begun() == is_new {

@@ -14,7 +14,7 @@ use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use slate::{Answer, Loss, Outlook, Topic, message};
 
-use super::{loan, login, resumption, session, sharing, watch};
+use super::{loan, login, party, resumption, session, sharing, turns, watch};
 use crate::client_socket::FeBeWaitSet;
 use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
@@ -130,20 +130,25 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
             Some(read) => return read,
         }
         watch::look();
-        let outlook = || loan::with(|loan| loan.slate.conversation().outlook());
-        let is_between = loan::with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true);
-        if is_between {
+        if loan::is_between_transactions() {
             drain::hold_before_read();
         }
-        let recall = watch::recall().filter(|_| is_between && outlook().is_some_and(Outlook::can_move));
+        let can_move = || loan::is_between_transactions() && loan::outlook().is_some_and(Outlook::can_move);
+        if party::with(|_| ()).is_some() && can_move() {
+            match turns::read(into) {
+                Some(read) => return read,
+                None => continue,
+            }
+        }
+        let recall = watch::recall().filter(|_| can_move());
         if !recall.is_some_and(sharing::is_turn_over) {
             let read = loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
             // PostgreSQL would end with a client that leaves, while others wait.
-            if recall.is_none() || outlook() != Some(Outlook::Over) {
+            if recall.is_none() || !loan::has_left() {
                 return read;
             }
         }
-        if !sharing::change_client() && outlook() == Some(Outlook::Over) {
+        if !sharing::change_client() && loan::has_left() {
             return Ok(0);
         }
     }

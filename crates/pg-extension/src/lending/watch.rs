@@ -9,7 +9,6 @@ use std::io;
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::ptr::null_mut;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
@@ -18,7 +17,10 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, Order, RETURNED, Turn};
 
+use super::board::Place;
 use super::loan::{self, IS_WATCHED};
+use super::party::{self, Party};
+use super::wait_set::WaitSet;
 use crate::endpoint;
 use crate::timeouts::{self, RegisterTimeout, enable_timeout_after, get_timeout_active};
 
@@ -34,7 +36,7 @@ thread_local! {
     /// Open as long as this process lives.
     static ENDPOINT: RefCell<ManuallyDrop<Option<UnixStream>>> = const { RefCell::new(ManuallyDrop::new(None)) };
     /// What a backend without a client waits on, once it has had none. It names that connection.
-    static WAIT_SET: Cell<*mut pg_sys::WaitEventSet> = const { Cell::new(null_mut()) };
+    static WAIT_SET: Cell<Option<ManuallyDrop<WaitSet>>> = const { Cell::new(None) };
 }
 
 /// Something has happened to the connection, or there is none.
@@ -50,14 +52,9 @@ pub(super) fn begin(endpoint: UnixStream) {
 }
 
 fn keep(endpoint: UnixStream) {
-    // SAFETY: an open socket, and a set on which nobody waits. If the kernel refuses, the endpoint's end goes unnoticed, and the client
-    // ends with this backend.
-    unsafe {
-        libc::fcntl(endpoint.as_raw_fd(), libc::F_SETFL, libc::O_ASYNC | libc::O_NONBLOCK);
-        if let Some(set) = WAIT_SET.replace(null_mut()).as_mut() {
-            pg_sys::FreeWaitEventSet(set);
-        }
-    }
+    // SAFETY: an open socket. If the kernel refuses, the endpoint's end goes unnoticed, and the client ends with this backend.
+    unsafe { libc::fcntl(endpoint.as_raw_fd(), libc::F_SETFL, libc::O_ASYNC | libc::O_NONBLOCK) };
+    drop(WAIT_SET.take().map(ManuallyDrop::into_inner));
     ENDPOINT.with_borrow_mut(|kept| **kept = Some(endpoint));
     IS_WATCHED.store(true, Ordering::Relaxed);
     ask_for_signals(true);
@@ -98,7 +95,7 @@ pub(super) fn recall() -> Option<Turn> {
     match Order::decode(ORDER.load(Ordering::Relaxed))? {
         Order::Recall(turn) => Some(turn),
         Order::Next(turn) => turn,
-        Order::Login => None,
+        Order::Login | Order::Gather | Order::Join => None,
     }
 }
 
@@ -125,13 +122,15 @@ pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) ->
     loop {
         wait();
         match hear().map(|(word, files)| (word, <[OwnedFd; 1]>::try_from(files))) {
-            Ok((word, Ok([client]))) if matches!(Order::decode(word), Some(Order::Next(_))) => {
+            Ok((word, Ok([client]))) if matches!(Order::decode(word), Some(Order::Next(_) | Order::Gather)) => {
                 ORDER.store(word, Ordering::Relaxed);
                 ask_for_signals(true);
                 return client;
             }
             Ok((word, _))
                 if word == Order::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
+            // It was on its way when a party ended.
+            Ok((word, _)) if word == Order::Join.encode() => {}
             Err(Errno::AGAIN) => {}
             // SAFETY: as PostgreSQL ends without a client.
             Ok(_) | Err(_) => unsafe {
@@ -144,28 +143,17 @@ pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) ->
 
 /// For the endpoint's word, or an interrupt.
 fn wait() {
-    // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c). The backend keeps its latch to its end.
-    unsafe {
-        if WAIT_SET.get().is_null() {
-            let events = [
-                (pg_sys::WL_LATCH_SET, pg_sys::PGINVALID_SOCKET, pg_sys::MyLatch),
-                (pg_sys::WL_EXIT_ON_PM_DEATH, pg_sys::PGINVALID_SOCKET, null_mut()),
-                (pg_sys::WL_SOCKET_READABLE, socket(), null_mut()),
-            ];
-            WAIT_SET.set(pg_sys::CreateWaitEventSet(
-                pg_sys::TopMemoryContext,
-                events.len() as c_int,
-            ));
-            for (event, socket, latch) in events {
-                pg_sys::AddWaitEventToSet(WAIT_SET.get(), event, socket, latch, null_mut());
-            }
-        }
-        let mut event: pg_sys::WaitEvent = std::mem::zeroed();
-        pg_sys::WaitEventSetWait(WAIT_SET.get(), -1, &raw mut event, 1, pg_sys::PG_WAIT_CLIENT);
-        if event.events & pg_sys::WL_LATCH_SET != 0 {
-            pg_sys::ResetLatch(pg_sys::MyLatch);
-            pg_sys::ProcessClientReadInterrupt(true);
-        }
+    let set = WAIT_SET
+        .take()
+        .unwrap_or_else(|| ManuallyDrop::new(WaitSet::on(socket())));
+    set.wait(None);
+    WAIT_SET.set(Some(set));
+}
+
+/// Begins a party, if the client that has just come with this socket and slate is its first guest.
+pub(super) fn gather(client: OwnedFd, slate: Place) {
+    if ORDER.load(Ordering::Relaxed) == Order::Gather.encode() {
+        party::begin(client, slate, socket());
     }
 }
 
@@ -181,8 +169,18 @@ pub(super) fn look() {
         return;
     }
     IS_DUE.store(false, Ordering::SeqCst);
-    match hear() {
-        Err(Errno::AGAIN) => return,
+    let mut heard = hear();
+    while let Ok((word, files)) = &mut heard
+        && *word == Order::Join.encode()
+    {
+        party::with(|party| party.add(files.pop()));
+        heard = hear();
+    }
+    if matches!(heard, Err(Errno::AGAIN)) {
+        return;
+    }
+    party::with(Party::end);
+    match heard {
         Ok((word, _)) if matches!(Order::decode(word), Some(Order::Recall(_))) => {
             ORDER.store(word, Ordering::Relaxed);
             // Its end may follow.
@@ -202,7 +200,10 @@ pub(super) fn look() {
         enable_timeout_after(timeout, CALL_PAUSE_MS);
     }
     // An endpoint that cannot take the client yet closes the connection, so no answer is waited for.
-    let called: Option<io::Result<_>> = loan::with(|loan| endpoint::call(Call::Rejoin, &loan.slate.board().files()));
+    let called: Option<io::Result<_>> = loan::with(|loan| {
+        let board = loan.slate.board();
+        endpoint::call(Call::Rejoin(board.place().number), &board.files())
+    });
     match called.transpose().map(Option::flatten) {
         Ok(endpoint) => endpoint.into_iter().for_each(keep),
         Err(error) => pgrx::debug1!("borealis: no endpoint watches this client: {error}"),

@@ -14,12 +14,13 @@ use tokio::net::TcpStream;
 use wire_format::handover::Order;
 
 use super::Endpoint;
+use super::party::{self, Gathering};
 use super::routing::{Found, Wish};
 use crate::backend::First;
 use crate::handover::{Borrower, Login, Rejoined, Wanted};
-use crate::loan::{Loan, Notes};
+use crate::loan::{Loan, Notes, Stay};
 use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
-use crate::pool::Seat;
+use crate::pool::{Door, Seat, Whereabouts};
 use crate::slate_file::SlateFile;
 use crate::startup::{StartupError, fatal};
 
@@ -54,6 +55,14 @@ impl Kept {
         let mut first = [0; GOODBYE_BYTES_MAX];
         let count = self.client().peek(&mut first).await?;
         Ok(!self.parcel.heads().is_goodbye(&mut first[..count]))
+    }
+
+    fn lend(&mut self) -> io::Result<std::net::TcpStream> {
+        self.client.take().expect("it was not closed").into_std()
+    }
+
+    fn into_guest(mut self, door: Door) -> io::Result<Next> {
+        Ok(Next::Guest(door, self.lend()?, std::mem::take(&mut self.parcel)))
     }
 
     fn close(&mut self, code: &str, text: &str) {
@@ -122,6 +131,12 @@ impl Lent {
     }
 }
 
+/// Where a client goes that was kept.
+enum Next {
+    Lent(Lent),
+    Guest(Door, std::net::TcpStream, Parcel),
+}
+
 impl Endpoint {
     /// Goes on with a client that an earlier proxy has lent.
     pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
@@ -136,47 +151,72 @@ impl Endpoint {
             &self.handovers.loans,
         );
         let seat = pools.of(&loan.notes.instance).seat(loan.class.clone());
-        loan.note_backend(backend.given.pid, Some(&backend.slate));
+        loan.note_backend(backend.given.pid, Some(Stay::Alone(backend.slate.clone())));
         // Either way the next step finds out whether it has ended.
         let _ = tokio::time::timeout(REJOIN_GRACE, backend.given.ended()).await;
         self.watch(Lent::new(client, seat, backend), loan).await
     }
 
     /// Serves a client that was given to this backend to its end, over as many backends as it takes.
-    pub(super) async fn watch(&self, mut lent: Lent, mut loan: Loan) -> Result<(), StartupError> {
-        loop {
-            loan.note_backend(lent.backend.given.pid, Some(&lent.backend.slate));
-            loan.class.kin = tokio::select! {
-                biased;
-                back = lent.back() => back,
-                () = self.replaced(&loan.notes.instance) => {
-                    if !lent.backend.slate.heads()?.outlook().can_move() {
-                        CUT.increment();
-                        tracing::info!("proxy.cut: the writer was replaced");
-                        // The backend has it, too: closing our end would cut nothing.
-                        return Ok(lent.client.shutdown(Shutdown::Both)?);
+    pub(super) async fn watch(&self, lent: Lent, mut loan: Loan) -> Result<(), StartupError> {
+        let mut back = self.take_back(lent, &mut loan).await?;
+        while let Some((client, parcel)) = back {
+            let Some(next) = self.keep(TcpStream::from_std(client)?, parcel, &mut loan).await? else {
+                break;
+            };
+            MOVED.increment();
+            let lent = match next {
+                Next::Lent(lent) => lent,
+                Next::Guest(door, client, parcel) => {
+                    let Some((client, same, whereabouts)) = party::attend(door, client, loan, parcel).await else {
+                        break;
+                    };
+                    loan = same;
+                    match whereabouts {
+                        Whereabouts::Lent(seat, backend, is_recalled) => Lent {
+                            is_recalled,
+                            ..Lent::new(client, seat, backend)
+                        },
+                        Whereabouts::Kept(parcel) => {
+                            back = Some((client, parcel));
+                            continue;
+                        }
                     }
-                    lent.backend.given.kill()?;
-                    lent.backend.given.ended().await;
-                    None
                 }
             };
-            loan.note_backend(None, None);
-            let parcel = lent.backend.slate.pack()?;
-            match loan.class.kin {
-                Some(kin) => lent.seat.free(kin, lent.backend),
-                None => drop((lent.seat, lent.backend)),
-            }
-            match self.keep(TcpStream::from_std(lent.client)?, parcel, &mut loan).await? {
-                Some(next) => lent = next,
-                None => return Ok(()),
-            }
-            MOVED.increment();
+            back = self.take_back(lent, &mut loan).await?;
         }
+        Ok(())
+    }
+
+    /// Waits until the backend has given the client back, or has ended. `None`: the client is cut.
+    async fn take_back(&self, mut lent: Lent, loan: &mut Loan) -> io::Result<Option<(std::net::TcpStream, Parcel)>> {
+        loan.note_backend(lent.backend.given.pid, Some(Stay::Alone(lent.backend.slate.clone())));
+        loan.class.kin = tokio::select! {
+            biased;
+            back = lent.back() => back,
+            () = self.replaced(&loan.notes.instance) => {
+                if !lent.backend.slate.heads()?.outlook().can_move() {
+                    CUT.increment();
+                    tracing::info!("proxy.cut: the writer was replaced");
+                    // The backend has it, too: closing our end would cut nothing.
+                    return lent.client.shutdown(Shutdown::Both).map(|()| None);
+                }
+                lent.backend.given.kill()?;
+                lent.backend.given.ended().await;
+                None
+            }
+        };
+        loan.note_backend(None, None);
+        let parcel = lent.backend.slate.pack()?;
+        if let Some(kin) = loan.class.kin {
+            lent.seat.free(kin, lent.backend);
+        }
+        Ok(Some((lent.client, parcel)))
     }
 
     /// Keeps a client without a backend until it needs one, and lends it to that. `None`: the client is closed.
-    async fn keep(&self, client: TcpStream, parcel: Parcel, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
+    async fn keep(&self, client: TcpStream, parcel: Parcel, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
         let (outlook, _counted) = (parcel.heads().outlook(), KEPT.hold());
         let mut kept = Kept {
             client: Some(client),
@@ -205,7 +245,7 @@ impl Endpoint {
         Box::pin(self.lend(kept, loan)).await
     }
 
-    async fn lend(&self, mut kept: Kept, loan: &mut Loan) -> Result<Option<Lent>, StartupError> {
+    async fn lend(&self, mut kept: Kept, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
         let wish = Wish {
             startup: &loan.notes.startup,
             class: Some(&loan.class),
@@ -214,7 +254,14 @@ impl Endpoint {
             declined: None,
         };
         let (instance, seat, backend) = match self.find(kept.client(), wish).await? {
-            Found::Free(instance, seat, free) => (instance, seat, Ok(free)),
+            Found::Free(instance, seat, free) => match Gathering::at(&seat) {
+                None => (instance, seat, Ok(free)),
+                Some(gathering) => {
+                    loan.note_instance(instance.clone());
+                    let door = gathering.begin(seat, free, self.replaced(instance));
+                    return Ok(Some(kept.into_guest(door)?));
+                }
+            },
             Found::New(routed) => match routed.first {
                 First::Wanted(wanted) => (routed.instance, routed.seat.expect("it has asked for one"), Err(wanted)),
                 First::Answered(error) => {
@@ -222,6 +269,10 @@ impl Endpoint {
                     return Ok(None);
                 }
             },
+            Found::Invited(instance, door) => {
+                loan.note_instance(instance);
+                return Ok(Some(kept.into_guest(door)?));
+            }
             Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),
             Found::Nothing(refusal) => {
                 refused(refusal.reason);
@@ -234,10 +285,9 @@ impl Endpoint {
             .as_ref()
             .map_or_else(|_| SlateFile::new(), |free| Ok(free.slate.clone()))?;
         loan.unpack(&kept.parcel, &slate)?;
-        let client = kept.client.take().expect("it was not closed").into_std()?;
-        Ok(Some(match backend {
-            Ok(free) => Lent::to_free(client, seat, free).await,
-            Err(new) => Lent::to_new(client, seat, new, slate, None).await,
-        }))
+        Ok(Some(Next::Lent(match backend {
+            Ok(free) => Lent::to_free(kept.lend()?, seat, free).await,
+            Err(new) => Lent::to_new(kept.lend()?, seat, new, slate, None).await,
+        })))
     }
 }

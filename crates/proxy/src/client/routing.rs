@@ -12,7 +12,7 @@ use crate::backend::{Backend, First};
 use crate::handover::{Borrower, Introduced};
 use crate::loan::Notes;
 use crate::metrics::{HELD, Reason, WAITING, refused};
-use crate::pool::{Granted, Seat, Ticket};
+use crate::pool::{Door, Granted, Seat, Ticket};
 use crate::seats::{Class, Grant};
 use crate::startup::{Startup, StartupError, fatal};
 
@@ -53,6 +53,8 @@ pub(super) enum Found {
     Free(Instance, Seat, Borrower),
     /// Such a one, which will let this new client in.
     Offered(Notes, Seat, Borrower),
+    /// A backend that has a party.
+    Invited(Instance, Door),
     Nothing(Refusal),
 }
 
@@ -112,13 +114,16 @@ impl Endpoint {
         let Some(pools) = &self.pools else { return Ok(None) };
         let mut ticket = pools.of(instance).wait(&client.startup.class(), true, None);
         let counted = WAITING.hold();
-        let Ok((seat, grant)) = timeout(self.wait, ticket.granted()).await else {
+        let Ok(granted) = timeout(self.wait, ticket.granted()).await else {
             let refusal = self.without_backend(&ticket);
             refused(refusal.reason);
             client.refuse(&fatal(refusal.reason.code(), &refusal.text)).await?;
             return Ok(None);
         };
         drop(counted);
+        let Granted::Seat(seat, grant) = granted else {
+            unreachable!("no party is without a kin");
+        };
         if let Grant::InPlaceOf(free) = grant {
             free.given.retire().await;
         }
@@ -191,8 +196,11 @@ impl Endpoint {
             }
         }
         let seat = match granted {
-            Some((seat, Grant::Free(free))) => return Ok(Step::Found(Found::Free(instance.clone(), seat, free))),
-            Some((seat, Grant::InPlaceOf(mut free))) => {
+            Some(Granted::Invitation(door)) => return Ok(Step::Found(Found::Invited(instance.clone(), door))),
+            Some(Granted::Seat(seat, Grant::Free(free))) => {
+                return Ok(Step::Found(Found::Free(instance.clone(), seat, free)));
+            }
+            Some(Granted::Seat(seat, Grant::InPlaceOf(mut free))) => {
                 let offer = free.offer(wish.startup).await;
                 if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.loans.has(*key)) {
                     let notes = Notes::new(wish.startup, key, is_superuser, instance.clone());
@@ -203,7 +211,7 @@ impl Endpoint {
                 declined = Some(connected?);
                 Some(seat)
             }
-            Some((seat, Grant::Room)) => Some(seat),
+            Some(Granted::Seat(seat, Grant::Room)) => Some(seat),
             None => None,
         };
         let (backend, first) = self.ask(wish.startup, instance, declined).await?;

@@ -26,7 +26,7 @@ fn limits(all: usize) -> Limits {
 /// class had one, and how many backends were started.
 fn crowd(seats_count: usize, clients: &[(Class, usize)], stuck: &[Class]) -> (Vec<usize>, usize) {
     let mut now = Instant::now();
-    let mut seats = Seats::<(), ()>::new(now, limits(seats_count));
+    let mut seats = Seats::<(), (), u8>::new(now, limits(seats_count));
     stuck.iter().for_each(|class| seats.take(class.clone()));
     for (class, count) in clients {
         for _ in 0..*count {
@@ -77,7 +77,7 @@ fn every_class_has_its_turn_though_there_are_more_classes_than_seats_or_its_own_
 #[test]
 fn the_reserve_is_for_superusers_when_nothing_moves() {
     let now = Instant::now();
-    let mut seats = Seats::<&str, ()>::new(
+    let mut seats = Seats::<&str, (), u8>::new(
         now,
         Limits {
             reserve: 1,
@@ -110,7 +110,7 @@ fn the_reserve_is_for_superusers_when_nothing_moves() {
 fn a_new_client_takes_the_place_of_the_warmest_backend_that_began_as_it_does() {
     let (now, new) = (Instant::now(), class(0, 0, None));
     let startup = |text: &str| Some(text.as_bytes().into());
-    let mut seats = Seats::<(), u8>::new(now, limits(4));
+    let mut seats = Seats::<(), u8, u8>::new(now, limits(4));
     for (backend, began) in (0..).zip([None, startup("app"), startup("app"), startup("psql")]) {
         seats.take(new.clone());
         seats.give_back(now, &new, 1, began, backend);
@@ -129,11 +129,70 @@ fn a_new_client_takes_the_place_of_the_warmest_backend_that_began_as_it_does() {
     }
 }
 
+/// Seats that are all taken by clients of this class, of which so many more wait.
+fn short_of(seats_count: usize, class: &Class, waiting_count: usize) -> (Seats<(), (), u8>, Instant) {
+    let now = Instant::now();
+    let mut seats = Seats::new(now, limits(seats_count));
+    (0..seats_count).for_each(|_| seats.take(class.clone()));
+    for _ in 0..waiting_count {
+        seats.wait(now, class.clone(), false, None, ());
+    }
+    (seats, now)
+}
+
+fn guests(seats: &mut Seats<(), (), u8>, now: Instant) -> Vec<u8> {
+    assert_eq!(seats.next_grant(now), None);
+    std::iter::from_fn(|| Some(*seats.next_guest(now)?.1)).collect()
+}
+
+#[test]
+fn a_party_takes_its_share_of_the_waiters_and_more_only_when_the_other_backends_are_stuck() {
+    let own = class(0, 0, Some(1));
+    let (mut seats, now) = short_of(4, &own, 12);
+    let first = seats.gather(now, &own, || 1).expect("backends are short");
+    assert_eq!(guests(&mut seats, now), [1; 3]);
+    seats.gather(now, &own, || 2).expect("backends are short");
+    assert_eq!(guests(&mut seats, now), [2; 3]);
+    assert_eq!(guests(&mut seats, now + 20 * MILLISECOND), [1, 2, 1, 2, 1, 2]);
+
+    seats.close(first);
+    seats.note_unserved(now, &own, 30);
+    assert_eq!(seats.gather(now + 29 * MILLISECOND, &own, || 3), None);
+    assert!(seats.gather(now + 30 * MILLISECOND, &own, || 3).is_some());
+}
+
+#[test]
+fn no_party_begins_beside_room_or_for_more_than_its_slates_or_for_a_class_that_may_claim_more_backends() {
+    let (own, other) = (class(0, 0, Some(1)), class(0, 1, Some(1)));
+    let (mut seats, now) = short_of(2, &own, 0);
+    seats.release(&own);
+    assert_eq!(seats.gather(now, &own, || 1), None);
+    let (mut seats, now) = short_of(2, &own, 2 * slate::layout::SLATES_COUNT);
+    assert_eq!(seats.gather(now, &own, || 1), None);
+    let (mut seats, now) = short_of(4, &other, 0);
+    seats.release(&other);
+    seats.take(own.clone());
+    assert_eq!(seats.gather(now, &own, || 1), None);
+}
+
+#[test]
+fn the_smallest_party_makes_way_for_another_class_and_one_at_a_time() {
+    let own = class(0, 0, Some(1));
+    let (mut seats, now) = short_of(2, &own, 3);
+    let [large, small] = [1, 2].map(|door| seats.gather(now, &own, || door).expect("backends are short"));
+    assert!(!seats.makes_way(now, small), "its own waiters become guests");
+    assert_eq!(guests(&mut seats, now), [1, 2, 1]);
+    seats.wait(now, class(0, 0, None), true, None, ());
+    assert!(!seats.makes_way(now, large) && seats.makes_way(now, small));
+    seats.close(small);
+    assert!(!seats.makes_way(now, large) && seats.makes_way(now + 5 * MILLISECOND, large));
+}
+
 proptest! {
     #[test]
     fn no_limit_is_passed_and_no_backend_changes_its_class(steps in prop::collection::vec((0..5_u8, 0..3_u8, 0..3_u8, 0..99_usize), 0..300)) {
         let mut now = Instant::now();
-        let mut seats = Seats::<Class, Class>::new(now, Limits { of_role: 3, of_database: 4, ..limits(6) });
+        let mut seats = Seats::<Class, Class, u8>::new(now, Limits { of_role: 3, of_database: 4, ..limits(6) });
         let (mut busy, mut tickets) = (Vec::<Class>::new(), Vec::new());
         for (step, role, database, any) in steps {
             now += MILLISECOND * any as u32;

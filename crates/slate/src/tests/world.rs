@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 
 use super::{encryption, flush, say};
-use crate::layout::{self, Area, FILE_BYTES, HEADS_BYTES};
+use crate::layout::{self, Area, HEADS_BYTES, SLATE_BYTES};
 use crate::*;
 
 /// What outlives a backend.
@@ -29,7 +29,7 @@ pub(super) struct Killed;
 impl World {
     pub(super) fn new(from_client: Vec<u8>, piece_bytes: usize) -> World {
         World {
-            memory: vec![0; FILE_BYTES],
+            memory: vec![0; SLATE_BYTES],
             published: Conversation::default(),
             counts: (0, 0),
             from_client: from_client.into(),
@@ -76,7 +76,7 @@ impl World {
     pub(super) fn take_up(&mut self) -> Slate<&mut World> {
         let heads = self.heads();
         self.memory[..HEADS_BYTES].copy_from_slice(&heads.0);
-        let last = std::mem::replace(&mut self.memory, vec![0; FILE_BYTES]);
+        let last = std::mem::replace(&mut self.memory, vec![0; SLATE_BYTES]);
         let parcel = Parcel::pack(|at, bytes| (&last[at..]).read_exact(bytes)).expect("all parts lie within the slate");
         let unpacked = parcel.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
         unpacked.expect("and within the next one");
