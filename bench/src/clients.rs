@@ -21,6 +21,8 @@ const BACKENDS_COUNT: usize = 16;
 const IDLE_BACKENDS_COUNT: usize = 50;
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
 const SELECT: &str = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;\n";
+/// A few percent show only in so many times the rounds, which are short with few clients.
+const FEW_CLIENTS_FACTOR: usize = 5;
 const THINKING_MS: u32 = 10;
 /// The proxy has a file open for each client, and some beside them.
 const OTHER_FILES: u64 = 400;
@@ -128,8 +130,12 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
             (cluster.url(), clients),
             (&url(port), clients),
         ];
-        // A few percent show only in many rounds, which are short with few clients.
-        let rounds_count = sizes.rounds * if clients <= BACKENDS_COUNT { 5 } else { 1 };
+        let rounds_count = sizes.rounds
+            * if clients <= BACKENDS_COUNT {
+                FEW_CLIENTS_FACTOR
+            } else {
+                1
+            };
         let rounds = in_turns(rounds_count, ways, |(url, clients)| {
             rate(url, clients, threads, statements)
         })?;
@@ -184,14 +190,13 @@ fn encrypted(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> 
         );
         transactions_a_second(&cluster.pgbench(&["-n", "-S", "-j", "2", "-c", &clients, "-t", &each, url])?)
     };
-    let (mut of_stock, mut of_plain) = (Vec::new(), Vec::new());
     // Both servers have the table in their buffers then.
     ports.into_iter().try_for_each(|port| rate(&verified(port)).map(drop))?;
-    for _ in 0..sizes.rounds {
-        let ours = rate(&verified(cluster.port()))?;
-        of_stock.push(ours / rate(&verified(stock.port()))?);
-        of_plain.push(ours / rate(&format!("{}?sslmode=disable", url(cluster.port())))?);
-    }
+    let plain = format!("{}?sslmode=disable", url(cluster.port()));
+    let ways = [&*verified(cluster.port()), &verified(stock.port()), &plain];
+    let rounds = in_turns(FEW_CLIENTS_FACTOR * sizes.rounds, ways, rate)?;
+    let against = |[ours, stock, plain]: [f64; 3]| (ours / stock, ours / plain);
+    let (of_stock, of_plain): (Vec<_>, Vec<_>) = rounds.into_iter().map(against).unzip();
     Ok(format!(
         "\n| select-only, {CLIENTS_COUNT} clients with TLS 1.3 | times as fast |\n|---|---|\n| as stock PostgreSQL with TLS | {} |\n\
          | as without TLS | {} |\n",
