@@ -1,4 +1,4 @@
-//! Connections to the six copies: one for the log, one for reads, so that pages never queue behind log.
+//! Connections to the copies: one to each for its log, and one to each node for reads, so that pages never queue behind log.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,7 @@ use wire_format::frame::encode_request;
 use wire_format::{Member, Request};
 
 use crate::pages::ReadCopy;
+use crate::read_links::ReadLinks;
 
 /// Something happened on a log connection.
 pub(crate) struct LogEvent {
@@ -24,6 +25,7 @@ pub(crate) struct Copies {
     caller: Caller,
     log: BTreeMap<SegmentId, NodeLink>,
     pub(crate) reads: Vec<Rc<ReadCopy>>,
+    pub(crate) read_links: ReadLinks,
     /// How often copies were added or removed.
     pub(crate) changes: u64,
     sender: mpsc::UnboundedSender<LogEvent>,
@@ -40,6 +42,7 @@ impl Copies {
             caller: caller.clone(),
             log: BTreeMap::new(),
             reads: Vec::new(),
+            read_links: ReadLinks::new(caller),
             changes: 0,
             sender,
             events,
@@ -69,8 +72,7 @@ impl Copies {
             let (node, address) = (&member.node, &member.address);
             let link = NodeLink::start(&self.caller, node, address, self.bytes_sent.clone(), heard);
             self.log.insert(segment, link);
-            let read = NodeLink::start(&self.caller, node, address, Rc::default(), |_| ());
-            self.reads.push(ReadCopy::new(group, member, read));
+            self.reads.push(self.read_links.copy(group, member));
         }
         connected
     }
@@ -89,6 +91,7 @@ impl Copies {
         self.changes += 1;
         self.log.retain(|segment, _| !gone.contains(segment));
         self.reads.retain(|copy| !gone.contains(&copy.segment));
+        self.read_links.keep(&self.reads);
     }
 
     /// Closes the connections to copies that the descriptor does not name.
@@ -96,6 +99,7 @@ impl Copies {
         let members: BTreeSet<SegmentId> = descriptor.listed().map(|member| member.segment).collect();
         self.log.retain(|segment, _| members.contains(segment));
         self.reads.retain(|copy| members.contains(&copy.segment));
+        self.read_links.keep(&self.reads);
     }
 
     /// Sends without waiting; the answer comes as an event. `false`: not taken.

@@ -60,6 +60,7 @@ pub mod pin;
 mod process;
 mod promotion;
 mod read_ahead;
+mod read_links;
 mod reign;
 mod replay;
 pub mod route;

@@ -4,11 +4,10 @@
 //! everything up to its last flush that matters.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use node_link::{Caller, NodeLink};
+use node_link::Caller;
 use timeline::Path;
 use tokio::time::{Instant, timeout_at};
 use units::{GroupId, Lsn, SegmentKind};
@@ -19,6 +18,7 @@ use wire_format::message::Standing;
 use wire_format::{Item, Member, Refusal, Request, Response};
 
 use crate::pages::ReadCopy;
+use crate::read_links::ReadLinks;
 use crate::state::{StateReader, Unreachable, said};
 
 /// Bytes asked for at once.
@@ -60,9 +60,9 @@ pub enum LogError {
 /// Records by their ends.
 pub type Records = BTreeMap<Lsn, Bytes>;
 
-/// Reads the log along one history. Connects to the copies of a group when it is first asked for something of it.
+/// Reads the log along one history. Connects to the nodes of a group when it is first asked for something of it.
 pub struct LogReader {
-    caller: Caller,
+    links: ReadLinks,
     path: Path,
     limit: Duration,
     members: BTreeMap<GroupId, Vec<Member>>,
@@ -72,31 +72,21 @@ pub struct LogReader {
 impl LogReader {
     /// For the history at the end of `path`. `limit`: how long one question may take, with all copies tried.
     pub fn new(descriptor: &VolumeDescriptor, path: Path, caller: &Caller, limit: Duration) -> LogReader {
+        LogReader::over(descriptor, path, ReadLinks::new(caller), limit)
+    }
+
+    /// The same, with connections that are there already.
+    pub(crate) fn over(descriptor: &VolumeDescriptor, path: Path, links: ReadLinks, limit: Duration) -> LogReader {
         let members = descriptor.groups.iter().map(|group| {
             let members = group.all_members().iter().map(MemberDescriptor::member).collect();
             (GroupId::from_raw(group.group), members)
         });
         LogReader {
-            caller: caller.clone(),
+            links,
             path,
             limit,
             members: members.collect(),
             groups: BTreeMap::new(),
-        }
-    }
-
-    /// These copies of a group are connected to already.
-    pub(crate) fn know(&mut self, group: GroupId, copies: Vec<Rc<ReadCopy>>) {
-        let reader = self.reader(copies);
-        self.groups.insert(group, reader);
-    }
-
-    fn reader(&self, copies: Vec<Rc<ReadCopy>>) -> StateReader {
-        StateReader {
-            copies,
-            epoch: self.path.epoch(),
-            at: Lsn::MAX,
-            limit: self.limit,
         }
     }
 
@@ -106,15 +96,15 @@ impl LogReader {
             let members = self.members.get(&group).ok_or(LogError::UnknownGroup(group))?;
             // A tail has discarded what every full copy has.
             let full = members.iter().filter(|member| member.kind == SegmentKind::Full);
-            let copies = full.map(|member| self.copy(group, member)).collect();
-            self.know(group, copies);
+            let reader = StateReader {
+                copies: full.map(|member| self.links.copy(group, member)).collect(),
+                epoch: self.path.epoch(),
+                at: Lsn::MAX,
+                limit: self.limit,
+            };
+            self.groups.insert(group, reader);
         }
         self.groups.get(&group).ok_or(LogError::UnknownGroup(group))
-    }
-
-    fn copy(&self, group: GroupId, member: &Member) -> Rc<ReadCopy> {
-        let link = NodeLink::start(&self.caller, &member.node, &member.address, Rc::default(), |_| ());
-        ReadCopy::new(group, member, link)
     }
 
     /// How the copies of a group stand, as many as tell within `limit` after the first.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use control_plane::Client;
 use tokio::time::Instant;
-use units::{Epoch, GroupId};
+use units::Epoch;
 use volume::fleet::{Identities, Pace};
 use volume::holder::Holder;
 use volume::{FlushParts, Opened, Shipper, VolumeDescriptor};
@@ -135,8 +135,7 @@ impl<'a, D: Database> Process<'a, D> {
         };
         let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
         let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
-        let mut log = LogReader::new(descriptor, opened.path.clone(), &self.instance.caller, LOG_LIMIT);
-        log.know(GroupId::LEAD, copies.of_lead_group());
+        let log = LogReader::over(descriptor, opened.path.clone(), copies.read_links.clone(), LOG_LIMIT);
         let end = VolumeEnd {
             opened: &opened,
             catalog: &catalog,

@@ -5,14 +5,13 @@
 //! - It follows a writer only if that one's history has all log that was called durable before.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use node_link::NodeLink;
 use timeline::Path;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
@@ -30,6 +29,7 @@ use crate::feed::{HEARTBEAT, KEPT_BYTES_MAX};
 use crate::groups::Groups;
 use crate::log::{LogReader, Stretch};
 use crate::pages::{PageSource, ReadCopy};
+use crate::read_links::ReadLinks;
 use crate::replay::Replay;
 use crate::socket::hear;
 use crate::state::StateReader;
@@ -47,10 +47,9 @@ const STRETCH_BYTES: usize = 1 << 20;
 pub(crate) struct View {
     pub(crate) descriptor: VolumeDescriptor,
     path: Path,
-    /// One connection a node, which all its copies share.
-    links: BTreeMap<String, NodeLink>,
-    /// The full copies of each group.
-    copies: BTreeMap<GroupId, Vec<Rc<ReadCopy>>>,
+    links: ReadLinks,
+    /// The full copies of group 0.
+    of_lead_group: Vec<Rc<ReadCopy>>,
 }
 
 /// The log that follows a position.
@@ -269,33 +268,20 @@ impl Subscription<'_> {
                 return Err(io::Error::other(format!("its history does not go on from {durable}")));
             }
         }
-        let (mut links, mut copies) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut links = before.map_or_else(|| ReadLinks::new(&self.instance.caller), |before| before.links.clone());
+        let mut copies = Vec::new();
         for group in &descriptor.groups {
             let members = group.all_members().into_iter().map(|member| member.member());
-            for member in members.filter(|member| member.kind == SegmentKind::Full) {
-                let start = || {
-                    NodeLink::start(
-                        &self.instance.caller,
-                        &member.node,
-                        &member.address,
-                        Rc::default(),
-                        |_| (),
-                    )
-                };
-                let known = before
-                    .as_ref()
-                    .and_then(|before| before.links.get(&member.node).cloned());
-                let link = links
-                    .entry(member.node.clone())
-                    .or_insert_with(|| known.unwrap_or_else(start));
-                let group = GroupId::from_raw(group.group);
-                copies
-                    .entry(group)
-                    .or_default()
-                    .push(ReadCopy::new(group, &member, link.clone()));
-            }
+            let full = members.filter(|member| member.kind == SegmentKind::Full);
+            copies.extend(full.map(|member| links.copy(GroupId::from_raw(group.group), &member)));
         }
-        self.source.set_copies(copies.values().flatten().cloned().collect());
+        links.keep(&copies);
+        let of_lead_group = copies
+            .iter()
+            .filter(|copy| copy.group == GroupId::LEAD)
+            .cloned()
+            .collect();
+        self.source.set_copies(copies);
         if self.source.epoch.replace(path.epoch()) != path.epoch() {
             tracing::info!(epoch = %path.epoch(), "feed.begin");
             self.groups.fall_asleep();
@@ -305,7 +291,7 @@ impl Subscription<'_> {
             descriptor,
             path,
             links,
-            copies,
+            of_lead_group,
         })));
         Ok(())
     }
@@ -340,7 +326,7 @@ impl Subscription<'_> {
     pub(crate) fn state_at(&self, at: Lsn) -> StateReader {
         let view = self.view();
         StateReader {
-            copies: view.copies.get(&GroupId::LEAD).cloned().unwrap_or_default(),
+            copies: view.of_lead_group.clone(),
             epoch: view.path.epoch(),
             at,
             limit: QUESTION_LIMIT,
@@ -350,16 +336,7 @@ impl Subscription<'_> {
     /// Reads the log that is durable by now.
     pub(crate) fn log(&self) -> LogReader {
         let view = self.view();
-        let mut log = LogReader::new(
-            &view.descriptor,
-            view.path.clone(),
-            &self.instance.caller,
-            QUESTION_LIMIT,
-        );
-        view.copies
-            .iter()
-            .for_each(|(group, copies)| log.know(*group, copies.clone()));
-        log
+        LogReader::over(&view.descriptor, view.path.clone(), view.links.clone(), QUESTION_LIMIT)
     }
 
     /// Waits until there is durable log behind `after`, the end of a flush.
