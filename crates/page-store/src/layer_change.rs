@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::error::ReadError;
-use crate::layer::Layer;
+use crate::layer::{FOLDER, Layer};
 use crate::lock::locked;
 use crate::loss::Loss;
 use crate::manifest::Manifest;
@@ -91,9 +91,12 @@ impl PageStore {
         }
         let io = |error: std_io::Error| ReadError::io(Manifest::FILE, &error);
         let new = || changes.iter().flat_map(|change| &change.new);
-        if let Err(error) = next.prepare(&*self.disk) {
+        // One sync for the names of all new files.
+        let named = new().next().map_or(Ok(()), |_| self.disk.sync_names(FOLDER));
+        let named = named.map_err(|error| ReadError::io(FOLDER, &error));
+        if let Err(error) = named.and_then(|()| next.prepare(&*self.disk).map_err(io)) {
             remove_unnamed(manifest, new());
-            return Err(io(error));
+            return Err(error);
         }
         // From here on the manifest on the disk may name the new layers.
         Manifest::replace(&*self.disk).map_err(io)?;

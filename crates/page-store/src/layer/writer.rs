@@ -1,6 +1,7 @@
 //! Writing a layer.
 //!
-//! Invariant: nobody knows of the file before it is whole and durable; one that is given up is removed.
+//! Invariant: nobody knows of the file before it is whole and durable; one that is given up is removed. Its name becomes durable
+//! when a segment gets it.
 
 use std::io as std_io;
 use std::sync::Arc;
@@ -14,9 +15,7 @@ use wire_format::versions::{Extent, Origin, Outline, Run, Versions};
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::layer::{
-    BlockEntry, FOLDER, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse,
-};
+use crate::layer::{BlockEntry, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse};
 use crate::settled::{SettledBlocks, Settling};
 
 /// Runs in one answer, at most: each has a layer being written. Merging keeps them far fewer.
@@ -408,7 +407,6 @@ impl LayerWriter {
         }
         self.write_gathered().map_err(io)?;
         self.disk.sync(&name).map_err(io)?;
-        self.disk.sync_names(FOLDER).map_err(io)?;
         let mut layer = Layer::open(self.disk.clone(), self.indexes.clone(), self.number)?;
         let is_settled = |at: usize| self.settled.binary_search(&self.blocks[at].offset).is_ok();
         layer.settled = SettledBlocks::of(self.blocks.len(), is_settled);
