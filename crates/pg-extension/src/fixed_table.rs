@@ -1,8 +1,11 @@
 //! A hash table of fixed capacity in memory that the caller owns: shared memory in the server, a vector in tests.
 //!
-//! Entries keep their index while they live, so that others may refer to them by it. Nothing is ever allocated.
+//! Entries keep their index while they live, so that others may refer to them by it. Nothing is ever allocated. A place is first written
+//! when it is first needed: most never are, and cost a server's start no time, and its host no memory.
 //!
-//! Invariant: every entry is either on the chain of its bucket or on the free chain, never on both.
+//! Invariant: every place that was ever used is either on the chain of its bucket or on the free chain, never on both.
+
+use std::mem::MaybeUninit;
 
 use page_cache::Hashed;
 
@@ -14,7 +17,7 @@ pub struct TableHeader {
     free: u32,
     used_count: u32,
     hand: u32,
-    /// Places from here on were never used: nobody looks there.
+    /// Places from here on were never used: they hold nothing, and nobody looks there.
     used_end: u32,
     removals_count: u64,
 }
@@ -30,7 +33,7 @@ pub struct Place<K, V> {
 pub struct FixedTable<'a, K, V> {
     header: &'a mut TableHeader,
     buckets: &'a mut [u32],
-    places: &'a mut [Place<K, V>],
+    places: &'a mut [MaybeUninit<Place<K, V>>],
 }
 
 impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
@@ -42,14 +45,17 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
         used_end: 0,
         removals_count: 0,
     };
-    /// A place to begin with.
-    pub const PLACE: Place<K, V> = Place {
-        next: NONE,
-        content: None,
-    };
 
     /// The table in this memory. Neither slice may be empty.
-    pub fn new(header: &'a mut TableHeader, buckets: &'a mut [u32], places: &'a mut [Place<K, V>]) -> Self {
+    ///
+    /// # Safety
+    ///
+    /// The header is [`FixedTable::HEADER`], or a table has left it with these very places.
+    pub unsafe fn new(
+        header: &'a mut TableHeader,
+        buckets: &'a mut [u32],
+        places: &'a mut [MaybeUninit<Place<K, V>>],
+    ) -> Self {
         assert!(!buckets.is_empty() && !places.is_empty());
         FixedTable {
             header,
@@ -61,17 +67,18 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
     /// Makes the memory an empty table.
     pub fn clear(&mut self) {
         self.buckets.fill(NONE);
-        let count = self.places.len() as u32;
-        for (index, place) in (0..count).zip(self.places.iter_mut()) {
-            *place = Place {
-                next: if index + 1 < count { index + 1 } else { NONE },
-                content: None,
-            };
-        }
-        *self.header = TableHeader {
-            free: 0,
-            ..Self::HEADER
-        };
+        *self.header = Self::HEADER;
+    }
+
+    fn used(&self) -> &[Place<K, V>] {
+        // SAFETY: `insert` has written each of them.
+        unsafe { &*(&raw const self.places[..self.header.used_end as usize] as *const _) }
+    }
+
+    fn used_at(&mut self, index: u32) -> &mut Place<K, V> {
+        assert!(index < self.header.used_end);
+        // SAFETY: as in `used`.
+        unsafe { self.places[index as usize].assume_init_mut() }
     }
 
     /// How many entries there are.
@@ -88,7 +95,7 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
     pub fn find(&self, key: &K) -> Option<u32> {
         let mut at = self.buckets[self.bucket(key)];
         while at != NONE {
-            let place = &self.places[at as usize];
+            let place = &self.used()[at as usize];
             if place.content.as_ref().is_some_and(|(found, _)| found == key) {
                 return Some(at);
             }
@@ -99,7 +106,8 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
 
     /// The entry at `index`, which lives.
     pub fn at(&mut self, index: u32) -> (K, &mut V) {
-        let (key, value) = self.places[index as usize]
+        let (key, value) = self
+            .used_at(index)
             .content
             .as_mut()
             .expect("indexes are of living entries");
@@ -113,17 +121,18 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
 
     /// Adds an entry whose key has none; gives its index, or `None` if the table is full.
     pub fn insert(&mut self, key: K, value: V) -> Option<u32> {
-        let index = self.header.free;
-        if index == NONE {
-            return None;
-        }
+        let index = match self.header.free {
+            NONE => self.header.used_end,
+            free => {
+                self.header.free = self.used_at(free).next;
+                free
+            }
+        };
         let bucket = self.bucket(&key);
-        let place = &mut self.places[index as usize];
-        self.header.free = place.next;
-        *place = Place {
+        self.places.get_mut(index as usize)?.write(Place {
             next: self.buckets[bucket],
             content: Some((key, value)),
-        };
+        });
         self.buckets[bucket] = index;
         self.header.used_count += 1;
         self.header.used_end = self.header.used_end.max(index + 1);
@@ -135,14 +144,14 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
         let bucket = self.bucket(key);
         let (mut before, mut at) = (NONE, self.buckets[bucket]);
         while at != NONE {
-            let Place { next, content } = self.places[at as usize];
+            let Place { next, content } = *self.used_at(at);
             match content {
                 Some((found, value)) if found == *key => {
                     match before {
                         NONE => self.buckets[bucket] = next,
-                        before => self.places[before as usize].next = next,
+                        before => self.used_at(before).next = next,
                     }
-                    self.places[at as usize] = Place {
+                    *self.used_at(at) = Place {
                         next: self.header.free,
                         content: None,
                     };
@@ -162,7 +171,7 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
         for _ in 0..self.header.used_end {
             let at = self.header.hand as usize;
             self.header.hand = (self.header.hand + 1) % self.header.used_end;
-            if let Some((key, value)) = &self.places[at].content
+            if let Some((key, value)) = &self.used()[at].content
                 && wanted(key, value)
             {
                 return Some(*key);
@@ -173,9 +182,7 @@ impl<'a, K: Hashed + Copy + Eq, V: Copy> FixedTable<'a, K, V> {
 
     /// Every entry.
     pub fn iter(&self) -> impl Iterator<Item = &(K, V)> {
-        self.places[..self.header.used_end as usize]
-            .iter()
-            .filter_map(|place| place.content.as_ref())
+        self.used().iter().filter_map(|place| place.content.as_ref())
     }
 
     fn bucket(&self, key: &K) -> usize {

@@ -116,8 +116,6 @@ impl Partition<'_> {
         hand: 0,
         spill_free_count: 0,
     };
-    /// An entry to begin with.
-    pub const PLACE: crate::fixed_table::Place<PageKey, Kept> = FixedTable::<PageKey, Kept>::PLACE;
 
     /// Makes the memory an empty partition whose blocks of the spill file begin with `first_spill_block`.
     pub fn clear(&mut self, first_spill_block: u32) {

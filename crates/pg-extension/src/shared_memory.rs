@@ -6,6 +6,7 @@
 //! Invariant: nothing that may raise an error runs while a partition is locked. If it did, memory could be half changed, so
 //! that ends the server.
 
+use std::mem::MaybeUninit;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64};
 
@@ -52,14 +53,14 @@ unsafe impl Sync for Shared {}
 struct SizesMemory {
     header: *mut TableHeader,
     buckets: *mut [u32],
-    places: *mut [Place<ForkKey, SizeEntry>],
+    places: *mut [MaybeUninit<Place<ForkKey, SizeEntry>>],
 }
 
 struct OverlayMemory {
     header: *mut PartitionHeader,
     table: *mut TableHeader,
     buckets: *mut [u32],
-    places: *mut [Place<PageKey, Kept>],
+    places: *mut [MaybeUninit<Place<PageKey, Kept>>],
     slots: *mut [Slot],
     pages: *mut [PageBytes],
     spill_free: *mut [u32],
@@ -85,6 +86,10 @@ impl Arena {
 
     fn one<T: Copy>(&mut self, value: T) -> *mut T {
         self.slice(1, value).cast()
+    }
+
+    fn zeros<T>(&mut self, count: usize) -> *mut [T] {
+        std::ptr::slice_from_raw_parts_mut(self.take(count), count)
     }
 
     /// Room for values that are fine as zeros, which is what shared memory begins with.
@@ -113,7 +118,7 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
     let sizes = settings::relation_sizes().div_ceil(SIZES_PARTITIONS);
     Shared {
         counters: arena.take(1),
-        last_written: std::ptr::slice_from_raw_parts_mut(arena.take(LAST_WRITTEN_SLOTS), LAST_WRITTEN_SLOTS),
+        last_written: arena.zeros(LAST_WRITTEN_SLOTS),
         unnoted_truncation: arena.take(1),
         replayed: arena.take(1),
         cache_adopted_at: arena.take(1),
@@ -122,19 +127,19 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         sizes: (0..SIZES_PARTITIONS)
             .map(|_| SizesMemory {
                 header: arena.one(SizesTable::HEADER),
-                buckets: arena.slice(sizes, 0),
-                places: arena.slice(sizes, SizesTable::PLACE),
+                buckets: arena.zeros(sizes),
+                places: arena.zeros(sizes),
             })
             .collect(),
         overlay: (0..partitions)
             .map(|_| OverlayMemory {
                 header: arena.one(Partition::HEADER),
                 table: arena.one(FixedTable::<PageKey, Kept>::HEADER),
-                buckets: arena.slice(slots + spill, 0),
-                places: arena.slice(slots + spill, Partition::PLACE),
+                buckets: arena.zeros(slots + spill),
+                places: arena.zeros(slots + spill),
                 slots: arena.slice(slots, Partition::SLOT),
-                pages: std::ptr::slice_from_raw_parts_mut(arena.take(slots), slots),
-                spill_free: arena.slice(spill, 0),
+                pages: arena.zeros(slots),
+                spill_free: arena.zeros(spill),
             })
             .collect(),
         locks,

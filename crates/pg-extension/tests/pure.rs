@@ -81,7 +81,7 @@ fn with_partition(slots: usize, spill: usize, body: impl FnOnce(&mut Partition<'
         Partition::HEADER,
         FixedTable::<PageKey, overlay_partition::Kept>::HEADER,
     );
-    let (mut buckets, mut places) = (vec![0; 7], vec![Partition::PLACE; slots + spill]);
+    let (mut buckets, mut places) = (vec![0; 7], Box::new_uninit_slice(slots + spill));
     let (mut used, mut pages, mut free) = (
         vec![Partition::SLOT; slots],
         vec![[0; PAGE_BYTES]; slots],
@@ -89,7 +89,8 @@ fn with_partition(slots: usize, spill: usize, body: impl FnOnce(&mut Partition<'
     );
     let mut partition = Partition {
         header: &mut header,
-        table: FixedTable::new(&mut table, &mut buckets, &mut places),
+        // SAFETY: a header to begin with.
+        table: unsafe { FixedTable::new(&mut table, &mut buckets, &mut places) },
         slots: &mut used,
         pages: &mut pages,
         spill_free: &mut free,
@@ -171,8 +172,9 @@ proptest! {
     #[test]
     fn a_table_is_a_map(steps in prop::collection::vec((0u32..20, any::<u8>(), 0u8..3), 0..200)) {
         let (mut header, mut buckets, mut places) =
-            (FixedTable::<Number, u8>::HEADER, vec![0; 3], vec![FixedTable::<Number, u8>::PLACE; 8]);
-        let mut table = FixedTable::new(&mut header, &mut buckets, &mut places);
+            (FixedTable::<Number, u8>::HEADER, vec![0; 3], Box::new_uninit_slice(8));
+        // SAFETY: a header to begin with.
+        let mut table = unsafe { FixedTable::<Number, u8>::new(&mut header, &mut buckets, &mut places) };
         table.clear();
         let mut model = BTreeMap::new();
         for (number, value, step) in steps {
