@@ -13,6 +13,7 @@ mod loan;
 mod login;
 mod own_transaction;
 mod party;
+mod placeholders;
 mod prepared;
 mod reply;
 mod resumption;

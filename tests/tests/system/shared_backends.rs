@@ -34,7 +34,7 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
     plain.sql("SELECT show_limit(); PREPARE twice AS SELECT 'own'")?;
     let blank =
         "SELECT concat_ws(' ', user, current_setting('application_name'), current_setting('search_path'), show_limit(),
-        nullif(current_setting('app.user', true), ''), (SELECT string_agg(name, ',') FROM pg_prepared_statements),
+        current_setting('app.user', true) || '!', (SELECT string_agg(name, ',') FROM pg_prepared_statements),
         (SELECT client_port = inet_client_port() FROM pg_stat_activity WHERE pid = pg_backend_pid()))";
     let mut pids = BTreeSet::new();
     for _ in 0..3 {
@@ -48,6 +48,16 @@ fn clients_that_take_turns_on_one_backend_each_have_their_own_session() -> Resul
         pids.insert(value(&mut plain, "SELECT pg_backend_pid()")?);
     }
     assert_eq!(pids.len(), 1, "the backend is not started anew for each turn");
+
+    // A name that only a function has given is its caller's, too.
+    plain.sql("CREATE FUNCTION naming() RETURNS int SET app.named = 1 RETURN 1")?;
+    let is_named = "SELECT current_setting('app.named', true) IS NOT NULL";
+    let mut caller = Wire::open(cluster.url())?;
+    assert_eq!(value(&mut caller, is_named)?, "f");
+    caller.sql("SELECT naming()")?;
+    assert_eq!(value(&mut Wire::open(cluster.url())?, is_named)?, "f");
+    assert_eq!(value(&mut caller, is_named)?, "t");
+    drop(caller);
 
     rich.sql("RESET ROLE; RESET search_path; SELECT nextval('b'), nextval('a'), setseed(0.5)")?;
     assert_eq!(plain.sql("SELECT lastval()")?, "T, E 55000, Z I");
@@ -200,6 +210,7 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
         assert_eq!(wire.sql("SELECT 1")?, ONE);
     }
     wires[2].sql("CREATE TEMP TABLE t ()")?;
+    proxy_says(&cluster, "proxy_connections_tied", 2.0)?;
     let tied = cluster.borealis(&["clients", "--tied"])?;
     let reasons: BTreeSet<_> = tied
         .lines()
@@ -212,7 +223,6 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
         (all.len(), all.iter().filter(|client| client["pid"].is_u64()).count()),
         (20, 3)
     );
-    proxy_says(&cluster, "proxy_connections_tied", 2.0)?;
 
     let told = "E 53300 borealis: no backend was free for 8s: all 3 backends of the instance are in transactions or tied to their \
                 sessions; clients that wait: 1, closed";

@@ -134,7 +134,7 @@ pub(super) fn is_repeatable(previous: &Session<'_>, has_same_session: impl FnOnc
             && ties::temporary_schema().is_none()
             && has_same_rules(first)
             && own_transaction::run(|| {
-                settings::reset(&first.application);
+                settings::reset(&first.application, &[]);
                 may_connect() && has_repeatable_method(first) && settings::take_defaults_anew() && has_same_session()
             })
     };

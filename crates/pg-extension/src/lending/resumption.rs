@@ -14,7 +14,7 @@ use slate::{Block, Change, Commit, Completion, Conversation, Resumption, Session
 use super::loan::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{own_transaction, prepared, session, settings};
+use super::{own_transaction, placeholders, prepared, session, settings};
 use crate::{errors, log_position};
 
 /// How long a reader may take to come as far as the session was.
@@ -95,8 +95,12 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
                 let application = kept
                     .get(Topic::Identity, APPLICATION.to_bytes())
                     .map(CStr::from_bytes_with_nul);
-                settings::reset(application.and_then(Result::ok).expect("the greeting has noted it"));
+                settings::reset(
+                    application.and_then(Result::ok).expect("the greeting has noted it"),
+                    made,
+                );
                 settings::restore(made);
+                placeholders::have_changed();
             }
             lacking.for_each(|(name, statement)| prepared::restore(name, statement));
         });

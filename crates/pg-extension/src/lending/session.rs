@@ -1,7 +1,7 @@
 //! What the session has is noted on the slate before each `ReadyForQuery`.
 //!
 //! Settings count as they are between transactions: a transaction that is lost takes its own along. They are looked at only after
-//! something that can change them: a utility statement, `set_config`, or a setting of an extension that is not as it was.
+//! something that can change them: a utility statement, `set_config`, a new name, or a setting of an extension that is not as it was.
 
 use std::ffi::CStr;
 use std::sync::OnceLock;
@@ -11,7 +11,7 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use slate::{Change, Tie, Topic};
 
 use super::settings::APPLICATION;
-use super::{loan, own_transaction, prepared, sequences, settings, ties};
+use super::{loan, own_transaction, placeholders, prepared, sequences, settings, ties};
 use crate::{builtin_functions, log_position};
 
 /// Libraries that keep variables or connections for a session.
@@ -54,6 +54,7 @@ pub(super) fn note_identity(application: &CStr) {
 pub(super) fn note_ready(is_idle: bool) {
     // SAFETY: adds up the lengths of a few names.
     let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+    let has_named = is_idle && placeholders::have_changed();
     let seen = log_position::durable().raw();
     let noted = loan::with(|loan| {
         loan.slate.note_seen(seen);
@@ -78,7 +79,7 @@ pub(super) fn note_ready(is_idle: bool) {
     if is_idle && conversation.is_tied(Tie::Lock) && !ties::holds_a_lock() {
         loan::with(|loan| loan.slate.set_tie(Tie::Lock, false));
     }
-    if may_have_changed {
+    if may_have_changed || has_named {
         settle();
     }
 }

@@ -6,12 +6,14 @@
 //! Source: guc.c (`RestoreGUCState`, `push_old_value`) of PostgreSQL 15.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char};
 use std::mem::ManuallyDrop;
 
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 use slate::fields;
 
+use super::placeholders;
 use crate::errors;
 use crate::settings::places;
 
@@ -56,11 +58,6 @@ fn name_of(setting: &config_generic) -> &CStr {
     unsafe { CStr::from_ptr(setting.name) }
 }
 
-/// One that only a session has named. It stays, empty, after `SET LOCAL` and `RESET`.
-fn is_placeholder(setting: &config_generic) -> bool {
-    setting.flags & pg_sys::GUC_CUSTOM_PLACEHOLDER as i32 != 0
-}
-
 /// Whether the transaction at hand has set it for the session.
 fn is_changing(setting: *const config_generic) -> bool {
     // SAFETY: a setting of PostgreSQL's, whose stack lives as long as the transaction.
@@ -85,7 +82,7 @@ pub(super) fn find_those_of_extensions() {
     let found = all().filter(|setting| {
         setting.group == pg_sys::config_group::CUSTOM_OPTIONS
             && GucContext::PGC_SUSET <= setting.context
-            && !is_placeholder(setting)
+            && !placeholders::is_one(setting)
     });
     OF_EXTENSIONS.with_borrow_mut(|settings| **settings = found.collect());
 }
@@ -103,7 +100,7 @@ pub(super) fn of_login() -> Vec<(CString, Vec<u8>)> {
 /// [`of_login`] lacks what they say no more. `false`: a session has left a name, or the startup message needs a right.
 pub(super) fn take_defaults_anew() -> bool {
     let is_doubtful = |setting: &config_generic| match setting.source {
-        GucSource::PGC_S_DEFAULT => is_placeholder(setting),
+        GucSource::PGC_S_DEFAULT => placeholders::is_one(setting),
         GucSource::PGC_S_CLIENT => setting.context != GucContext::PGC_USERSET || LAST.contains(&name_of(setting)),
         _ => false,
     };
@@ -141,7 +138,10 @@ pub(super) fn default_of(name: &CStr) -> CString {
 }
 
 /// In a transaction: takes back all that a session has set, as `DISCARD ALL` does, and makes this the name that its client gave.
-pub(super) fn reset(application: &CStr) {
+/// Custom settings become unknown again, but for those that the next session has `made`.
+pub(super) fn reset(application: &CStr, mut made: &[u8]) {
+    let wanted: BTreeSet<&[u8]> = std::iter::from_fn(|| fields::take(&mut made).map(|[name, _, _]| name)).collect();
+    placeholders::remove_but(|name| wanted.contains(name.to_bytes_with_nul()));
     let set = |name: &CStr, value, source| {
         let (context, action) = (GucContext::PGC_USERSET, GucAction::GUC_ACTION_SET);
         // SAFETY: texts, or null for the default.
@@ -171,7 +171,7 @@ pub(super) fn reset(application: &CStr) {
 pub(super) fn of_session() -> Vec<u8> {
     let is_made = |setting: &config_generic| setting.source == GucSource::PGC_S_SESSION;
     let mut made: Vec<_> = all()
-        .filter(|setting| (is_made(setting) || is_placeholder(setting)) && !PASSING.contains(&name_of(setting)))
+        .filter(|setting| (is_made(setting) || placeholders::is_one(setting)) && !PASSING.contains(&name_of(setting)))
         .collect();
     made.sort_by_key(|setting| LAST.iter().position(|last| *last == name_of(setting)));
     let mut bytes = Vec::new();
