@@ -2,15 +2,16 @@
 
 use std::fmt::Write;
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Session};
 
 use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, remove, timed};
 use crate::spread::distribution;
 
 const CLONES_COUNT: usize = 20;
+const PROBE_PAUSE: Duration = Duration::from_millis(20);
 const BACKTRACKS_COUNT: usize = 3;
 /// Clones that are there at once, and those of them that run.
 const KEPT_COUNT: usize = 50;
@@ -52,15 +53,14 @@ fn under_load<T>(cluster: &Cluster, rate: &str, measure: impl FnOnce() -> Result
 }
 
 fn clones(cluster: &Cluster) -> Result<String> {
-    let ledger = Ledger::start(cluster, 1)?;
-    ledger.wait_for_more(1, SOON)?;
+    let probe = Session::open(cluster.url())?;
+    probe.sql("CREATE TABLE probe ()")?;
     let (mut times, mut stalls, mut growths) = (Vec::new(), Vec::new(), Vec::new());
     for number in 0..CLONES_COUNT {
         let (name, before) = (format!("clone-{number}"), fullest_mebibytes(cluster)?);
-        ledger.take_longest_stall();
-        let (said, seconds) = timed(cluster, &["clone", &name])?;
+        let (stall, (said, seconds)) = longest_commit(&probe, || timed(cluster, &["clone", &name]))?;
         times.push(seconds);
-        stalls.push(ledger.take_longest_stall().as_secs_f64() * 1e3);
+        stalls.push(stall.as_secs_f64() * 1e3);
         growths.push(fullest_mebibytes(cluster)? - before);
         ensure!(
             cluster.sql_at(endpoint(&said)?, BALANCED)? == "t",
@@ -68,15 +68,28 @@ fn clones(cluster: &Cluster) -> Result<String> {
         );
         remove(cluster, &name)?;
     }
-    ledger.settle(cluster)?;
     Ok(format!(
         "| `borealis clone` until it answers, {CLONES_COUNT} times, s | {} |\n\
-         | the longest commit of one client of the original meanwhile, ms | {} |\n\
+         | the longest commit of a client of the original that pauses 20 ms after each, ms | {} |\n\
          | growth of the fullest node meanwhile, with the load's, MiB | {} |\n",
         distribution(&times),
         distribution(&stalls),
         distribution(&growths)
     ))
+}
+
+/// Of a client that commits now and then during the `work`. One without a pause would take the other half of the cluster.
+fn longest_commit<T: Send>(probe: &Session, work: impl FnOnce() -> Result<T> + Send) -> Result<(Duration, T)> {
+    std::thread::scope(|scope| {
+        let (working, mut longest) = (scope.spawn(work), Duration::ZERO);
+        while !working.is_finished() {
+            let began = Instant::now();
+            probe.sql("INSERT INTO probe DEFAULT VALUES")?;
+            longest = longest.max(began.elapsed());
+            std::thread::sleep(PROBE_PAUSE);
+        }
+        Ok((longest, working.join().expect("it does not panic")?))
+    })
 }
 
 /// The last ones stay running, and are written to.

@@ -1,16 +1,19 @@
 //! Where a fork can leave a volume: the flush of a time or of an LSN, found in the headers that group 0 keeps.
 
+use std::cmp::Reverse;
+use std::rc::Rc;
 use std::time::Duration;
 
 use node_link::Caller;
 use timeline::{Doubt, Passage};
+use tokio::task::JoinSet;
 use units::{GroupId, Lsn, Position};
 use volume::VolumeDescriptor;
 use volume::descriptor::DescriptorError;
 use wire_format::{Request, Response};
 
 use crate::log::{LogError, LogReader};
-use crate::state::said;
+use crate::state::{StateReader, said};
 
 /// How long a question may take, with all copies tried.
 const QUESTION_LIMIT: Duration = Duration::from_secs(5);
@@ -19,6 +22,8 @@ const STANDINGS_LIMIT: Duration = Duration::from_millis(200);
 /// Places that are looked at from the end backwards, before the search halves. A clock that was set back shows a time twice, and
 /// the later one counts unless both lie between two such places.
 const PROBES: u64 = 256;
+/// So that a distant time takes hardly longer than a near one.
+const PROBES_AT_ONCE: usize = 32;
 
 /// Why a place was not found.
 #[derive(Debug, thiserror::Error)]
@@ -47,10 +52,10 @@ pub struct Flush {
 }
 
 /// The part of a volume's history that is kept.
+#[derive(Clone)]
 pub struct Moments {
-    log: LogReader,
-    /// The reign that group 0 knows.
-    epoch: units::Epoch,
+    /// Asks the full copies of group 0.
+    lead: Rc<StateReader>,
     floor: Lsn,
     end: Lsn,
 }
@@ -61,12 +66,11 @@ impl Moments {
         let path = descriptor.path()?;
         // Below the second timeline the volume is being made.
         let made = path.branches().get(1).map_or(end, |second| second.parent.lsn);
-        let (epoch, mut log) = (path.epoch(), LogReader::new(descriptor, path, caller, QUESTION_LIMIT));
+        let mut log = LogReader::new(descriptor, path, caller, QUESTION_LIMIT);
         let standings = log.standings(GroupId::LEAD, STANDINGS_LIMIT).await?;
         let floor = standings.iter().map(|standing| standing.floor.lsn).fold(made, Lsn::max);
         Ok(Moments {
-            log,
-            epoch,
+            lead: Rc::new(log.group(GroupId::LEAD)?.clone()),
             floor: floor.min(end),
             end,
         })
@@ -79,12 +83,12 @@ impl Moments {
     }
 
     /// The last flush.
-    pub async fn last(&mut self) -> Result<Flush, MomentError> {
+    pub async fn last(&self) -> Result<Flush, MomentError> {
         self.at_or_below(self.end).await
     }
 
     /// The first flush that is kept.
-    pub async fn first(&mut self) -> Result<Flush, MomentError> {
+    pub async fn first(&self) -> Result<Flush, MomentError> {
         let floor = self.floor;
         let below = |flush: &Flush| flush.end.lsn < floor;
         let first = self.at_or_below(floor).await?;
@@ -96,7 +100,7 @@ impl Moments {
     }
 
     /// The last flush that ends at or below an LSN.
-    pub async fn of_lsn(&mut self, lsn: Lsn) -> Result<Flush, MomentError> {
+    pub async fn of_lsn(&self, lsn: Lsn) -> Result<Flush, MomentError> {
         if self.end < lsn {
             return Err(MomentError::TooLate(self.end));
         }
@@ -108,7 +112,7 @@ impl Moments {
     }
 
     /// The flush that a time means, when it is `now_us`: see [`Passage`].
-    pub async fn of_time(&mut self, at_us: u64, now_us: u64) -> Result<(Flush, Option<Doubt>), MomentError> {
+    pub async fn of_time(&self, at_us: u64, now_us: u64) -> Result<(Flush, Option<Doubt>), MomentError> {
         let (flush, later) = self.last_passage(at_us, self.end, now_us).await?;
         let set_back = match later.may_be_jump() {
             true => self.last_set_back(at_us, flush).await?,
@@ -127,75 +131,82 @@ impl Moments {
     }
 
     /// The last flush that was written at or before a time.
-    pub async fn last_by(&mut self, at_us: u64) -> Result<Flush, MomentError> {
+    pub async fn last_by(&self, at_us: u64) -> Result<Flush, MomentError> {
         Ok(self.last_passage(at_us, self.end, at_us).await?.0)
     }
 
     /// The same at or below `end`, with its passage.
-    async fn last_passage(&mut self, at_us: u64, end: Lsn, now_us: u64) -> Result<(Flush, Passage), MomentError> {
+    async fn last_passage(&self, at_us: u64, end: Lsn, now_us: u64) -> Result<(Flush, Passage), MomentError> {
         let is_early = |flush: &Flush| flush.written_at_us <= at_us;
-        let (first, step) = self.first_and_step().await?;
-        let (mut probe, mut late, mut late_us) = (end, end, u64::MAX);
-        loop {
-            let flush = self.at_or_below(probe).await?;
-            let earliest = match late_us < flush.written_at_us {
-                true => self.set_back_between(flush, late, late_us).await?.1,
-                false => flush,
-            };
-            if is_early(&earliest) {
-                let (early, until_us) = if probe == end {
-                    (earliest, now_us)
-                } else {
-                    let (early, next) = self.narrow((earliest, earliest.end.lsn), late, is_early).await?;
-                    (early, self.at_or_below(next).await?.written_at_us)
-                };
-                let passage = Passage {
-                    end: early.end.lsn,
-                    pause_us: until_us.saturating_sub(early.written_at_us),
-                };
-                return Ok((early, passage));
-            }
-            if flush.end.lsn <= first.end.lsn {
-                return Err(MomentError::TooEarly(first));
-            }
-            (late, late_us) = (flush.end.lsn, flush.written_at_us);
-            probe = Lsn::from_raw(late.raw().saturating_sub(step)).max(first.end.lsn);
+        let passage = |early: Flush, until_us: u64| Passage {
+            end: early.end.lsn,
+            pause_us: until_us.saturating_sub(early.written_at_us),
+        };
+        let mut late = self.at_or_below(end).await?;
+        if is_early(&late) {
+            return Ok((late, passage(late, now_us)));
         }
+        let first = self.first().await?;
+        while first.end.lsn < late.end.lsn {
+            for flush in self.probes(first, late).await? {
+                let earliest = match late.written_at_us < flush.written_at_us {
+                    true => self.set_back_between(flush, late).await?.1,
+                    false => flush,
+                };
+                if is_early(&earliest) {
+                    let (early, next) = self
+                        .narrow((earliest, earliest.end.lsn), late.end.lsn, is_early)
+                        .await?;
+                    return Ok((early, passage(early, self.at_or_below(next).await?.written_at_us)));
+                }
+                late = flush;
+            }
+        }
+        Err(MomentError::TooEarly(first))
     }
 
     /// The last two flushes up to this one between which the clock was set back from beyond a time.
-    async fn last_set_back(&mut self, at_us: u64, mut late: Flush) -> Result<Option<(Flush, Flush)>, MomentError> {
-        let (first, step) = self.first_and_step().await?;
+    async fn last_set_back(&self, at_us: u64, mut late: Flush) -> Result<Option<(Flush, Flush)>, MomentError> {
+        let first = self.first().await?;
         while first.end.lsn < late.end.lsn {
-            let probe = Lsn::from_raw(late.end.lsn.raw().saturating_sub(step)).max(first.end.lsn);
-            let flush = self.at_or_below(probe).await?;
-            if late.written_at_us < flush.written_at_us {
-                let (before, after) = self.set_back_between(flush, late.end.lsn, late.written_at_us).await?;
-                if at_us < before.written_at_us {
-                    return Ok(Some((before, after)));
+            for flush in self.probes(first, late).await? {
+                if late.written_at_us < flush.written_at_us {
+                    let (before, after) = self.set_back_between(flush, late).await?;
+                    if at_us < before.written_at_us {
+                        return Ok(Some((before, after)));
+                    }
                 }
+                late = flush;
             }
-            late = flush;
         }
         Ok(None)
     }
 
-    /// The two flushes between which the clock was set back, above one whose time is later than that of the flush at `late`.
-    async fn set_back_between(&mut self, ahead: Flush, late: Lsn, late_us: u64) -> Result<(Flush, Flush), MomentError> {
-        let is_ahead = |flush: &Flush| late_us < flush.written_at_us;
-        let (before, after) = self.narrow((ahead, ahead.end.lsn), late, is_ahead).await?;
-        Ok((before, self.at_or_below(after).await?))
+    /// The flushes at the next places below a `late` one, highest first, down to the `first` one that is kept at most.
+    async fn probes(&self, first: Flush, late: Flush) -> Result<Vec<Flush>, MomentError> {
+        let (lowest, step) = (first.end.lsn, (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES));
+        let below = |at: &Lsn| (lowest < *at).then(|| Lsn::from_raw(at.raw().saturating_sub(step)).max(lowest));
+        let mut asking = JoinSet::new();
+        for at in std::iter::successors(below(&late.end.lsn), below).take(PROBES_AT_ONCE) {
+            let moments = self.clone();
+            asking.spawn_local(async move { moments.at_or_below(at).await });
+        }
+        let mut flushes = asking.join_all().await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        flushes.sort_by_key(|flush| Reverse(flush.end.lsn));
+        flushes.dedup();
+        Ok(flushes)
     }
 
-    /// The first flush that is kept, and the distance between two probes.
-    async fn first_and_step(&mut self) -> Result<(Flush, u64), MomentError> {
-        let first = self.first().await?;
-        Ok((first, (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES).max(1)))
+    /// The two flushes between which the clock was set back, between one that is `ahead` of a `late` one and that.
+    async fn set_back_between(&self, ahead: Flush, late: Flush) -> Result<(Flush, Flush), MomentError> {
+        let is_ahead = |flush: &Flush| late.written_at_us < flush.written_at_us;
+        let (before, after) = self.narrow((ahead, ahead.end.lsn), late.end.lsn, is_ahead).await?;
+        Ok((before, self.at_or_below(after).await?))
     }
 
     /// The last flush that `is_early`, and the end of the next one. The flush at `low` is early, and that at `high` is not.
     async fn narrow(
-        &mut self,
+        &self,
         (mut early, mut low): (Flush, Lsn),
         mut high: Lsn,
         is_early: impl Fn(&Flush) -> bool,
@@ -211,10 +222,10 @@ impl Moments {
     }
 
     /// Flushes in the middle of a long record are passed over.
-    async fn at_or_below(&mut self, mut at: Lsn) -> Result<Flush, MomentError> {
-        let (group, epoch) = (GroupId::LEAD, self.epoch);
+    async fn at_or_below(&self, mut at: Lsn) -> Result<Flush, MomentError> {
+        let (group, epoch) = (GroupId::LEAD, self.lead.epoch);
         loop {
-            let told = self.log.group(group)?.ask(
+            let told = self.lead.ask(
                 "the header of a flush",
                 |copy| Request::ReadFlushHeader {
                     segment: copy.segment,

@@ -30,6 +30,7 @@ pub struct Unreachable {
 }
 
 /// Reads as of one position, from whichever copy is complete enough.
+#[derive(Clone)]
 pub struct StateReader {
     pub(crate) copies: Vec<Rc<ReadCopy>>,
     pub(crate) epoch: Epoch,

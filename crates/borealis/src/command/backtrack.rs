@@ -183,7 +183,7 @@ async fn list(layout: &Layout, places: &Places) -> Result<()> {
     if window.is_zero() {
         return Ok(());
     }
-    let mut moments = places.moments(&places.present).await?;
+    let moments = places.moments(&places.present).await?;
     let mut first = moments.first().await.map_err(explain)?;
     let born = born_lsn(layout)?;
     if first.end.lsn < born {
