@@ -244,11 +244,11 @@ impl Feed {
         }
         let held = state.holds.lowest();
         state.forget(held);
-        if 1 < Rc::strong_count(&self.shared.pins) {
-            Lsn::ZERO
-        } else {
-            held
-        }
+        if self.pins_count() == 0 { held } else { Lsn::ZERO }
+    }
+
+    pub(crate) fn pins_count(&self) -> usize {
+        Rc::strong_count(&self.shared.pins) - 1
     }
 
     /// Takes what has changed, before any log goes to a group that is new. `starting_point` is asked if a new reader waits.

@@ -37,6 +37,7 @@ pub(crate) struct FleetWatch {
     began: Instant,
     watched: RefCell<BTreeMap<String, Watched>>,
     is_control_asked: Cell<bool>,
+    pins_count: Cell<usize>,
     /// The volume that the nodes are asked about, once one is opened.
     volume: Cell<Option<VolumeId>>,
     pub(crate) fleet: RefCell<Fleet>,
@@ -56,6 +57,7 @@ impl FleetWatch {
             began: Instant::now(),
             watched: RefCell::default(),
             is_control_asked: Cell::new(false),
+            pins_count: Cell::new(0),
             volume: Cell::new(None),
             fleet: RefCell::default(),
             registry: RefCell::default(),
@@ -133,8 +135,15 @@ impl FleetWatch {
         });
     }
 
-    /// Asks the control process and every node, but for those that have not answered yet.
-    fn ask(self: &Rc<FleetWatch>) {
+    /// The floor has so many pins. A command that has ordered a backtrack takes a further one, so that its order is found at once.
+    pub(crate) fn note_pins(self: &Rc<FleetWatch>, count: usize) {
+        // An answer that is on its way may be older than the order.
+        if !self.is_control_asked.get() && self.pins_count.replace(count) < count {
+            self.ask_control();
+        }
+    }
+
+    fn ask_control(self: &Rc<FleetWatch>) {
         if !self.is_control_asked.replace(true) {
             let (control, weak) = (self.control.clone(), Rc::downgrade(self));
             tokio::task::spawn_local(async move {
@@ -148,6 +157,11 @@ impl FleetWatch {
                 }
             });
         }
+    }
+
+    /// Asks the control process and every node, but for those that have not answered yet.
+    fn ask(self: &Rc<FleetWatch>) {
+        self.ask_control();
         for (name, node) in self.watched.borrow_mut().iter_mut() {
             if !std::mem::replace(&mut node.is_asked, true) {
                 tokio::task::spawn_local(ask_node(

@@ -40,10 +40,11 @@ impl<D: Database> Process<'_, D> {
             shipping.groups.clone(),
             shipping.durable(),
         );
-        let _feed = feed.map_err(|error| broken("listen for forks", &error))?;
+        let feed = feed.map_err(|error| broken("listen for forks", &error))?;
         let mut ticks = tokio::time::interval(TICKS_AT_ONCE * TICK);
         loop {
             shipping.go_on(&mut ticks).await?;
+            self.watch.note_pins(feed.pins_count());
             self.yield_to_backtrack()?;
             holding.tick(&mut stripes, &mut shipping)?;
             let status = &mut *self.status.borrow_mut();

@@ -58,6 +58,8 @@ pub struct Moments {
     lead: Rc<StateReader>,
     floor: Lsn,
     end: Lsn,
+    /// Between two probes, also in a part of the history.
+    step: u64,
 }
 
 impl Moments {
@@ -73,6 +75,7 @@ impl Moments {
             lead: Rc::new(log.group(GroupId::LEAD)?.clone()),
             floor: floor.min(end),
             end,
+            step: end.raw().saturating_sub(floor.raw()).div_ceil(PROBES).max(1),
         })
     }
 
@@ -184,7 +187,7 @@ impl Moments {
 
     /// The flushes at the next places below a `late` one, highest first, down to the `first` one that is kept at most.
     async fn probes(&self, first: Flush, late: Flush) -> Result<Vec<Flush>, MomentError> {
-        let (lowest, step) = (first.end.lsn, (self.end.raw() - first.end.lsn.raw()).div_ceil(PROBES));
+        let (lowest, step) = (first.end.lsn, self.step);
         let below = |at: &Lsn| (lowest < *at).then(|| Lsn::from_raw(at.raw().saturating_sub(step)).max(lowest));
         let mut asking = JoinSet::new();
         for at in std::iter::successors(below(&late.end.lsn), below).take(PROBES_AT_ONCE) {

@@ -132,6 +132,7 @@ async fn carry_out(layout: &Layout, places: &Places, history: &History, flush: F
         Err(ControlError::Refused(_)) => bail!("another backtrack is under way\nhint:  try again when it has ended"),
         ordered => ordered.context("it is not known whether the order stands: `borealis backtrack --list` tells")?,
     }
+    let _alert = places.alert_writer().await;
     let settled = loop {
         match control.histories().await {
             Ok(histories) if histories.present.backtrack.is_none() => break histories,

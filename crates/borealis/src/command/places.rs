@@ -1,5 +1,7 @@
 //! From a moment to the place where a fork leaves one of a cluster's volumes.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, anyhow, bail};
 use compute::moments::{Flush, MomentError, Moments};
 use compute::pin::Pin;
@@ -29,6 +31,7 @@ pub(super) struct Places {
     /// Oldest first.
     pub(super) left: Vec<History>,
     pub(super) caller: Caller,
+    feed_socket: PathBuf,
     _pin: Pin,
 }
 
@@ -43,7 +46,8 @@ impl Places {
         let ask = async || control.histories().await.map_err(|error| anyhow!("{error}\n{hint}"));
         let before = ask().await?;
         let writer = &cluster.writer().context("no instance is the writer")?.name;
-        let pin = Pin::take(&layout.feed_socket(writer)).await;
+        let feed_socket = layout.feed_socket(writer);
+        let pin = Pin::take(&feed_socket).await;
         let pin =
             pin.map_err(|error| anyhow!("{writer} of {name} does not tell where the log ends: {error}\n{hint}"))?;
         let histories = ask().await?;
@@ -71,8 +75,14 @@ impl Places {
                 leaving: None,
             },
             caller: caller(layout)?,
+            feed_socket,
             _pin: pin,
         })
+    }
+
+    /// Has the writer look for an order at once, as long as the answer lives. One that does not hear this looks within a second.
+    pub(super) async fn alert_writer(&self) -> Option<Pin> {
+        Pin::take(&self.feed_socket).await.ok()
     }
 
     /// For how long old versions, and volumes that were left, are kept.
