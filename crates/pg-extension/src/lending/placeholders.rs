@@ -29,13 +29,18 @@ pub(super) fn is_one(setting: &config_generic) -> bool {
     setting.flags & pg_sys::GUC_CUSTOM_PLACEHOLDER as i32 != 0
 }
 
+/// Whether it is one that no file and no login has given.
+pub(super) fn is_of_session(setting: &config_generic) -> bool {
+    is_one(setting) && setting.reset_source == GucSource::PGC_S_DEFAULT
+}
+
 /// Whether settings have come or gone since the last call. A function's own `SET` clause names one without any statement.
 pub(super) fn have_changed() -> bool {
     let count = places().len();
     KNOWN_COUNT.replace(count) != count
 }
 
-/// Removes those that no file and no login has given, and that the next session lacks. No transaction has set any.
+/// Removes those of the last session that the next one lacks. No transaction has set any.
 pub(super) fn remove_but(is_wanted: impl Fn(&CStr) -> bool) {
     let Some(count) = count() else { return };
     // SAFETY: PostgreSQL's list has so many entries, which stay in their order. Outside of it only a transaction that has set a
@@ -44,8 +49,7 @@ pub(super) fn remove_but(is_wanted: impl Fn(&CStr) -> bool) {
         let (all, mut kept_count) = (pg_sys::get_guc_variables(), 0);
         for at in 0..*count as usize {
             let setting = &**all.add(at);
-            let is_own = is_one(setting) && setting.reset_source == GucSource::PGC_S_DEFAULT && setting.stack.is_null();
-            if is_own && !is_wanted(CStr::from_ptr(setting.name)) {
+            if is_of_session(setting) && setting.stack.is_null() && !is_wanted(CStr::from_ptr(setting.name)) {
                 let placeholder = (*all.add(at)).cast::<pg_sys::config_string>();
                 libc::free((*(*placeholder).variable).cast());
                 libc::free(setting.name.cast_mut().cast());

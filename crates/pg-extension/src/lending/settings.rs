@@ -171,7 +171,9 @@ pub(super) fn reset(application: &CStr, mut made: &[u8]) {
 pub(super) fn of_session() -> Vec<u8> {
     let is_made = |setting: &config_generic| setting.source == GucSource::PGC_S_SESSION;
     let mut made: Vec<_> = all()
-        .filter(|setting| (is_made(setting) || placeholders::is_one(setting)) && !PASSING.contains(&name_of(setting)))
+        .filter(|setting| {
+            (is_made(setting) || placeholders::is_of_session(setting)) && !PASSING.contains(&name_of(setting))
+        })
         .collect();
     made.sort_by_key(|setting| LAST.iter().position(|last| *last == name_of(setting)));
     let mut bytes = Vec::new();

@@ -120,7 +120,7 @@ impl<W, B, D> Seats<W, B, D> {
         }
         let further_guests: usize = self.parties.of(class).map(|(_, party)| party.guests_count - 1).sum();
         let waiting = self.queues.get(class).map_or(0, |queue| queue.waiters.len());
-        Some(1 + (further_guests + waiting).div_ceil(seats_count))
+        Some(1 + (further_guests + waiting).div_ceil(seats_count.max(1)))
     }
 
     pub(super) fn check_parties(&self) {
