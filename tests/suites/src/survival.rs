@@ -36,6 +36,11 @@ pub fn check(cluster: &Cluster) -> Result<()> {
             dump.len()
         );
     }
+    // Beside an old transaction of another database, amcheck looks for the toasted values of rows that are dead, in stock PostgreSQL too.
+    let prepared = cluster.sql("SELECT format('%s ROLLBACK PREPARED %L', database, gid) FROM pg_prepared_xacts")?;
+    for (database, rollback) in prepared.lines().filter_map(|line| line.split_once(' ')) {
+        cluster.client("psql", &["-X", "-d", database, "-c", rollback])?;
+    }
     cluster.client(
         "pg_amcheck",
         &["--all", "--install-missing", "--heapallindexed", "--jobs", "2"],
