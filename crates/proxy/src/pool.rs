@@ -236,10 +236,11 @@ impl Seat {
         self.pool.change(|seats, _| seats.close(party));
     }
 
-    /// So many guests of that party have come back without a turn.
-    pub(crate) fn note_unserved(&self, count: u32) {
+    /// That party has ended, with so many guests that had no turn.
+    pub(crate) fn note_parting(&self, unserved_count: u32, had_long_turn: bool) {
         if let Some(class) = &self.class {
-            self.pool.change(|seats, now| seats.note_unserved(now, class, count));
+            self.pool
+                .change(|seats, now| seats.note_parting(now, class, unserved_count, had_long_turn));
         }
     }
 

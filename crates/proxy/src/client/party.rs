@@ -7,6 +7,7 @@
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
 
 use slate::Parcel;
 use tokio::sync::{mpsc, oneshot};
@@ -16,6 +17,9 @@ use crate::handover::Borrower;
 use crate::loan::{Loan, Stay};
 use crate::metrics::GUESTS;
 use crate::pool::{Door, Guest, Seat, Whereabouts};
+
+/// A backend that ends its party by itself so soon has met a long turn: half of the term that it has otherwise.
+const EARLY: Duration = Duration::from_millis(500);
 
 type Arrivals = mpsc::UnboundedReceiver<(Guest, Parcel)>;
 
@@ -65,6 +69,7 @@ impl Gathering {
             seat,
             backend,
             guests: Vec::new(),
+            began: Instant::now(),
             is_recalled: false,
         };
         tokio::spawn(party.run(self.arrivals, is_replaced));
@@ -79,6 +84,7 @@ struct Party {
     backend: Borrower,
     /// In the order of their slates; `None` for one that has left.
     guests: Vec<Option<Guest>>,
+    began: Instant,
     is_recalled: bool,
 }
 
@@ -172,8 +178,9 @@ impl Party {
                 tracing::warn!(%error, "proxy.party: the guests' slates keep their memory");
             }
             self.backend.slate = slate;
+            let had_long_turn = !self.is_recalled && self.began.elapsed() < EARLY;
             self.seat
-                .note_unserved(guests_count.saturating_sub(parting.served_count));
+                .note_parting(guests_count.saturating_sub(parting.served_count), had_long_turn);
             send_back(guest, Whereabouts::Lent(self.seat, self.backend, self.is_recalled));
         }
     }

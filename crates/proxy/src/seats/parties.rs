@@ -14,6 +14,8 @@ use super::{Class, Seats};
 const SHARE_TERM: Duration = Duration::from_millis(20);
 /// For each guest that had no turn, its class goes without new parties for so long: some twenty times what that guest has cost.
 const PAUSE_FOR_UNSERVED: Duration = Duration::from_millis(1);
+/// The same for each party that a long turn has ended. Where that is the rule, a client that keeps its backend for a while does better.
+const PAUSE_FOR_LONG_TURN: Duration = Duration::from_millis(100);
 /// A party that makes way has so long to free its backend, before the next one does.
 const WAY_TERM: Duration = Duration::from_millis(5);
 
@@ -100,10 +102,10 @@ impl<W, B, D> Seats<W, B, D> {
         self.parties.open.remove(&number);
     }
 
-    /// So many guests of a party have come back without a turn.
-    pub(crate) fn note_unserved(&mut self, now: Instant, class: &Class, count: u32) {
+    /// A party has ended, with so many guests that had no turn.
+    pub(crate) fn note_parting(&mut self, now: Instant, class: &Class, unserved_count: u32, had_long_turn: bool) {
         let until = self.parties.paused_until.entry(class.clone()).or_insert(now);
-        *until = now.max(*until) + count * PAUSE_FOR_UNSERVED;
+        *until = now.max(*until) + unserved_count * PAUSE_FOR_UNSERVED + u32::from(had_long_turn) * PAUSE_FOR_LONG_TURN;
     }
 
     /// How many of the class's clients come to each of its backends. `None`: it has a claim to more backends, for which its queue stays.

@@ -156,9 +156,9 @@ fn a_party_takes_its_share_of_the_waiters_and_more_only_when_the_other_backends_
     assert_eq!(guests(&mut seats, now + 20 * MILLISECOND), [1, 2, 1, 2, 1, 2]);
 
     seats.close(first);
-    seats.note_unserved(now, &own, 30);
-    assert_eq!(seats.gather(now + 29 * MILLISECOND, &own, || 3), None);
-    assert!(seats.gather(now + 30 * MILLISECOND, &own, || 3).is_some());
+    seats.note_parting(now, &own, 30, true);
+    assert_eq!(seats.gather(now + 129 * MILLISECOND, &own, || 3), None);
+    assert!(seats.gather(now + 130 * MILLISECOND, &own, || 3).is_some());
 }
 
 #[test]
