@@ -54,3 +54,10 @@ pub fn hear(stream: &UnixStream) -> Result<(u8, Vec<OwnedFd>), Errno> {
         _ => Err(Errno::CONNRESET),
     }
 }
+
+/// A backend's word to the endpoint, with its number. Safe in a signal handler.
+pub fn with_number(word: u8, number: u64) -> [u8; 9] {
+    let mut words = [word; 9];
+    words[1..].copy_from_slice(&number.to_le_bytes());
+    words
+}

@@ -25,6 +25,7 @@ use wire_format::handover::{GUEST_LEFT, PARTED, Parting};
 use super::board::{Place, SharedBoard};
 use super::turn_timer;
 use super::wait_set::WaitSet;
+use crate::endpoint::with_number;
 
 /// After so long the endpoint gives the backends out anew, and takes the slates' memory back from guests that have fallen silent.
 const TERM: Duration = Duration::from_secs(1);
@@ -228,8 +229,7 @@ impl Drop for Party {
 fn tell(endpoint: c_int, word: u8, number: u64) {
     // SAFETY: see `Party::endpoint`.
     let endpoint = unsafe { BorrowedFd::borrow_raw(endpoint) };
-    let mut words = [word; 9];
-    words[1..].copy_from_slice(&number.to_le_bytes());
+    let words = with_number(word, number);
     while let Err(Errno::AGAIN | Errno::INTR | Errno::NOBUFS | Errno::NOMEM) =
         rustix::net::send(endpoint, &words, SendFlags::NOSIGNAL)
     {

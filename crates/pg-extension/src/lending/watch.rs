@@ -111,7 +111,7 @@ pub(super) fn give_back(kin: u64) -> bool {
 }
 
 fn tell(word: u8, number: u64) -> bool {
-    let words = [&[word], &number.to_le_bytes()[..]].concat();
+    let words = endpoint::with_number(word, number);
     let say = |endpoint: &UnixStream| rustix::net::send(endpoint, &words, SendFlags::NOSIGNAL) == Ok(words.len());
     ENDPOINT.with_borrow(|endpoint| endpoint.as_ref().is_some_and(say))
 }
