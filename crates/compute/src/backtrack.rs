@@ -11,13 +11,15 @@ use volume::VolumeDescriptor;
 use crate::database::Database;
 use crate::ended::{Ended, broken};
 use crate::epoch::patiently;
+use crate::feed::Feed;
 use crate::fork::{Forking, ForkingError};
 use crate::process::Process;
 use crate::system::now_us;
 
 impl<D: Database> Process<'_, D> {
     /// Ends the reign if a backtrack is ordered.
-    pub(crate) fn yield_to_backtrack(&self) -> Result<(), Ended> {
+    pub(crate) fn yield_to_backtrack(&self, feed: &Feed) -> Result<(), Ended> {
+        self.watch.note_pins(feed.pins_count());
         match self.watch.backtrack.get() {
             Some(number) if self.settled_backtrack.get() < number => Err(Ended::Backtracked),
             _ => Ok(()),

@@ -44,8 +44,7 @@ impl<D: Database> Process<'_, D> {
         let mut ticks = tokio::time::interval(TICKS_AT_ONCE * TICK);
         loop {
             shipping.go_on(&mut ticks).await?;
-            self.watch.note_pins(feed.pins_count());
-            self.yield_to_backtrack()?;
+            self.yield_to_backtrack(&feed)?;
             holding.tick(&mut stripes, &mut shipping)?;
             let status = &mut *self.status.borrow_mut();
             holding.tell(status);

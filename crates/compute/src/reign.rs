@@ -189,8 +189,7 @@ impl<D: Database> Reign<'_, D> {
     }
 
     fn tick(&mut self) -> Result<(), Ended> {
-        self.process.watch.note_pins(self.feed.pins_count());
-        self.process.yield_to_backtrack()?;
+        self.process.yield_to_backtrack(&self.feed)?;
         let durable = self.source.durable();
         let needed = self
             .source
