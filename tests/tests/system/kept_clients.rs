@@ -8,6 +8,8 @@ use system_tests::{Cluster, Ledger, SOON, Troubles};
 
 use crate::readers::with_readers;
 
+/// The answer to `SELECT 1`.
+pub const ONE: &str = "T, D 1, C SELECT 1, Z I";
 pub const SETUP: &str = "CREATE ROLE tenant; CREATE SCHEMA own AUTHORIZATION tenant; CREATE EXTENSION pg_trgm;
     CREATE TABLE own.t AS SELECT 7 n; CREATE TABLE own.wider AS SELECT 1 n; CREATE TABLE own.gone AS SELECT 1 n;
     GRANT ALL ON ALL TABLES IN SCHEMA own TO tenant";

@@ -8,11 +8,10 @@ use system_tests::exposition::scrape;
 use system_tests::wire::{Wire, encrypted, execute, message, parse, query};
 use system_tests::{Cluster, SOON};
 
-use crate::kept_clients::proxy_says;
+use crate::kept_clients::{ONE, proxy_says};
 use crate::shared_backends::value;
 
 const CROWD_COUNT: usize = 12;
-const ONE: &str = "T, D 1, C SELECT 1, Z I";
 
 /// Clients that keep asking, each on a thread of its own.
 struct Crowd<'a> {

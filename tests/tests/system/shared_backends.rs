@@ -8,10 +8,8 @@ use serde_json::{Value, json};
 use system_tests::Cluster;
 use system_tests::wire::{Wire, execute, message, parse, query};
 
-use crate::kept_clients::{SETUP, all_answers, furnished, proxy_says};
+use crate::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
 use crate::readers::with_readers;
-
-const ONE: &str = "T, D 1, C SELECT 1, Z I";
 
 /// The one value of a query.
 pub fn value(wire: &mut Wire, question: &str) -> Result<String> {
