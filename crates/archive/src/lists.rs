@@ -47,17 +47,21 @@ pub(crate) fn number_of(name: &str) -> Option<u64> {
     digits.parse().ok()
 }
 
+/// The numbers of the whole lists among these names.
+pub(crate) fn whole(names: &[String]) -> impl Iterator<Item = u64> {
+    let exact = |name: &String| number_of(name).filter(|number| List::name(*number) == *name);
+    names.iter().filter_map(exact)
+}
+
 /// The lowest number that a list may have, and that of the newest one; zero if there is none.
 pub(crate) fn numbers(store: &dyn Store) -> Result<(u64, u64), ArchiveError> {
     let names = store.list(List::FOLDER)?;
-    let exact = |name: &String| number_of(name).filter(|number| List::name(*number) == *name);
-    let listed = || names.iter().filter_map(exact);
-    let mut newest = listed().max().unwrap_or(0);
+    let mut newest = whole(&names).max().unwrap_or(0);
     // A store may not name the last ones yet.
     while store.get(&List::name(newest + 1))?.is_some() {
         newest += 1;
     }
-    Ok((listed().min().unwrap_or(1).max(1), newest))
+    Ok((whole(&names).min().unwrap_or(1).max(1), newest))
 }
 
 fn read(store: &dyn Store, number: u64) -> Result<List, ArchiveError> {

@@ -52,8 +52,11 @@ pub(crate) fn look<'a>(
     // An object that was written after the newest list may be another archiver's, whose list is still to come.
     let is_earlier = |name: &str| expiring::numbers(name).is_some_and(|(number, _)| number <= list.number);
     garbage.retain(|name| is_earlier(name) && !named.contains(name));
-    let is_old = |name: &String| lists::number_of(name).is_some_and(|number| number < list.first);
-    garbage.extend(store.list(List::FOLDER)?.into_iter().filter(is_old));
+    let listed = store.list(List::FOLDER)?;
+    // Readers count up from the last list that the store names: that one stays, and so do all that lead from it to the newest.
+    let first_kept = list.first.min(lists::whole(&listed).max().unwrap_or(0));
+    let is_old = |name: &String| lists::number_of(name).is_some_and(|number| number < first_kept);
+    garbage.extend(listed.into_iter().filter(is_old));
     garbage.extend(leases.into_iter().filter(is_over).chain(over));
     // Last: an archiver that has slept knows nothing of what later lists name.
     Ok(match lists::numbers(store)?.1 == list.number {

@@ -23,7 +23,7 @@ pub(super) struct Contents {
     /// Objects whose writer has given up waiting, and which are still on their way.
     slow: Vec<(String, Bytes)>,
     /// The last objects that were made: listings do not have them yet.
-    unlisted: Vec<String>,
+    pub(super) unlisted: Vec<String>,
     pub(super) made_count: usize,
     pub(super) requests_count: u64,
     pub(super) has_removed: bool,

@@ -164,6 +164,18 @@ fn without_the_right_to_delete_rounds_go_on() {
 }
 
 #[test]
+fn a_sweep_leaves_the_way_to_lists_that_the_store_does_not_name_yet() {
+    let mut world = World::new(6, 0);
+    world.write_levels(8);
+    let List { first, number, .. } = world.catalog().list;
+    assert!(3 < first);
+    world.store.contents().unlisted = (first..=number).map(List::name).collect();
+    world.finish(Task::Sweep).unwrap();
+    assert!(!world.store.contents().objects.contains_key(&List::name(1)));
+    assert_eq!(Catalog::load(&world.store).unwrap().list.number, number);
+}
+
+#[test]
 fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_had() {
     let mut world = World::new(7, u64::MAX);
     world.write_levels(3);
