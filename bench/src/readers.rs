@@ -160,9 +160,10 @@ impl Run<'_> {
     }
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
-        self.rate(self.cluster.url(), &[])?;
         let rounds = in_turns(self.sizes.rounds, [2, 0], |count| {
             self.set_readers(count)?;
+            // Not measured: what readers cost while they begin and end.
+            self.rate(self.cluster.url(), &[])?;
             self.rate(self.cluster.url(), &[])
         })?;
         self.note_ratios("TPC-B on a writer with two readers, against none", &rounds)

@@ -38,6 +38,12 @@ impl Postmaster {
         self.child.id()
     }
 
+    /// How many processes it has now; `None` where the kernel does not list them.
+    pub fn children_count(&self) -> Option<usize> {
+        let listed = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.pid())).ok()?;
+        Some(listed.split_whitespace().count())
+    }
+
     /// Whether it has ended, and how.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()

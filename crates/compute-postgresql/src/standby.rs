@@ -20,7 +20,7 @@ use skeleton::control_file::CONTROL_FILE;
 use skeleton::{ControlFile, Skeleton, shutdown_checkpoint};
 use units::{Epoch, Lsn, Position, VolumeId};
 use volume::{FlushParts, Opened};
-use wal::{DecodedRecord, Marks, Parameters, RecordHeader, StateChange, link_record, record_checksum};
+use wal::{DecodedRecord, Marks, Parameters, RecordHeader, StateChange, TransactionEnd, link_record, record_checksum};
 use wire_format::CatalogEntry;
 use wire_format::broker::{READER_FILE, WITH_CACHE};
 
@@ -44,6 +44,10 @@ const PAUSE: Duration = Duration::from_millis(1);
 const CLIENTS_FIRST: Duration = Duration::from_millis(200);
 /// The line of `postmaster.pid` that tells whether it takes clients (`LOCK_FILE_LINE_PM_STATUS`).
 const STATUS_LINE: usize = 8;
+/// Startup process, walreceiver, checkpointer and background writer.
+const OWN_PROCESSES_COUNT: usize = 4;
+/// For so long after its start a reader also has workers that log in to its databases.
+const FIRST_LOGINS: Duration = Duration::from_secs(1);
 
 /// Where the last record before the starting point begins.
 #[derive(Clone, Copy)]
@@ -69,10 +73,12 @@ pub(crate) struct HotStandby {
     writers_cache: Cell<Option<File>>,
     parameters: Parameters,
     wal_file_bytes: u64,
+    began: Instant,
     has_opened: Cell<bool>,
     /// The signal would kill a postmaster that has only just begun.
     is_reload_due: Cell<bool>,
     chain: RefCell<Chain>,
+    awaited: Cell<Lsn>,
     /// Until the first record is given.
     seam: Cell<Option<Seam>>,
     feed: Rc<StandbyFeed>,
@@ -134,9 +140,11 @@ impl HotStandby {
             writers_cache: Cell::new(writers_cache),
             parameters: marks.parameters,
             wal_file_bytes: facts.wal_file_bytes,
+            began: Instant::now(),
             has_opened: Cell::new(false),
             is_reload_due: Cell::new(false),
             chain: RefCell::new(Chain::behind(facts, skeleton.last.start, marks.end)),
+            awaited: Cell::new(Lsn::ZERO),
             seam: Cell::new(Some(Seam {
                 in_volume: marks.last_record,
                 in_skeleton: skeleton.last.start,
@@ -197,6 +205,10 @@ impl Standby for HotStandby {
                 self.require(parameters)?;
             }
             apply_all(catalog, &changes, *end, &mut entries);
+            let ended = TransactionEnd::of(&decoded).map_err(|error| unreadable(&error))?;
+            if ended.is_some_and(|ended| ended.awaits_replay) {
+                self.awaited.set(*end);
+            }
         }
         Ok(entries)
     }
@@ -237,6 +249,15 @@ impl Standby for HotStandby {
 
     async fn progress(&self) -> ReplayProgress {
         self.feed.progress().await
+    }
+
+    fn awaited(&self) -> Lsn {
+        self.awaited.get()
+    }
+
+    fn has_sessions(&self) -> bool {
+        let count = self.launched.borrow().postmaster.children_count();
+        FIRST_LOGINS < self.began.elapsed() && count.is_none_or(|count| OWN_PROCESSES_COUNT < count)
     }
 
     fn reload(&self) -> Result<(), Ended> {

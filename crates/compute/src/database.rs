@@ -186,6 +186,12 @@ pub trait Standby {
     /// Waits until it tells something that the writer may wait for. Cancel-safe.
     fn progress(&self) -> impl Future<Output = ReplayProgress>;
 
+    /// The end of the last commit that waits until readers show it, of those that it was given.
+    fn awaited(&self) -> Lsn;
+
+    /// Whether a client may be connected.
+    fn has_sessions(&self) -> bool;
+
     /// Has it read its settings anew.
     fn reload(&self) -> Result<(), Ended>;
 

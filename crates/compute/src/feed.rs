@@ -40,11 +40,6 @@ use crate::topology::Topology;
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Log kept for readers on either side of the feed, in bytes.
 pub(crate) const KEPT_BYTES_MAX: usize = 32 << 20;
-/// On a crowded host, log that becomes durable within this time of a send goes with the next one: each send wakes three processes
-/// of a reader, which take the processor from the writer.
-const GATHERING: Duration = Duration::from_millis(8);
-/// The same with several readers.
-const GATHERING_MAX: Duration = Duration::from_millis(15);
 /// Bytes sent at once, about.
 const SEND_BYTES: usize = 1 << 20;
 /// A reader may call again before the end of its last connection is noticed.
@@ -301,6 +296,8 @@ impl Shared {
         if let Ok(FeedRequest::Drain(step)) = hello {
             let (asking, mut answer) = watch::channel(());
             self.state.borrow_mut().draining.push((step, asking));
+            self.topology.expect_failover();
+            self.news.send_replace(());
             self.heard.notify_one();
             answer.changed().await.map_err(io::Error::other)?;
             return events.write_all(&encode_fed(&FeedEvent::Drained)).await;
@@ -434,8 +431,10 @@ impl Shared {
             if told.log < through {
                 continue;
             }
-            if self.topology.is_host_crowded() {
-                sleep(GATHERING_MAX.min(GATHERING * self.news.receiver_count() as u32)).await;
+            if let Some(gathering) = self.topology.gathering(session)
+                && timeout(gathering, news.changed()).await.is_ok()
+            {
+                news.mark_changed();
             }
             tokio::select! {
                 // A directive goes before the log of the statements behind it.

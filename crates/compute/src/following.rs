@@ -175,7 +175,7 @@ async fn follow<D: Database>(
 async fn pass_on(subscription: &Subscription<'_>, standby: &impl Standby) -> Result<Infallible, Ended> {
     loop {
         tokio::select! {
-            progress = standby.progress() => subscription.replay.note_progress(progress),
+            progress = standby.progress() => subscription.replay.note_progress(progress, standby.awaited()),
             () = subscription.reloading.notified() => standby.reload()?,
         }
     }
@@ -191,6 +191,9 @@ async fn watch_over(
         sleep(TICK).await;
         let status = &mut *status.borrow_mut();
         replay.advance(standby.tick(status)?);
+        if standby.has_sessions() {
+            replay.note_use();
+        }
         if replay.is_below_floor() {
             return Err(lapsed(replay.position()));
         }

@@ -39,6 +39,14 @@ impl<S> Standby for NoStandby<S> {
         match self.0 {}
     }
 
+    fn awaited(&self) -> Lsn {
+        match self.0 {}
+    }
+
+    fn has_sessions(&self) -> bool {
+        match self.0 {}
+    }
+
     fn reload(&self) -> Result<(), Ended> {
         match self.0 {}
     }

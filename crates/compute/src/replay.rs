@@ -7,6 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
 use units::Lsn;
@@ -17,6 +18,8 @@ use crate::system::now_us;
 
 /// A server that is behind is asked how far, and has answered within this time if it can.
 const ANSWER_US: u64 = 100_000;
+/// A reader counts as used for so long after its last session, and after the last commit that waited for it.
+const USED_FOR: Duration = Duration::from_secs(10);
 
 /// What a reader's server tells, or the hindmost of several.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,11 +42,13 @@ pub(crate) struct Replay {
     written_at_us: RefCell<VecDeque<(Lsn, u64)>>,
     /// The highest floor that the writer or a storage node has named.
     floor: Cell<Lsn>,
-    /// When the server last told its progress: its lag, and what it asked the writer to keep.
+    /// When the server last told its progress: its position, its lag, and what it asked the writer to keep.
+    told: Cell<Lsn>,
     told_lag_us: Cell<u64>,
     pub(crate) feedback: Cell<Option<u64>>,
-    /// Tells that it did.
-    pub(crate) progressed: Notify,
+    used_at: Cell<Option<Instant>>,
+    /// Tells of what the writer has to hear before the next heartbeat.
+    pub(crate) urgent: Notify,
 }
 
 impl Replay {
@@ -76,11 +81,29 @@ impl Replay {
         self.position.send_replace(replayed);
     }
 
-    pub(crate) fn note_progress(&self, progress: ReplayProgress) {
+    /// A commit on the writer waits for the log up to `awaited`.
+    pub(crate) fn note_progress(&self, progress: ReplayProgress, awaited: Lsn) {
         self.advance(progress.replayed);
         self.told_lag_us.set(self.behind_us());
-        self.feedback.set(progress.feedback);
-        self.progressed.notify_one();
+        if self.told.replace(progress.replayed) < awaited {
+            self.note_use();
+            self.urgent.notify_one();
+        }
+        if self.feedback.replace(progress.feedback) != progress.feedback {
+            self.urgent.notify_one();
+        }
+    }
+
+    /// A session or a commit needs this reader to be up to date.
+    pub(crate) fn note_use(&self) {
+        if self.is_unused() {
+            self.urgent.notify_one();
+        }
+        self.used_at.set(Some(Instant::now()));
+    }
+
+    pub(crate) fn is_unused(&self) -> bool {
+        self.used_at.get().is_none_or(|at| USED_FOR < at.elapsed())
     }
 
     /// The age of the oldest log that the server has not replayed.

@@ -184,7 +184,7 @@ impl Subscription<'_> {
             tokio::select! {
                 () = sleep(HEARTBEAT) => {}
                 () = self.groups.wanting.notified() => {}
-                () = self.replay.progressed.notified() => {}
+                () = self.replay.urgent.notified() => {}
             }
             let wanted = self.groups.take_wanted().into_iter().map(FeedRequest::Wake);
             let standing = hold().map(|hold| InstanceStanding {
@@ -195,6 +195,7 @@ impl Subscription<'_> {
                 feedback: self.replay.feedback.get(),
                 pages_read: self.source.pages_read.get(),
                 processor_permille: self.instance.topology.processor_permille(),
+                is_unused: self.replay.is_unused(),
             });
             for request in wanted.chain(standing.map(FeedRequest::Standing)) {
                 requests.write_all(&encode_fed(&request)).await?;

@@ -14,6 +14,15 @@ const PROCESSOR_WINDOW: Duration = Duration::from_millis(250);
 /// A process that waits for a processor so many thousandths of its time is on a crowded host. At half of the most transactions a
 /// writer waits some 200, at the most 450.
 const CROWDED_PERMILLE: u32 = 300;
+/// On a crowded host, log that becomes durable within this time of a send goes with the next one: each send wakes three processes
+/// of a reader, which take the processor from the writer.
+const GATHERING: Duration = Duration::from_millis(8);
+/// The same with several readers that are used.
+const GATHERING_MAX: Duration = Duration::from_millis(15);
+/// The same for a reader that only stands by for a failover.
+const GATHERING_UNUSED: Duration = Duration::from_millis(60);
+/// An orderly failover is over so long after each of its steps began, or does not come.
+const FAILOVER_WITHIN: Duration = Duration::from_secs(5);
 
 /// Shared by the page broker, which asks, and the feed or the subscription, which tells.
 pub struct Topology {
@@ -22,6 +31,8 @@ pub struct Topology {
     pub(crate) participants: RefCell<Vec<Participant>>,
     pub(crate) directives: broadcast::Sender<Directive>,
     processor: Cell<ProcessorUse>,
+    /// Until then a reader may be promoted at any moment.
+    failover_by: Cell<Instant>,
 }
 
 /// What the kernel counts of this process's main thread: for how long it has run, and has waited for a processor.
@@ -41,6 +52,7 @@ impl Topology {
             own_name: own_name.to_owned(),
             participants: RefCell::default(),
             directives: broadcast::Sender::new(DIRECTIVES_MAX),
+            failover_by: Cell::new(Instant::now()),
             processor: Cell::new(ProcessorUse {
                 since: Instant::now(),
                 before: [Duration::ZERO; 2],
@@ -59,9 +71,14 @@ impl Topology {
         self.processor_use()[0]
     }
 
-    /// Whether the host lately had more work than processors.
-    pub(crate) fn is_host_crowded(&self) -> bool {
-        CROWDED_PERMILLE <= self.processor_use()[1]
+    pub(crate) fn expect_failover(&self) {
+        self.failover_by.set(Instant::now() + FAILOVER_WITHIN);
+    }
+
+    /// For how long the writer gathers log for the reader of this session, after a send.
+    pub(crate) fn gathering(&self, session: u32) -> Option<Duration> {
+        let is_crowded = CROWDED_PERMILLE <= self.processor_use()[1];
+        (is_crowded && self.failover_by.get() < Instant::now()).then(|| gathering(&self.participants.borrow(), session))
     }
 
     fn processor_use(&self) -> [u32; 2] {
@@ -103,5 +120,43 @@ impl Topology {
         };
         let rows: Vec<Value> = self.participants.borrow().iter().map(row).collect();
         json!({ "name": self.own_name, "participants": rows }).to_string()
+    }
+}
+
+/// What [`Topology::gathering`] is on a crowded host.
+fn gathering(participants: &[Participant], session: u32) -> Duration {
+    let used = participants.iter().skip(1).filter(|one| !one.standing.is_unused);
+    match used.clone().any(|one| one.session == session) {
+        true => GATHERING_MAX.min(GATHERING * used.count() as u32),
+        false => GATHERING_UNUSED,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire_format::feed::InstanceStanding;
+
+    use super::*;
+
+    #[test]
+    fn a_reader_that_is_used_does_not_wait_for_the_sake_of_those_that_are_not() {
+        let milliseconds = |are_unused: [bool; 3]| {
+            let participant = |(session, is_unused)| Participant {
+                name: String::new(),
+                session,
+                heard_at_us: 0,
+                standing: InstanceStanding {
+                    is_unused,
+                    ..InstanceStanding::default()
+                },
+            };
+            let all: Vec<_> = (0..)
+                .zip([false].into_iter().chain(are_unused))
+                .map(participant)
+                .collect();
+            [1, 2, 3].map(|session| gathering(&all, session).as_millis())
+        };
+        assert_eq!(milliseconds([true, false, true]), [60, 8, 60]);
+        assert_eq!(milliseconds([false, false, false]), [15, 15, 15]);
     }
 }

@@ -14,7 +14,7 @@ use pgrx::pg_sys::{self, Datum, GucContext, GucSource, Oid};
 use pgrx::{Spi, pg_guard};
 
 use crate::shared_catalogs::{INVALID_DATABASE, databases, labels};
-use crate::{errors, settings, warm_start};
+use crate::{errors, promotion, settings, warm_start};
 
 const VIEW: &str = include_str!("cache_view.sql");
 const FUNCTIONS: &str = include_str!("cluster_functions.sql");
@@ -26,6 +26,8 @@ const NOTE: &str = include_str!("initial_privileges_recorded.sql");
 const NOTED: (u32, u32) = (3, 3394);
 /// How often a place for the next worker is looked for, a second apart: parallel queries may have them all.
 const ATTEMPTS_MAX: u32 = 60;
+/// After a promotion the old writer's clients all wait for their backends: they have the processor first.
+const CLIENTS_FIRST: Duration = Duration::from_millis(100);
 
 unsafe extern "C-unwind" {
     /// How backends take SIGTERM (tcopprot.h).
@@ -54,6 +56,9 @@ fn worker(database: u32) -> BackgroundWorkerBuilder {
 #[unsafe(no_mangle)]
 pub extern "C-unwind" fn borealis_record_initial_privileges(database: Datum) {
     let database = database.value() as u32;
+    if database == 0 && promotion::began_as_reader() {
+        std::thread::sleep(CLIENTS_FIRST);
+    }
     // SAFETY: PostgreSQL calls this in a new worker, whose signals are blocked until it says how it takes them. The superuser is the
     // one that `initdb` made, whatever it is called now.
     unsafe {

@@ -64,6 +64,7 @@ mod client_socket;
 mod compare;
 mod counters;
 mod errors;
+mod first_logins;
 mod fixed_table;
 mod function_table;
 mod life;

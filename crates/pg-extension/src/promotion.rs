@@ -8,6 +8,7 @@
 
 use std::ffi::c_int;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
 
 use pgrx::pg_sys::{self, Datum, ForkNumber, FunctionCallInfo, RmgrData};
@@ -16,10 +17,19 @@ use units::{Lsn, PAGE_BYTES, RelationKey, fork};
 use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
 use crate::c_string::text;
-use crate::{broker_client, builtin_functions, cache_memory, errors, free_space, last_log_file, log_position};
+use crate::{
+    broker_client, builtin_functions, cache_memory, errors, first_logins, free_space, last_log_file, log_position,
+};
 
 /// How the startup process takes the signal to promote.
 static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();
+
+static BEGAN_AS_READER: AtomicBool = AtomicBool::new(false);
+
+/// Whether the server is a reader, or was one.
+pub fn began_as_reader() -> bool {
+    BEGAN_AS_READER.load(Ordering::Relaxed)
+}
 
 /// Whether the server is still a reader. It works in its data directory.
 pub fn is_reader() -> bool {
@@ -28,6 +38,7 @@ pub fn is_reader() -> bool {
 
 /// In the postmaster of a reader.
 pub fn install() {
+    BEGAN_AS_READER.store(true, Ordering::Relaxed);
     // SAFETY: the first entry of PostgreSQL's own table, which has neither function; this is the postmaster with its one thread.
     let log = unsafe { &mut *(&raw mut pg_sys::RmgrTable).cast::<RmgrData>() };
     log.rm_startup = Some(begin_replay);
@@ -48,6 +59,7 @@ unsafe extern "C-unwind" fn refuse(_call: FunctionCallInfo) -> Datum {
 unsafe extern "C-unwind" fn begin_replay() {
     // SAFETY: in the startup process, long before it is promoted.
     STOCK_HANDLER.get_or_init(|| unsafe { pg_sys::pqsignal(libc::SIGUSR2, Some(hurry)) });
+    first_logins::start();
 }
 
 /// From the signal to promote on, replay waits for no query: all writes wait for replay.

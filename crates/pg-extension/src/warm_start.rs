@@ -50,7 +50,8 @@ pub fn start() {
     }
 }
 
-fn worker(function: &str, argument: u64) -> BackgroundWorkerBuilder {
+/// A worker that begins in this function, and tells this process of its end.
+pub fn worker(function: &str, argument: u64) -> BackgroundWorkerBuilder {
     // SAFETY: a plain variable of this process.
     let pid = unsafe { pg_sys::MyProcPid };
     BackgroundWorkerBuilder::new("borealis warm start")
@@ -68,8 +69,8 @@ unsafe extern "C-unwind" fn end_quietly(_code: c_int, _argument: Datum) {
     unsafe { libc::_exit(0) }
 }
 
-/// What both kinds of workers begin with; without a database, only shared catalogs can be read.
-fn connect(database: u32) {
+/// What each such worker begins with; without a database, only shared catalogs can be read.
+pub fn connect(database: u32) {
     // SAFETY: in a new worker, whose signals are blocked until it says how it takes them. Both settings are PostgreSQL's own, and may be
     // changed before there is a session.
     unsafe {
@@ -88,7 +89,8 @@ fn connect(database: u32) {
     }
 }
 
-fn is_told_to_end() -> bool {
+/// Whether this worker was sent SIGTERM.
+pub fn is_told_to_end() -> bool {
     // SAFETY: a plain variable of this process, which the signal's handler changes.
     unsafe { (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0 }
 }

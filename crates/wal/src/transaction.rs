@@ -23,6 +23,8 @@ const HAS_TWO_PHASE: u32 = 1 << 4;
 const HAS_ORIGIN: u32 = 1 << 5;
 const HAS_IDENTIFIER: u32 = 1 << 7;
 const HAS_DROPPED_STATISTICS: u32 = 1 << 8;
+/// `XACT_COMPLETION_APPLY_FEEDBACK`.
+const AWAITS_REPLAY: u32 = 1 << 29;
 
 /// `sizeof(SharedInvalidationMessage)`.
 const INVALIDATION_BYTES: usize = 16;
@@ -39,6 +41,8 @@ pub struct TransactionEnd<'a> {
     pub is_commit: bool,
     /// It had been prepared.
     pub was_prepared: bool,
+    /// Its session waits until standbys have replayed it (`synchronous_commit = remote_apply`).
+    pub awaits_replay: bool,
     /// When, in PostgreSQL's microseconds; where it was first committed, if it was replicated.
     pub time: i64,
     /// Where the record stands in the log it was replicated from.
@@ -66,6 +70,7 @@ impl<'a> TransactionEnd<'a> {
             transaction: record.header.transaction,
             is_commit,
             was_prepared,
+            awaits_replay: false,
             time: fields.i64("time")?,
             origin_lsn: None,
             subtransactions: &[],
@@ -74,6 +79,7 @@ impl<'a> TransactionEnd<'a> {
         let has_info = record.operation() & HAS_INFO != 0;
         let info = if has_info { fields.u32("flags")? } else { 0 };
         let has = |flag: u32| info & flag != 0;
+        end.awaits_replay = has(AWAITS_REPLAY);
         if has(HAS_DATABASE) {
             fields.bytes(8, "database")?;
         }

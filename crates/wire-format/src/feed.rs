@@ -8,7 +8,7 @@ use units::{GroupId, Lsn};
 use crate::layout;
 
 /// Version of these messages.
-pub const FEED_VERSION: u32 = 1;
+pub const FEED_VERSION: u32 = 2;
 
 /// What a reader says.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,6 +68,8 @@ pub struct InstanceStanding {
     pub pages_read: u64,
     /// Of one processor, lately, by the instance process.
     pub processor_permille: u32,
+    /// It has no session, and no commit has waited for it lately.
+    pub is_unused: bool,
 }
 
 /// The writer, or a reader that it feeds.
@@ -155,7 +157,7 @@ pub struct FedFlush {
 layout! { enum FeedRequest { 0 => Hello { version, name, hold }, 1 => Standing(standing), 2 => Wake(group), 3 => Drain(step), 4 => Pin } }
 layout! { enum Drain { 0 => Finish, 1 => Hold } }
 layout! { enum Directive { 0 => Reload, 1 => Stall { session, percent, seconds } } }
-layout! { struct InstanceStanding { durable, replayed, hold, lag_us, feedback, pages_read, processor_permille } }
+layout! { struct InstanceStanding { durable, replayed, hold, lag_us, feedback, pages_read, processor_permille, is_unused } }
 layout! { struct Participant { name, session, heard_at_us, standing } }
 layout! {
     enum FeedEvent {

@@ -188,7 +188,6 @@ fn change_roles(agent: &mut Agent, writer: &str) -> Result<()> {
     for instance in agent.cluster.instances.iter_mut().filter(|instance| !instance.retired) {
         instance.reader = instance.name != writer;
     }
-    agent.cluster.store(&agent.layout)?;
     for instance in agent.components.iter_mut().filter(|one| one.kind == Kind::Instance) {
         if instance.name == old {
             instance.demote(agent.began.elapsed(), PROMOTION_FIRST);
@@ -196,7 +195,9 @@ fn change_roles(agent: &mut Agent, writer: &str) -> Result<()> {
             process.signal(WRITER_NAMED)?;
         }
     }
-    kill_replaced(agent, &old)
+    kill_replaced(agent, &old)?;
+    // Last: writes stand still meanwhile, and nobody waits for the file.
+    agent.cluster.store(&agent.layout)
 }
 
 /// That frees its page cache for the next one. One that is paused is left to end itself when it wakes: it is fenced.
