@@ -81,9 +81,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         reader: url(stock.start_standby("copy1")?),
         directory: stock.directory().to_owned(),
     };
-    for writer in [run.cluster.url(), &peer.writer] {
-        run.load(writer, SMALL_SCALE)?;
-    }
+    run.load(run.cluster.url(), SMALL_SCALE)?;
     run.additions()?;
     run.cost_to_the_writer()?;
     run.set_readers(1)?;
@@ -96,7 +94,6 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let pairs = [ours, peer];
     run.selects(&pairs, SMALL_SCALE)?;
     run.visibility(&pairs)?;
-    pairs.iter().try_for_each(|pair| run.load(&pair.writer, sizes.scale))?;
     run.selects(&pairs, sizes.scale)?;
     drop(stock);
 
@@ -170,6 +167,8 @@ impl Run<'_> {
     }
 
     fn selects(&mut self, pairs: &[Pair; 2], scale: u32) -> Result<()> {
+        // Anew: rows that were updated on one side only would be slower to read there.
+        pairs.iter().try_for_each(|pair| self.load(&pair.writer, scale))?;
         for pair in pairs {
             // A stock standby has written table and index, and so has both in the kernel's cache.
             let whole = "SELECT sum(abalance) FROM pgbench_accounts; SET enable_seqscan = off; SELECT count(aid) FROM pgbench_accounts";

@@ -131,3 +131,26 @@ impl Replay {
         self.position() < self.floor.get()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use super::*;
+
+    #[test]
+    fn the_writer_hears_at_once_only_of_what_it_waits_for() {
+        let replay = Replay::default();
+        let is_urgent = |replayed, awaited, feedback| {
+            let replayed = Lsn::from_raw(replayed);
+            replay.note_progress(ReplayProgress { replayed, feedback }, Lsn::from_raw(awaited));
+            pin!(replay.urgent.notified()).enable()
+        };
+        assert!(!is_urgent(100, 0, None) && replay.is_unused());
+        // The status may have heard of it first.
+        replay.advance(Lsn::from_raw(200));
+        assert!(is_urgent(200, 200, None) && !replay.is_unused());
+        assert!(!is_urgent(300, 200, None));
+        assert!(is_urgent(300, 200, Some(7)));
+    }
+}

@@ -269,6 +269,22 @@ fn endpoints_spread_clients_and_mistakes_change_nothing() -> Result<()> {
 }
 
 #[test]
+fn a_new_reader_logs_in_to_its_databases_before_any_client_does() -> Result<()> {
+    let cluster = Cluster::up("first-logins", &[])?;
+    cluster.sql("CREATE DATABASE shop")?;
+    let shop = cluster.sql("SELECT oid FROM pg_database WHERE datname = 'shop'")?;
+    cluster.borealis(&["reader", "add"])?;
+    let file = format!("instances/reader-1/data/base/{shop}/pg_internal.init");
+    cluster.wait_for(&file, SOON, |cluster| Ok(cluster.directory().join(&file).exists()))?;
+    cluster.sql("DROP DATABASE shop")?;
+    assert_eq!(
+        cluster.caught_up("reader-1")?.sql("SELECT count(*) FROM pg_database")?,
+        "3"
+    );
+    Ok(())
+}
+
+#[test]
 fn a_reader_that_has_only_the_visibility_map_keeps_it_right() -> Result<()> {
     const MAP: &str = "SELECT * FROM pg_visibility_map('t') WHERE NOT all_frozen";
     let cluster = Cluster::up("visibility", &["autovacuum=off"])?;
