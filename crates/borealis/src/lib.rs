@@ -10,7 +10,12 @@
 //! | `agent` | the daemon that keeps the others running |
 //! | `backup` | the daemon that keeps a cluster's archive, and the way back from one |
 //! | `command` | what a person asks for |
+//! | `output` | what a command says, also when nobody listens |
 //! | `help` | what `--help` teaches beside the names of things |
+
+// First: its macros count for what follows.
+#[macro_use]
+mod output;
 
 mod agent;
 mod asking;
@@ -270,7 +275,7 @@ pub fn command_line() -> clap::Command {
 
 /// The whole program: does what its command line asks for.
 pub fn main() -> ExitCode {
-    match run(Arguments::parse()) {
+    match run(Arguments::parse()).and_then(|code| output::require_whole().map(|()| code)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");

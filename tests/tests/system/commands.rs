@@ -383,3 +383,19 @@ fn an_ordinary_user_has_a_cluster_at_home() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn a_command_ends_its_work_when_nobody_reads_and_fails_when_its_output_is_lost() -> Result<()> {
+    let cluster = Cluster::up("unread", &[])?;
+    let (_, unread) = std::io::pipe()?;
+    let mut adding = cluster.borealis_command(&["reader", "add"]);
+    assert!(adding.stdout(unread.try_clone()?).stderr(unread).status()?.success());
+    for arguments in [&["status", "--json"], &["logs", "agent"]] {
+        let full = File::options().write(true).open("/dev/full")?;
+        let output = cluster.borealis_command(arguments).stdout(full).output()?;
+        let said = String::from_utf8(output.stderr)?;
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}");
+        assert!(said.starts_with("error: write to standard output: No space"), "{said}");
+    }
+    Ok(())
+}

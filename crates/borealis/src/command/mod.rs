@@ -131,11 +131,10 @@ pub fn logs(layout: &Layout, name: &str, follow: bool) -> Result<ExitCode> {
         }
         Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
     };
-    let mut out = std::io::stdout();
     loop {
         // Before it is read to its end: what was written to the old file before the next one came is not left out.
         let next = File::open(&path).ok();
-        if copy(&mut file, &mut out)? == Reader::Gone || !follow {
+        if copy(&mut file)? == Reader::Gone || !follow {
             return Ok(ExitCode::SUCCESS);
         }
         match next {
@@ -154,12 +153,11 @@ enum Reader {
 }
 
 /// Shows the rest of a file, a piece at a time.
-fn copy(file: &mut File, out: &mut impl Write) -> Result<Reader> {
+fn copy(file: &mut File) -> Result<Reader> {
     let mut piece = vec![0; 64 << 10];
     loop {
         let bytes = file.read(&mut piece)?;
-        // A pager that was left, most likely.
-        if out.write_all(&piece[..bytes]).and_then(|()| out.flush()).is_err() {
+        if !crate::output::show(&piece[..bytes]) {
             return Ok(Reader::Gone);
         }
         if bytes == 0 {
