@@ -19,6 +19,8 @@ const SMALL_SCALE: u32 = 7;
 const LOAD: [&str; 5] = ["-n", "-c", "8", "-j", "2"];
 /// Between two commits whose way to the reader is timed.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
+/// By then new readers have moved their memory into huge pages.
+const SETTLED_AFTER: Duration = Duration::from_secs(20);
 const READERS_MAX: usize = 15;
 
 /// How much.
@@ -105,7 +107,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     run.additions()?;
     run.idle_readers()?;
     let body = format!(
-        "Default settings on both sides; `pgbench {}`, {} rounds of {} s.\n\n| ms | median | 99 % | most |\n|---|---|---|---|\n{}\n| | |\n|---|---|\n{}",
+        "Default settings on both sides; `pgbench {}`, {} rounds of {} s, three times as many for readers that stand by.\n\n| ms | median | 99 % | most |\n|---|---|---|---|\n{}\n| | |\n|---|---|\n{}",
         LOAD.join(" "),
         sizes.rounds,
         sizes.seconds,
@@ -157,13 +159,37 @@ impl Run<'_> {
     }
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
+        let alone = Cluster::up("no-readers", &[])?;
+        self.load(alone.url(), SMALL_SCALE)?;
+        self.set_readers(2)?;
+        let (readers, began) = (self.cluster.readers()?, Instant::now());
+        while began.elapsed() < SETTLED_AFTER {
+            self.rate(alone.url(), &[])?;
+            self.rate(self.cluster.url(), &[])?;
+        }
+        let order = |verb| {
+            let mut readers = readers.iter();
+            readers.try_for_each(|reader| self.cluster.borealis(&[verb, reader]).map(drop))
+        };
+        // Rounds differ by far more than the two sides do.
+        let rounds = in_turns(3 * self.sizes.rounds, [true, false], |has_readers| {
+            // Even idle readers would slow the other cluster down.
+            order(if has_readers { "start" } else { "pause" })?;
+            self.rate(if has_readers { &self.cluster } else { &alone }.url(), &[])
+        })?;
+        order("start")?;
+        drop(alone);
+        self.set_readers(0)?;
+        self.note_ratios(
+            "TPC-B on a writer with two readers that stand by, against none",
+            &rounds,
+        )?;
+
         let rounds = in_turns(self.sizes.rounds, [2, 0], |count| {
             self.set_readers(count)?;
-            // Not measured: what readers cost while they begin and end.
-            self.rate(self.cluster.url(), &[])?;
             self.rate(self.cluster.url(), &[])
         })?;
-        self.note_ratios("TPC-B on a writer with two readers, against none", &rounds)
+        self.note_ratios("… in the first seconds of both", &rounds)
     }
 
     fn selects(&mut self, pairs: &[Pair; 2], scale: u32) -> Result<()> {
