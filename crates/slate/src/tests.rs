@@ -4,12 +4,13 @@ mod encryption;
 mod world;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use proptest::prelude::*;
 use world::{Killed, World};
 
-use crate::layout::{BOX_BYTES, SESSION_BYTES_MAX};
+use crate::layout::{BOX_BYTES, HEADS_BYTES, SESSION_BYTES_MAX, SLATE_BYTES};
 use crate::*;
 
 fn whole(kind: u8, body: &[u8]) -> Vec<u8> {
@@ -273,6 +274,24 @@ proptest! {
             let journal = session.journal();
             prop_assert_eq!(Session::read(&journal), Some(session));
         }
+    }
+
+    #[test]
+    fn any_heads_make_a_parcel_that_stays_within_the_slate(heads in prop::collection::vec(prop_oneof![3 => Just(0), 1 => any::<u8>()], HEADS_BYTES)) {
+        let (mut read, mut written) = (Vec::new(), Vec::new());
+        let Ok(parcel) = Parcel::pack(|at, buffer| {
+            if read.is_empty() {
+                buffer.copy_from_slice(&heads);
+            }
+            read.push(at..at + buffer.len());
+            Ok::<_, Infallible>(())
+        });
+        let Ok(()) = parcel.unpack(&[], |at, bytes| {
+            written.push(at..at + bytes.len());
+            Ok::<_, Infallible>(())
+        });
+        prop_assert!(read.iter().all(|part| part.end <= SLATE_BYTES));
+        prop_assert_eq!(read, written);
     }
 
     #[test]
