@@ -188,6 +188,12 @@ fn change_roles(agent: &mut Agent, writer: &str) -> Result<()> {
     for instance in agent.cluster.instances.iter_mut().filter(|instance| !instance.retired) {
         instance.reader = instance.name != writer;
     }
+    // The file comes second: writes stand still meanwhile, and no instance waits for it.
+    let told = tell_instances(agent, &old);
+    agent.cluster.store(&agent.layout).and(told)
+}
+
+fn tell_instances(agent: &mut Agent, old: &str) -> Result<()> {
     for instance in agent.components.iter_mut().filter(|one| one.kind == Kind::Instance) {
         if instance.name == old {
             instance.demote(agent.began.elapsed(), PROMOTION_FIRST);
@@ -195,9 +201,7 @@ fn change_roles(agent: &mut Agent, writer: &str) -> Result<()> {
             process.signal(WRITER_NAMED)?;
         }
     }
-    kill_replaced(agent, &old)?;
-    // Last: writes stand still meanwhile, and nobody waits for the file.
-    agent.cluster.store(&agent.layout)
+    kill_replaced(agent, old)
 }
 
 /// That frees its page cache for the next one. One that is paused is left to end itself when it wakes: it is fenced.
