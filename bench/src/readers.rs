@@ -21,6 +21,8 @@ const LOAD: [&str; 5] = ["-n", "-c", "8", "-j", "2"];
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 /// By then new readers have moved their memory into huge pages.
 const SETTLED_AFTER: Duration = Duration::from_secs(20);
+/// So many times the rounds where those differ by far more than the two sides do.
+const CLOSE_ROUNDS: usize = 3;
 const READERS_MAX: usize = 15;
 
 /// How much.
@@ -107,7 +109,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     run.additions()?;
     run.idle_readers()?;
     let body = format!(
-        "Default settings on both sides; `pgbench {}`, {} rounds of {} s, three times as many for readers that stand by.\n\n| ms | median | 99 % | most |\n|---|---|---|---|\n{}\n| | |\n|---|---|\n{}",
+        "Default settings on both sides; `pgbench {}`, {} rounds of {} s, {CLOSE_ROUNDS} times as many for readers that stand by, and as many of 1 s for select-only.\n\n| ms | median | 99 % | most |\n|---|---|---|---|\n{}\n| | |\n|---|---|\n{}",
         LOAD.join(" "),
         sizes.rounds,
         sizes.seconds,
@@ -125,9 +127,13 @@ impl Run<'_> {
 
     /// Transactions a second in one round.
     fn rate(&self, url: &str, options: &[&str]) -> Result<f64> {
+        self.rate_in(self.sizes.seconds, url, options)
+    }
+
+    fn rate_in(&self, seconds: u64, url: &str, options: &[&str]) -> Result<f64> {
         let said = self
             .cluster
-            .pgbench(&[&LOAD, options, &["-T", &self.sizes.seconds.to_string(), url]].concat())?;
+            .pgbench(&[&LOAD, options, &["-T", &seconds.to_string(), url]].concat())?;
         transactions_a_second(&said)
     }
 
@@ -171,8 +177,7 @@ impl Run<'_> {
             let mut readers = readers.iter();
             readers.try_for_each(|reader| self.cluster.borealis(&[verb, reader]).map(drop))
         };
-        // Rounds differ by far more than the two sides do.
-        let rounds = in_turns(3 * self.sizes.rounds, [true, false], |has_readers| {
+        let rounds = in_turns(CLOSE_ROUNDS * self.sizes.rounds, [true, false], |has_readers| {
             // Even idle readers would slow the other cluster down.
             order(if has_readers { "start" } else { "pause" })?;
             self.rate(if has_readers { &self.cluster } else { &alone }.url(), &[])
@@ -201,8 +206,8 @@ impl Run<'_> {
             pair.caught_up()?.sql(whole)?;
             self.rate(&pair.reader, &["-S"])?;
         }
-        let rounds = in_turns(self.sizes.rounds, pairs.each_ref(), |pair| {
-            self.rate(&pair.reader, &["-S"])
+        let rounds = in_turns(CLOSE_ROUNDS * self.sizes.rounds, pairs.each_ref(), |pair| {
+            self.rate_in(1, &pair.reader, &["-S"])
         })?;
         self.note_ratios(
             &format!("select-only on a reader, against a stock standby, scale {scale}"),
