@@ -8,6 +8,7 @@ mod clients;
 pub mod exposition;
 mod footprint;
 mod ledger;
+mod logs;
 mod object_ids;
 mod ports;
 mod programs;
@@ -423,12 +424,6 @@ impl Cluster {
             let mut instances = status["instances"].as_array()?.iter();
             instances.find(|instance| instance["role"] == "writer").cloned()
         })
-    }
-
-    /// The log of a role, as far as it is in the current file.
-    pub fn log(&self, name: &str) -> Result<String> {
-        let path = self.directory.join("log").join(format!("{name}.log"));
-        std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
     }
 
     /// Processes whose command line names this cluster's directory.

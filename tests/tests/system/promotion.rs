@@ -59,9 +59,7 @@ fn sessions_of_the_promoted_reader_live_on_and_write() -> Result<()> {
     running.sql("BEGIN; CREATE TABLE in_time ()")?;
     let said = std::thread::scope(|scope| {
         let ordered = scope.spawn(|| cluster.borealis(&["failover"]));
-        cluster.wait_for("the order", SOON, |cluster| {
-            Ok(cluster.log("agent")?.contains("writer.drain"))
-        })?;
+        cluster.log_with("agent", "writer.drain")?;
         running.sql("SELECT pg_sleep(0.3); COMMIT")?;
         ordered.join().expect("it does not panic")
     })?;

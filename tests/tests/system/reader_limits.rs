@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON, Session};
+use system_tests::{Ledger, SOON, Session};
 use units::Lsn;
 use wire_format::feed::{FEED_VERSION, FeedEvent, FeedRequest};
 use wire_format::frame::{FRAME_BYTES_MAX, decode_fed, encode_fed, take_frame};
@@ -91,13 +91,10 @@ fn a_candidate_a_minute_behind_takes_over_and_a_reader_sleeps_through_that_beyon
     cluster.kill_writer()?;
     cluster.script("UPDATE t SET n = 2; VACUUM t;")?;
     let writer = cluster.writer()?;
-    let has_logged = |name: &str, event: &str| {
-        cluster.wait_for(event, SOON, |cluster: &Cluster| Ok(cluster.log(name)?.contains(event)))
-    };
-    has_logged(writer["name"].as_str().unwrap_or_default(), "feed.lapse")?;
+    cluster.log_with(writer["name"].as_str().unwrap_or_default(), "feed.lapse")?;
     ledger.wait_for_more(2000, SOON)?;
     cluster.borealis(&["start", "reader-2"])?;
-    has_logged("reader-2", "its hold has lapsed")?;
+    cluster.log_with("reader-2", "its hold has lapsed")?;
     assert_eq!(cluster.caught_up("reader-2")?.sql(SUM)?, "10000");
     ledger.settle(&cluster).map(drop)
 }

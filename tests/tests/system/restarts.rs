@@ -20,11 +20,7 @@ fn no_recovery(cluster: &Cluster) -> Result<()> {
         .as_str()
         .context("the writer has a name")?
         .to_owned();
-    let log = cluster.log(&writer)?;
-    ensure!(
-        log.contains("database system was shut down at"),
-        "PostgreSQL's log says nothing of its start:\n{log}"
-    );
+    let log = cluster.log_with(&writer, "database system was shut down at")?;
     ensure!(!log.contains("redo starts"), "PostgreSQL ran recovery:\n{log}");
     Ok(())
 }

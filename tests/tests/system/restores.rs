@@ -167,7 +167,8 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
 
     // The original gives up the snapshot and its whole generation: the objects stay for as long as the restore lacks something.
     give_up_everything(&cluster, &url)?;
-    ensure!(object.exists() && cluster.log("backup")?.contains("old objects stay"));
+    cluster.log_with("backup", "old objects stay")?;
+    ensure!(object.exists());
     wait_for_backup_to_say(&cluster, "a restore in this directory still reads")?;
     cluster.borealis(&["stop", "storage-6"])?;
     wait_for_backup_to_say(&cluster, "there is no answer from storage-6")?;

@@ -118,10 +118,7 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
             let node = node(cluster, name)?;
             Ok(node["stranded"] == false && node["copying"] == 0 && node["lost"] == 0 && node["lag_bytes"] == 0)
         })?;
-        ensure!(
-            cluster.log(name)?.contains("taken from the layers of peers"),
-            "{name} found what it lacked in a journal"
-        );
+        cluster.log_with(name, "taken from the layers of peers")?;
     }
 
     // Each of them alone gives every page.

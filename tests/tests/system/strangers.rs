@@ -123,7 +123,7 @@ fn the_ports_of_writer_and_endpoint_get_nothing_of_a_client() -> Result<()> {
         Ok(1 < stranger.heard().len())
     })?;
     ensure!(stranger.heard().iter().all(Vec::is_empty), "{:?}", stranger.heard());
-    ensure!(cluster.log("proxy")?.contains("proxy.stranger"), "nobody is told");
+    cluster.log_with("proxy", "proxy.stranger")?;
     drop(stranger);
     cluster.borealis(&["start", name])?;
     let output = client.wait_with_output()?;

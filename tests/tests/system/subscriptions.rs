@@ -274,7 +274,7 @@ fn a_subscription_is_altered_and_dropped_like_any() -> Result<()> {
     let failed = "SELECT apply_error_count > 0 FROM pg_stat_subscription_stats";
     cluster.wait_for("a conflict", SOON, |cluster| Ok(cluster.sql(failed)? == "t"))?;
     let writer = cluster.writer()?["name"].as_str().context("its name")?.to_owned();
-    let log = cluster.log(&writer)?;
+    let log = cluster.log_with(&writer, "finished at ")?;
     let (_, finish) = log
         .rsplit_once("finished at ")
         .context("the log says where the transaction ends")?;

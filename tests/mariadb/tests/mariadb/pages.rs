@@ -115,9 +115,8 @@ fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
         &format!("SET GLOBAL innodb_read_only_compressed = OFF; {compressed}"),
     ));
     error_of(sql(&cluster, "SET GLOBAL innodb_log_file_size = 33554432"));
-    let log = cluster.log("instance-1")?;
     for said in ["from outside", "compressed rows", "the log keeps its size"] {
-        assert!(log.contains(said), "{said}");
+        cluster.log_with("instance-1", said)?;
     }
     sql(&cluster, "INSERT INTO shop.t VALUES (1); DROP TABLE shop.u")?;
     assert_eq!(cluster.epoch()?, epoch);
