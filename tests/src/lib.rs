@@ -30,7 +30,7 @@ pub use footprint::Footprint;
 pub use ledger::{Ledger, Troubles};
 pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
-pub use programs::{Lines, end_of, endpoint};
+pub use programs::{Lines, end_of, endpoint, signal};
 pub use session::Session;
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy

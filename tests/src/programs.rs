@@ -1,11 +1,11 @@
 //! Programs that a test has started: their output and their end, waited for within a limit.
 
 use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, ExitStatus};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::PAUSE;
 
@@ -64,4 +64,11 @@ pub fn end_of(child: &mut Child, what: &str, limit: Duration) -> Result<ExitStat
 pub fn endpoint(said: &str) -> Result<&str> {
     let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
     url.with_context(|| format!("no endpoint in: {said}"))
+}
+
+/// Sends a process a signal, named as for `kill`.
+pub fn signal(name: &str, pid: &str) -> Result<()> {
+    let status = Command::new("kill").args([name, pid]).status()?;
+    ensure!(status.success(), "kill {name} {pid}: {status}");
+    Ok(())
 }

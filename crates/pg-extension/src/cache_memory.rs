@@ -98,6 +98,17 @@ pub fn adopted_at() -> Lsn {
     Lsn::from_raw(shared_memory::cache_adopted_at().load(Ordering::SeqCst))
 }
 
+/// Takes the memory out of this process, whose mapping keeps the lock on it as an open file does.
+///
+/// # Safety
+/// The process must never use the cache again.
+pub unsafe fn unmap() {
+    if let Some(Mapped { start, layout, .. }) = mapped() {
+        // SAFETY: the whole mapping; see above. If the kernel refuses, the lock goes with the process.
+        unsafe { libc::munmap(start.cast(), layout.bytes()) };
+    }
+}
+
 fn open(path: &str) -> io::Result<File> {
     OpenOptions::new().read(true).write(true).open(path)
 }
@@ -135,7 +146,7 @@ impl Mapped {
     }
 
     fn words(&self, part: Part) -> &'static [AtomicU64] {
-        // SAFETY: the layout says that there are as many aligned words, of which every access is atomic; never unmapped.
+        // SAFETY: the layout says that there are as many aligned words, of which every access is atomic; mapped while it is used.
         unsafe { std::slice::from_raw_parts(self.start.add(part.offset).cast(), part.count) }
     }
 

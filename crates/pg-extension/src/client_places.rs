@@ -24,3 +24,13 @@ pub fn all() -> impl Iterator<Item = Option<Client>> {
         })
     }
 }
+
+/// Sets the latch of each backend; in a process's main thread.
+pub fn wake_all() {
+    // SAFETY: as in `all`. Anybody may set a latch, also one without an owner.
+    unsafe {
+        for index in 0..pg_sys::MaxConnections as usize {
+            pg_sys::SetLatch(&raw mut (*(*pg_sys::ProcGlobal).allProcs.add(index)).procLatch);
+        }
+    }
+}

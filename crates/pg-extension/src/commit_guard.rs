@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 
-use crate::{client_socket, lending, life};
+use crate::{client_socket, lending};
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
 /// No value of `synchronous_commit`: nothing to put back.
@@ -110,7 +110,6 @@ pub fn install() {
 unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
     match event {
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE => {
-            arm_again_once();
             subscriptions::watch();
             match needs_no_wrapping() {
                 true => hold_as_wrapped(),
@@ -132,14 +131,6 @@ fn needs_no_wrapping() -> bool {
     let (kind, id) = unsafe { (pg_sys::MyBackendType, pg_sys::GetTopTransactionIdIfAny()) };
     let was_wrapped = |signal: &Signal| signal.previous.load(Ordering::Relaxed) != 0;
     kind == pg_sys::BackendType::B_BACKEND && id == pg_sys::InvalidTransactionId && SIGNALS.iter().all(was_wrapped)
-}
-
-/// A background worker lets no client in: its first commit is where it is tied to the postmaster's life.
-fn arm_again_once() {
-    static ARMED: AtomicBool = AtomicBool::new(false);
-    if !ARMED.swap(true, Ordering::Relaxed) {
-        life::arm_again();
-    }
 }
 
 /// From here on a commit cannot be cut short. May raise an error: the last chance for a cancel that came before.

@@ -3,7 +3,6 @@
 //! A transaction that begins too late waits. That of a lent client waits unread, and the next writer runs it. Any other waits before
 //! its first statement does anything, and is lost with its connection. If the failover does not come, both go on.
 
-use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,7 +10,7 @@ use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
 use crate::client_places::{self, Client};
-use crate::shared_memory;
+use crate::{life, shared_memory};
 
 /// How long new transactions wait for a failover.
 const HOLD_US: i64 = 2_000_000;
@@ -54,14 +53,10 @@ pub fn hold_before_read() {
 }
 
 fn hold(since: i64, take_interrupts: impl Fn()) {
-    // SAFETY: the clock, and the latch of this process.
-    unsafe {
-        while (since..since + HOLD_US).contains(&pg_sys::GetCurrentTimestamp()) {
-            let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
-            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, HELD);
-            pg_sys::ResetLatch(pg_sys::MyLatch);
-            take_interrupts();
-        }
+    // SAFETY: reads the clock.
+    while (since..since + HOLD_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() }) {
+        life::wait_for_failover(HELD_PAUSE_MS, HELD);
+        take_interrupts();
     }
 }
 
@@ -70,6 +65,8 @@ pub fn take(step: Drain) {
     if step == Drain::Hold {
         // SAFETY: reads the clock.
         shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::Release);
+        // Those of idle clients wait for the failover, too: their end then takes nothing from it.
+        client_places::wake_all();
     }
     let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());
     let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {

@@ -17,7 +17,6 @@ use pgrx::pg_guard;
 use pgrx::pg_sys;
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
-use crate::life;
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.
 const BUFFER_BYTES: usize = 8192;
@@ -72,7 +71,6 @@ pub fn install() {
 /// Called when it is known who the client is, or that it may not come in.
 #[pg_guard]
 unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int) {
-    life::arm_again();
     // SAFETY: the first is set in `install`, and its arguments are PostgreSQL's own. The others are plain variables of this process;
     // the tables live as long as it does.
     unsafe {

@@ -1,8 +1,8 @@
 //! A client whose server ends amid its request or transaction is told the truth, and may go on.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use system_tests::wire::{Wire, encrypted, execute, message, parse, query, sync};
-use system_tests::{Cluster, SOON};
+use system_tests::{Cluster, SOON, signal};
 
 const ROWS: &str = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), 'none') FROM t";
 const GOES_ON: &str = "T, D 1, C SELECT 1, Z I";
@@ -18,11 +18,6 @@ fn wait_until_waiting(cluster: &Cluster, event: &str, count: usize) -> Result<()
         format!("SELECT count(*) FROM pg_stat_activity WHERE wait_event = '{event}' AND application_name = 'wire'");
     let are_waiting = |cluster: &Cluster| Ok(cluster.sql(&question)? == count.to_string());
     cluster.wait_for(event, SOON, are_waiting).map(drop)
-}
-
-fn signal(name: &str, pid: &str) -> Result<()> {
-    ensure!(std::process::Command::new("kill").args([name, pid]).status()?.success());
-    Ok(())
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! A reader becomes the writer in place, and nothing that was acknowledged is missing, whatever dies meanwhile.
 
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON, Session, random_below};
+use system_tests::{Cluster, Ledger, SOON, Session, random_below, signal};
+use wire_format::feed::{Drain, FeedEvent, FeedRequest};
+use wire_format::frame::encode_fed;
 
 use crate::readers::with_readers;
 
@@ -113,12 +117,7 @@ fn there_is_one_writer_and_a_complete_ledger_whatever_dies_during_a_promotion() 
         match round {
             0 => assert_eq!(cluster.available(candidate, "writer")?["pid"].to_string(), postmaster),
             1 => drop(cluster.borealis(&["kill", candidate])?),
-            2 => ensure!(
-                std::process::Command::new("kill")
-                    .args(["-9", &postmaster])
-                    .status()?
-                    .success()
-            ),
+            2 => signal("-9", &postmaster)?,
             3 => drop(cluster.borealis(&["kill", "control"])?),
             // It is refused while the first one is being decided.
             4 => drop(cluster.borealis_output(&["failover"])?),
@@ -151,7 +150,9 @@ fn each_promoted_reader_has_the_last_writers_pages_but_for_those_that_changed() 
         cluster.caught_up(next)?;
         // These changes are in no cache, and the reader skips them.
         cluster.sql("UPDATE t SET n = n + 1 WHERE ctid < '(10,0)'")?;
-        cluster.kill_writer()?;
+        // An orderly failover leaves this one's backend for later.
+        let _idle = Session::open(cluster.url())?;
+        cluster.replace_writer(if round == 2 { &["failover"] } else { &["kill", "writer"] })?;
         assert_eq!(
             cluster.sql("SELECT sum(n), aurora_db_instance_identifier() FROM t")?,
             format!("{}|{next}", 10 * round)
@@ -162,4 +163,43 @@ fn each_promoted_reader_has_the_last_writers_pages_but_for_those_that_changed() 
         ensure!(read < PAGES / 2, "round {round}: {read} pages from the volume");
     }
     Ok(())
+}
+
+#[test]
+fn backends_that_wait_for_a_failover_go_on_without_one_and_end_with_one_even_asleep() -> Result<()> {
+    let cluster = with_readers("held", &["shared_buffers=2MB"], &["1"])?;
+    let hold = || {
+        let mut feed = UnixStream::connect(cluster.directory().join("run/instance-1.feed"))?;
+        feed.write_all(&encode_fed(&FeedRequest::Drain(Drain::Hold)))?;
+        let mut answer = Vec::new();
+        feed.read_to_end(&mut answer)?;
+        ensure!(answer == encode_fed(&FeedEvent::Drained));
+        Ok(())
+    };
+    let sessions = [Session::open(cluster.url())?, Session::open(cluster.url())?];
+    let mut pids = Vec::new();
+    hold()?;
+    for session in &sessions {
+        pids.push(session.sql("SET app.own = 'kept'; SELECT pg_backend_pid()")?);
+    }
+
+    cluster.caught_up("reader-1")?;
+    hold()?;
+    signal("-STOP", &pids[0])?;
+    cluster.borealis(&["failover", "--to", "reader-1"])?;
+    for session in &sessions {
+        assert_eq!(
+            session.sql("SHOW app.own; SELECT aurora_db_instance_identifier()")?,
+            "kept\nreader-1"
+        );
+    }
+    // A process that has ended has no memory, whether anybody has waited for it or not.
+    let has_ended = |pid| {
+        std::fs::read(format!("/proc/{pid}/maps"))
+            .unwrap_or_default()
+            .is_empty()
+    };
+    cluster
+        .wait_for("the old backends' end", SOON, |_| Ok(pids.iter().all(has_ended)))
+        .map(drop)
 }

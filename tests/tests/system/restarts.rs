@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON, end_of};
+use system_tests::{Cluster, Ledger, SOON, end_of, signal};
 
 const ROUNDS: usize = 3;
 const COMMITS: usize = 50;
@@ -109,7 +109,7 @@ fn a_writer_that_slept_through_a_failover_acknowledges_nothing_and_ends() -> Res
     let attempt = std::thread::spawn({
         let psql = std::path::Path::new(system_tests::POSTGRESQL_BIN).join("psql");
         move || {
-            std::process::Command::new(psql)
+            Command::new(psql)
                 .args(["-X", "-c", "INSERT INTO t VALUES (666)", &direct])
                 .output()
         }
@@ -169,8 +169,7 @@ fn a_session_that_is_busy_dies_with_the_postmaster_and_says_nothing() -> Result<
         Ok(cluster.sql(&format!("{active} AND pid <> pg_backend_pid()"))? == "1")
     })?;
     cluster.borealis(&["pause", "instance-1"])?;
-    let killed = Command::new("kill").args(["-9", &postmaster.to_string()]).status()?;
-    ensure!(killed.success(), "the postmaster cannot be killed");
+    signal("-9", &postmaster.to_string())?;
     let status = end_of(&mut busy, "the busy session", DIES_WITHIN)?;
     let mut said = String::new();
     busy.stdout.take().context("what it said")?.read_to_string(&mut said)?;

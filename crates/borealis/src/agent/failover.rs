@@ -204,14 +204,15 @@ fn tell_instances(agent: &mut Agent, old: &str) -> Result<()> {
     kill_replaced(agent, old)
 }
 
-/// That frees its page cache for the next one. One that is paused is left to end itself when it wakes: it is fenced.
+/// Its server dies with it, which frees the page cache for the next one. One that is paused is left to end itself when it wakes: it is
+/// fenced.
 fn kill_replaced(agent: &Agent, old: &str) -> Result<()> {
     let replaced = agent
         .components
         .iter()
         .find(|component| component.name == old && !component.paused);
     if let Some(running) = replaced.and_then(|component| component.process()) {
-        running.signal_tree(Signal::KILL)?;
+        running.signal(Signal::KILL)?;
     }
     Ok(())
 }

@@ -312,6 +312,12 @@ fn the_server_belongs_to_its_instance_process() {
     });
     let pids: Vec<String> = pids().lines().map(str::to_owned).collect();
     assert!(pids.len() > 4);
+    // None of them can end by itself then. The one that has listed them is gone already.
+    Command::new("kill")
+        .arg("-STOP")
+        .args(&pids)
+        .output()
+        .expect("kill exists");
     instance.kill().expect("we started it");
     instance.wait().expect("it ended");
     let alive =

@@ -3,11 +3,13 @@
 //! Invariant: at most one backend has a client. The endpoint takes it back only when the backend has said so or has ended, and kills one
 //! that could wake up.
 
+use std::borrow::Borrow;
 use std::io;
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use control_plane::message::Instance;
 use rustix::net::SendFlags;
 use slate::{GOODBYE_BYTES_MAX, Outlook, Parcel};
 use tokio::net::TcpStream;
@@ -26,6 +28,8 @@ use crate::startup::{StartupError, fatal};
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
 const REJOIN_GRACE: Duration = Duration::from_secs(1);
+/// The backends of a replaced writer have so long to give their clients up by themselves, which costs less than a kill.
+const REPLACED_GRACE: Duration = Duration::from_millis(50);
 
 /// A client without a backend. If that is dropped, the proxy is ending, and tells the client so.
 struct Kept {
@@ -189,13 +193,22 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Returns when this instance was replaced, and none of its backends should have a client any more.
+    fn overdue<I: Borrow<Instance>>(&self, instance: I) -> impl Future<Output = ()> + use<I> {
+        let replaced = self.replaced(instance);
+        async move {
+            replaced.await;
+            tokio::time::sleep(REPLACED_GRACE).await;
+        }
+    }
+
     /// Waits until the backend has given the client back, or has ended. `None`: the client is cut.
     async fn take_back(&self, mut lent: Lent, loan: &mut Loan) -> io::Result<Option<(std::net::TcpStream, Parcel)>> {
         loan.note_backend(lent.backend.given.pid, Some(Stay::Alone(lent.backend.slate.clone())));
         loan.class.kin = tokio::select! {
             biased;
             back = lent.back() => back,
-            () = self.replaced(&loan.notes.instance) => {
+            () = self.overdue(&loan.notes.instance) => {
                 if !lent.backend.slate.heads()?.outlook().can_move() {
                     CUT.increment();
                     tracing::info!("proxy.cut: the writer was replaced");
@@ -258,7 +271,7 @@ impl Endpoint {
                 None => (instance, seat, Ok(free)),
                 Some(gathering) => {
                     loan.note_instance(instance.clone());
-                    let door = gathering.begin(seat, free, self.replaced(instance));
+                    let door = gathering.begin(seat, free, self.overdue(instance));
                     return Ok(Some(kept.into_guest(door)?));
                 }
             },

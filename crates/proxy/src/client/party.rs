@@ -57,12 +57,12 @@ impl Gathering {
         channel.map(|(door, arrivals)| Gathering { number, door, arrivals })
     }
 
-    /// Gives the door, through which the first guest comes like all others. The backend is killed once its instance `is_replaced`.
+    /// Gives the door, through which the first guest comes like all others. The backend is killed once it `is_overdue`.
     pub(super) fn begin(
         self,
         seat: Seat,
         backend: Borrower,
-        is_replaced: impl Future<Output = ()> + Send + 'static,
+        is_overdue: impl Future<Output = ()> + Send + 'static,
     ) -> Door {
         let party = Party {
             number: self.number,
@@ -72,7 +72,7 @@ impl Gathering {
             began: Instant::now(),
             is_recalled: false,
         };
-        tokio::spawn(party.run(self.arrivals, is_replaced));
+        tokio::spawn(party.run(self.arrivals, is_overdue));
         self.door
     }
 }
@@ -89,12 +89,12 @@ struct Party {
 }
 
 impl Party {
-    async fn run(mut self, mut arrivals: Arrivals, is_replaced: impl Future<Output = ()>) {
+    async fn run(mut self, mut arrivals: Arrivals, is_overdue: impl Future<Output = ()>) {
         let (ending, mut asked) = mpsc::channel(1);
         let parting = tokio::select! {
             biased;
             parting = self.host(&mut arrivals, &ending, &mut asked) => parting,
-            () = is_replaced => {
+            () = is_overdue => {
                 if let Err(error) = self.backend.given.kill() {
                     tracing::warn!(%error, "proxy.party: its guests wait for the backend of a replaced writer");
                 }
