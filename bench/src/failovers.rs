@@ -12,7 +12,7 @@ use crate::machine::Machine;
 use crate::spread::distribution;
 
 const CLIENTS_COUNT: u32 = 32;
-/// Most of a stall is the end of the old backends, so it is measured with fewer, too.
+/// A stall grows with the old backends, so it is measured with fewer, too.
 const FEW_CLIENTS_COUNT: u32 = 8;
 const IDLE_COUNT: usize = 60;
 /// After so many commits all clients are back.
@@ -104,6 +104,8 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     };
     cluster.sql("SELECT sum(abalance) FROM pgbench_accounts")?;
     select(cluster.url())?;
+    // Each row follows a run of its own kind: a server's first one reads catalogs that no other has needed.
+    pages_after_kill()?;
     writeln!(text, "| a reader that had no clients | {} |", pages_after_kill()?)?;
     for reader in cluster.readers()? {
         cluster.borealis(&["reader", "remove", &reader])?;
