@@ -58,6 +58,14 @@ pub enum Action {
     CountRecorded { epoch: Epoch },
     /// The control plane changes the membership by itself.
     ControlRecords { membership: Membership },
+    /// A fork takes an epoch, and chooses its cut.
+    Fork { timeline: Epoch, cut: Lsn },
+    /// A segment folds its records into images, as far as it may.
+    Fold { seat: Seat },
+    /// A segment tells the fork how much it has below the cut.
+    Reach { seat: Seat },
+    /// A segment shares its layers with its heir, which begins.
+    Share { seat: Seat },
 }
 
 impl fmt::Display for Action {
@@ -117,6 +125,12 @@ impl fmt::Display for Action {
                 Some(joining) => write!(f, "the control plane records {:?} and {joining:?}", membership.current),
                 None => write!(f, "the control plane records {:?}", membership.current),
             },
+            Action::Fork { timeline, cut } => {
+                write!(f, "a fork takes an epoch, to leave timeline {timeline:?} at {cut:?}")
+            }
+            Action::Fold { seat } => write!(f, "{seat:?} folds what is acknowledged"),
+            Action::Reach { seat } => write!(f, "{seat:?} tells the fork how much it has"),
+            Action::Share { seat } => write!(f, "{seat:?} shares its layers, and its heir begins"),
         }
     }
 }

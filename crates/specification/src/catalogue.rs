@@ -73,6 +73,10 @@ impl Configuration {
         }
     }
 
+    const fn with_fork(self) -> Configuration {
+        Configuration { fork: true, ..self }
+    }
+
     const fn with_replacements(self) -> Configuration {
         Configuration {
             replacements: true,
@@ -82,7 +86,7 @@ impl Configuration {
 }
 
 /// What every test run explores to the end.
-pub const EVERYDAY: [Configuration; 14] = [
+pub const EVERYDAY: [Configuration; 17] = [
     THREE.named("3/2/2: 2+1+1", &[2, 1, 1]),
     THREE.named("3/2/2: 1+1+1+1", &[1, 1, 1, 1]),
     FOUR.named("4/3/2: 2+1+1", &[2, 1, 1]),
@@ -98,6 +102,12 @@ pub const EVERYDAY: [Configuration; 14] = [
     FOUR.with_backtrack().named("4/3/2: 1+1+1, backtrack", &[1, 1, 1]),
     FOUR.with_tails().named("4/3/2: 1+1+1, half are tails", &[1, 1, 1]),
     SIX.with_tails().named("6/4/3: 1+1, half are tails", &[1, 1]),
+    THREE.with_fork().named("3/2/2: 1+1+1, fork", &[1, 1, 1]),
+    SIX.with_fork().named("6/4/3: 2+1, fork", &[2, 1]),
+    THREE
+        .two_groups()
+        .with_fork()
+        .named("3/2/2: 2+1, two groups, fork", &[2, 1]),
 ];
 
 /// What is explored by hand, for minutes.

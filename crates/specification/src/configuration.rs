@@ -35,6 +35,8 @@ pub struct Configuration {
     pub replacements: bool,
     /// So many of the copies keep log only, and discard what every full copy has. In group 0 alone, without changes of its list.
     pub tails: u8,
+    /// One of the epochs may go to a fork. Without tails, and without changes of a list.
+    pub fork: bool,
 }
 
 /// One group, no extras: what the others differ from.
@@ -53,6 +55,7 @@ pub const PLAIN: Configuration = Configuration {
     joint: false,
     replacements: false,
     tails: 0,
+    fork: false,
 };
 
 impl Configuration {

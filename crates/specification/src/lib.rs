@@ -1,12 +1,12 @@
-//! Opening, fencing and membership change of a volume, as a specification that a machine checks.
+//! Opening, fencing, membership change and fork of a volume, as a specification that a machine checks.
 //!
 //! Small state machines follow the opening and the change of a membership in `docs/protocol.md` step by step: segments,
 //! openers, writers, the volume's descriptor, a network that loses, delays, reorders and repeats. They are abstract on purpose
 //! and share no code with what ships: a rule that is wrong in both would hold in both. [`explore`] visits **every** state of
-//! a small configuration and asks seven sentences of each; [`Mistake`]s break one rule each, and have to be found. What it
+//! a small configuration and asks eight sentences of each; [`Mistake`]s break one rule each, and have to be found. What it
 //! takes for granted and what it leaves out stands in `docs/specification.md`.
 //!
-//! Read [`names`], [`descriptor`], [`segment`], [`opener`], [`writer`], [`membership`] in this order; then [`properties`].
+//! Read [`names`], [`descriptor`], [`segment`], [`opener`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
 //!
 //! Invariants:
 //! - A state is all the memory there is; a step depends on nothing else. No clock, no chance.
@@ -18,6 +18,7 @@ mod configuration;
 pub mod descriptor;
 mod explorer;
 mod fingerprint;
+pub mod forks;
 pub mod membership;
 mod mistake;
 mod mistakes;

@@ -1,6 +1,6 @@
 //! The rules that can be broken on purpose.
 
-/// One broken rule. The numbers are those of the holes in the notes on the protocol.
+/// One broken rule. The numbers are those of the holes in `docs/protocol.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
     /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).
@@ -39,4 +39,10 @@ pub enum Mistake {
     NoLateFence,
     /// A tail discards what is durable, whichever copy has it (hole 29).
     DiscardTooEarly,
+    /// A fork counts epochs on by itself, and so does its source (hole 30).
+    TwoCountersOfEpochs,
+    /// A copy says how far it has folded when it tells how much it has, and shares its layers later (hole 31).
+    FloorAskedBeforeSharing,
+    /// A fork takes a group's last batch from one answer fewer than a read quorum (hole 32).
+    OneReachFewer,
 }

@@ -3,12 +3,13 @@
 use crate::configuration::{Configuration, PLAIN};
 use crate::mistake::Mistake;
 use crate::properties::{
-    ACKNOWLEDGED_STAYS, EVERY_FENCE_CAN_GIVE, HISTORY_IS_WHOLE, LATE_FENCE_SEES_THE_LAST_BATCH, Property,
+    ACKNOWLEDGED_STAYS, EVERY_FENCE_CAN_GIVE, FORK_IS_AS_OF_ITS_CUT, HISTORY_IS_WHOLE, LATE_FENCE_SEES_THE_LAST_BATCH,
+    Property,
 };
 
 impl Mistake {
     /// All of them.
-    pub const ALL: [Mistake; 18] = [
+    pub const ALL: [Mistake; 21] = [
         Mistake::NoCheckOfDescriptor,
         Mistake::OnePromiseFewer,
         Mistake::LinksByLsnAlone,
@@ -27,6 +28,9 @@ impl Mistake {
         Mistake::CompletenessKeptOverUndo,
         Mistake::NoLateFence,
         Mistake::DiscardTooEarly,
+        Mistake::TwoCountersOfEpochs,
+        Mistake::FloorAskedBeforeSharing,
+        Mistake::OneReachFewer,
     ];
 
     /// As it is called on the command line: `NoCheckOfDescriptor` is `no-check-of-descriptor`.
@@ -95,6 +99,12 @@ impl Mistake {
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
             },
+            Mistake::TwoCountersOfEpochs => Configuration { fork: true, ..PLAIN },
+            Mistake::FloorAskedBeforeSharing | Mistake::OneReachFewer => Configuration {
+                fork: true,
+                flushes: [2, 0, 0, 0],
+                ..PLAIN
+            },
             Mistake::OnePromiseFewer => six,
             Mistake::LookBeforeFencing | Mistake::SkippedCopying | Mistake::EmptyDiskUnderItsOldName => Configuration {
                 flushes: [1, 0, 0, 0],
@@ -121,6 +131,9 @@ impl Mistake {
             | Mistake::SkippedCopying => HISTORY_IS_WHOLE,
             Mistake::NoLateFence => LATE_FENCE_SEES_THE_LAST_BATCH,
             Mistake::DiscardTooEarly => EVERY_FENCE_CAN_GIVE,
+            Mistake::TwoCountersOfEpochs | Mistake::FloorAskedBeforeSharing | Mistake::OneReachFewer => {
+                FORK_IS_AS_OF_ITS_CUT
+            }
             _ => ACKNOWLEDGED_STAYS,
         }
     }

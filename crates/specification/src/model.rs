@@ -1,7 +1,7 @@
 //! The whole: one state of the volume with everybody who works on it, and every step that can come next.
 //!
 //! The steps themselves stand with the nouns that take them: [`crate::model::opener`], [`crate::model::writer`], [`crate::membership`],
-//! [`crate::model::segment`], `tails`.
+//! [`crate::model::segment`], `tails`, [`crate::forks`].
 
 pub mod opener;
 pub mod segment;
@@ -12,6 +12,7 @@ use std::hash::Hash;
 use crate::action::Action;
 use crate::configuration::Configuration;
 use crate::descriptor::{Descriptor, Membership};
+use crate::forks::Fork;
 use crate::mistake::Mistake;
 use crate::model::opener::{Opener, Phase};
 use crate::model::segment::Segment;
@@ -42,6 +43,8 @@ pub struct State {
     pub wide: FlushSet,
     /// How many disks may still be replaced by empty ones: a mistake's.
     pub wipes_left: u8,
+    /// A new volume that leaves this one's history, once somebody has begun it.
+    pub fork: Option<Fork>,
 }
 
 impl State {
@@ -142,6 +145,7 @@ impl Model {
             segments,
             wide: FlushSet::EMPTY,
             wipes_left: u8::from(self.mistake == Some(Mistake::EmptyDiskUnderItsOldName)),
+            fork: None,
         }
     }
 
@@ -151,6 +155,7 @@ impl Model {
         self.writer_actions(state, actions);
         self.membership_actions(state, actions);
         self.tail_actions(state, actions);
+        self.fork_actions(state, actions);
         self.segment_actions(state, actions);
     }
 
@@ -203,6 +208,10 @@ impl Model {
             }
             Action::CountRecorded { epoch } => self.count_recorded(state, epoch),
             Action::ControlRecords { membership } => self.control_records(state, membership),
+            Action::Fork { timeline, cut } => self.fork(state, timeline, cut),
+            Action::Fold { seat } => state.segment_mut(seat).folded = self.foldable(state, seat),
+            Action::Reach { seat } => self.reach(state, seat),
+            Action::Share { seat } => self.share(state, seat),
         }
         next
     }

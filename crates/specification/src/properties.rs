@@ -2,6 +2,7 @@
 //!
 //! What was ever acknowledged is what a reader was ever shown and a client ever told: nothing of it may change.
 
+use crate::forks::Fork;
 use crate::model::{Model, State};
 use crate::names::{Epoch, FlushSet, Lsn};
 
@@ -60,8 +61,14 @@ pub const EVERY_FENCE_CAN_GIVE: Property = Property {
     holds: every_fence_can_give,
 };
 
+/// A fork's copy begins with all of its group's history up to the cut, and shows nothing that came after it or beside it.
+pub const FORK_IS_AS_OF_ITS_CUT: Property = Property {
+    name: "a fork begins as of its cut",
+    holds: fork_is_as_of_its_cut,
+};
+
 /// All of them.
-pub const PROPERTIES: [Property; 7] = [
+pub const PROPERTIES: [Property; 8] = [
     ACKNOWLEDGED_STAYS,
     HISTORY_IS_WHOLE,
     SEAL_COVERS_ACKNOWLEDGED,
@@ -69,6 +76,7 @@ pub const PROPERTIES: [Property; 7] = [
     PROMISES_STAY,
     LATE_FENCE_SEES_THE_LAST_BATCH,
     EVERY_FENCE_CAN_GIVE,
+    FORK_IS_AS_OF_ITS_CUT,
 ];
 
 fn acknowledged_stays(_: &Model, state: &State) -> bool {
@@ -144,4 +152,12 @@ fn every_fence_can_give(model: &Model, state: &State) -> bool {
         let opens = |list| configuration.is_fence(list, without, configuration.fence);
         !state.descriptor.membership.each(opens)
     })
+}
+
+fn fork_is_as_of_its_cut(_: &Model, state: &State) -> bool {
+    let is_right = |fork: Fork| {
+        fork.heir
+            .is_none_or(|heir| heir.sees == heir.due && heir.folded <= fork.cut)
+    };
+    state.fork.is_none_or(is_right)
 }

@@ -18,7 +18,7 @@ pub struct Sight {
 }
 
 /// All of them.
-pub const SIGHTS: [Sight; 12] = [
+pub const SIGHTS: [Sight; 14] = [
     Sight {
         name: "a tail lets log go",
         expected: |configuration| 0 < configuration.tails,
@@ -116,6 +116,19 @@ pub const SIGHTS: [Sight; 12] = [
         name: "somebody goes back",
         expected: |configuration| configuration.backtrack,
         shows: |_, state| state.descriptor.opened().any(|(_, timeline)| timeline.backtracks),
+    },
+    Sight {
+        name: "a fork begins behind its source's present",
+        expected: |configuration| configuration.fork,
+        shows: |_, state| {
+            let present = state.writer(state.descriptor.last_opened()).acknowledged;
+            state.fork.is_some_and(|fork| fork.heir.is_some() && fork.cut < present)
+        },
+    },
+    Sight {
+        name: "a copy folds beyond the cut of a fork",
+        expected: |configuration| configuration.fork,
+        shows: |_, state| state.segments.iter().any(|segment| Lsn::ZERO < segment.folded),
     },
 ];
 

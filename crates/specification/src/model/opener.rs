@@ -40,7 +40,7 @@ pub struct Opener {
 impl Model {
     /// Everything that openers can do in this state.
     pub(crate) fn opener_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if usize::from(self.configuration.epochs) > state.descriptor.taken.index() + 1 {
+        if self.next_epoch(state).is_some() {
             actions.push(Action::Take);
         }
         for epoch in Epoch::up_to(state.descriptor.taken) {
@@ -65,7 +65,7 @@ impl Model {
     /// Step 1: take the next epoch and read the descriptor.
     pub(crate) fn take_epoch(&self, state: &mut State) {
         let parent = state.descriptor.last_opened();
-        state.descriptor.taken = state.descriptor.taken.next();
+        state.descriptor.taken = self.next_epoch(state).expect("only enabled with an epoch left");
         *state.opener_mut(state.descriptor.taken) = Opener {
             phase: Phase::Fencing,
             parent,

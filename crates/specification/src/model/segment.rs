@@ -8,6 +8,7 @@
 //! - A promise and the answer to it are one step, and both are synced before anybody hears of them.
 //! - `complete` counts an unbroken prefix, never single batches.
 
+use crate::forks::Reach;
 use crate::mistake::Mistake;
 use crate::model::{Model, State};
 use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Seat};
@@ -40,6 +41,10 @@ pub struct Segment {
     pub gone: FlushSet,
     /// What it has told each epoch.
     pub replies: [Reply; EPOCHS_MAX],
+    /// While a fork is being made: its images have swallowed the records up to here,
+    pub folded: Lsn,
+    /// and what it has told that fork.
+    pub reach: Option<Reach>,
 }
 
 impl Segment {
