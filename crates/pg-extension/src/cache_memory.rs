@@ -98,14 +98,16 @@ pub fn adopted_at() -> Lsn {
     Lsn::from_raw(shared_memory::cache_adopted_at().load(Ordering::SeqCst))
 }
 
-/// Takes the memory out of this process, whose mapping keeps the lock on it as an open file does.
+/// Takes the memory out of this process, whose mapping keeps the lock on it as an open file does. The thread for huge pages finds
+/// zeros in its place.
 ///
 /// # Safety
-/// The process must never use the cache again.
-pub unsafe fn unmap() {
+/// The process must never write to the cache again.
+pub unsafe fn give_up() {
     if let Some(Mapped { start, layout, .. }) = mapped() {
-        // SAFETY: the whole mapping; see above. If the kernel refuses, the lock goes with the process.
-        unsafe { libc::munmap(start.cast(), layout.bytes()) };
+        let flags = libc::MAP_FIXED | libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        // SAFETY: in the place of the whole mapping; see above. If the kernel refuses, the lock goes with the process.
+        unsafe { libc::mmap(start.cast(), layout.bytes(), libc::PROT_READ, flags, -1, 0) };
     }
 }
 
@@ -146,7 +148,7 @@ impl Mapped {
     }
 
     fn words(&self, part: Part) -> &'static [AtomicU64] {
-        // SAFETY: the layout says that there are as many aligned words, of which every access is atomic; mapped while it is used.
+        // SAFETY: the layout says that there are as many aligned words, of which every access is atomic; never unmapped.
         unsafe { std::slice::from_raw_parts(self.start.add(part.offset).cast(), part.count) }
     }
 

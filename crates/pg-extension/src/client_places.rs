@@ -25,11 +25,11 @@ pub fn all() -> impl Iterator<Item = Option<Client>> {
     }
 }
 
-/// Sets the latch of each backend; in a process's main thread.
+/// Sets the latch of each process of the server, be it a client's or not; in a process's main thread.
 pub fn wake_all() {
-    // SAFETY: as in `all`. Anybody may set a latch, also one without an owner.
+    // SAFETY: PostgreSQL has so many places. Anybody may set a latch, also one without an owner.
     unsafe {
-        for index in 0..pg_sys::MaxConnections as usize {
+        for index in 0..(*pg_sys::ProcGlobal).allProcCount as usize {
             pg_sys::SetLatch(&raw mut (*(*pg_sys::ProcGlobal).allProcs.add(index)).procLatch);
         }
     }

@@ -3,6 +3,7 @@
 //! A transaction that begins too late waits. That of a lent client waits unread, and the next writer runs it. Any other waits before
 //! its first statement does anything, and is lost with its connection. If the failover does not come, both go on.
 
+use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
 use crate::client_places::{self, Client};
-use crate::{life, shared_memory};
+use crate::shared_memory;
 
 /// How long new transactions wait for a failover.
 const HOLD_US: i64 = 2_000_000;
@@ -23,6 +24,16 @@ const HELD_PAUSE_MS: i64 = 100;
 
 /// This backend waits before it reads, so what it has read may end.
 static HOLDS_READS: AtomicBool = AtomicBool::new(false);
+
+/// Whether new transactions wait for a failover just now.
+pub fn expects_failover() -> bool {
+    shared_memory::exists() && is_holding(shared_memory::held_since().load(Ordering::Acquire))
+}
+
+fn is_holding(since: i64) -> bool {
+    // SAFETY: reads the clock.
+    since != 0 && (since..since + HOLD_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() })
+}
 
 /// Before a statement.
 pub fn hold_if_late() {
@@ -53,10 +64,14 @@ pub fn hold_before_read() {
 }
 
 fn hold(since: i64, take_interrupts: impl Fn()) {
-    // SAFETY: reads the clock.
-    while (since..since + HOLD_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() }) {
-        life::wait_for_failover(HELD_PAUSE_MS, HELD);
-        take_interrupts();
+    // SAFETY: the latch of this process.
+    unsafe {
+        while is_holding(since) {
+            let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
+            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, HELD);
+            pg_sys::ResetLatch(pg_sys::MyLatch);
+            take_interrupts();
+        }
     }
 }
 
@@ -65,7 +80,7 @@ pub fn take(step: Drain) {
     if step == Drain::Hold {
         // SAFETY: reads the clock.
         shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::Release);
-        // Those of idle clients wait for the failover, too: their end then takes nothing from it.
+        // A sleep that began before this would end in a kill (`life`).
         client_places::wake_all();
     }
     let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());

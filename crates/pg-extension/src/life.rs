@@ -4,10 +4,10 @@
 //! postmaster with the instance process, and each child with the postmaster. The kernel's promise covers only deaths
 //! after it was asked, hence the parent's pid is compared afterwards.
 //!
-//! The one exception is a backend that waits for a failover. The kernel needs milliseconds to take a process apart, while all writes
-//! wait for the processor. So that backend only gives up what others wait for, its files and the page cache, and ends a little later.
+//! The one exception is a child that sleeps while an orderly failover is expected. The kernel needs milliseconds to take a process
+//! apart, and all writes would wait for that. So this child only gives up what others need, its files and the page cache, and ends later.
 //!
-//! Invariant: a process that outlives the postmaster runs no more code of PostgreSQL's than the end of that wait.
+//! Invariant: a process that outlives the postmaster never returns from that sleep.
 //!
 //! Source: pmsignal.c (`PostmasterDeathSignalInit`), latch.c (`WaitEventSetWaitBlock`) of PostgreSQL 15.
 
@@ -19,13 +19,17 @@ use std::time::Duration;
 
 use pgrx::pg_sys;
 
-use crate::{cache_memory, errors, self_check, settings};
+use crate::{cache_memory, drain, errors, self_check, settings};
 
-/// The first backend that waited for a failover ends so long after the postmaster. The next writer has its first commits by then.
+/// The first child that slept through a failover ends so long after the postmaster. The next writer has its first commits by then.
 const LINGER_MIN: Duration = Duration::from_millis(100);
 /// The others follow in so many steps, so that no commit waits for all of them.
 const LINGER_STEPS: u32 = 40;
 const LINGER_STEP: Duration = Duration::from_millis(5);
+
+unsafe extern "C" {
+    fn PostmasterIsAliveInternal() -> bool;
+}
 
 /// Who forks, noted right before: a child inherits the note.
 static FORKING: AtomicI32 = AtomicI32::new(0);
@@ -45,6 +49,7 @@ pub fn tie_to_instance_process() {
         );
     }
     self_check::replace_import("prctl", libc::prctl as _, stay_armed as _);
+    self_check::replace_import("epoll_wait", libc::epoll_wait as _, sleep as _);
     // SAFETY: no arguments, no memory.
     let parent = unsafe { libc::getppid() };
     if parent != instance {
@@ -70,33 +75,37 @@ unsafe extern "C" fn stay_armed(
     }
 }
 
-/// A backend waits for its latch for so long at most, and shows that as `event`. Never returns if the postmaster dies meanwhile.
-pub fn wait_for_failover(limit_ms: i64, event: u32) {
-    // SAFETY: the latch and a plain variable of this process, and system calls without memory. PostgreSQL sees the postmaster's death
-    // by a pipe. Nobody is left then who would miss an orderly end.
+/// The server's `epoll_wait`: each wait of a child for a latch or a socket. The postmaster's death ends it, by a pipe in the `set`.
+unsafe extern "C" fn sleep(set: c_int, events: *mut libc::epoll_event, count: c_int, limit_ms: c_int) -> c_int {
+    // SAFETY: the server's own arguments, plain variables of this process, and system calls without memory; `errno` is put back.
+    // Nobody who would miss an orderly end is left after the postmaster.
     unsafe {
+        if !pg_sys::IsUnderPostmaster || !drain::expects_failover() {
+            return libc::epoll_wait(set, events, count, limit_ms);
+        }
         libc::prctl(libc::PR_SET_PDEATHSIG, 0 as c_ulong);
-        let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_POSTMASTER_DEATH;
-        if pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, limit_ms, event) == pg_sys::WL_POSTMASTER_DEATH as c_int
-        {
+        let ready_count = libc::epoll_wait(set, events, count, limit_ms);
+        let errno = *libc::__errno_location();
+        if !PostmasterIsAliveInternal() {
             linger();
         }
         if !arm() || libc::getppid() != pg_sys::PostmasterPid {
             libc::_exit(1);
         }
-        pg_sys::ResetLatch(pg_sys::MyLatch);
+        *libc::__errno_location() = errno;
+        ready_count
     }
 }
 
 /// To its client, the endpoint and the next writer, this process has ended as soon as it has no files. Without `close_range` (before
 /// Linux 5.9) it ends at once.
 fn linger() -> ! {
-    // SAFETY: no handler runs any more, and nothing below uses a file or the page cache.
+    // SAFETY: no handler runs any more, and the process has no use for a file or the page cache.
     unsafe {
         let mut all = MaybeUninit::uninit();
         libc::sigfillset(all.as_mut_ptr());
         libc::sigprocmask(libc::SIG_SETMASK, all.as_ptr(), ptr::null_mut());
-        cache_memory::unmap();
+        cache_memory::give_up();
         if libc::syscall(libc::SYS_close_range, 0, c_uint::MAX, 0) == 0 {
             std::thread::sleep(LINGER_MIN + std::process::id() % LINGER_STEPS * LINGER_STEP);
         }

@@ -136,12 +136,14 @@ impl Endpoint {
         let (mut pause, mut first_in_line, mut has_waited) = (RETRY_PAUSE_MIN, None, false);
         loop {
             let (named, last) = (writer.borrow_and_update().clone(), wish.instance.take());
+            let is_promoted =
+                self.spread.is_none() && named.as_ref().is_some_and(|named| self.postmasters.is_reader(named));
             let known = match &self.spread {
                 Some(spread) => last
                     .clone()
                     .filter(|last| spread.available().contains(last))
                     .or_else(|| spread.next()),
-                None => named.filter(|named| !self.postmasters.is_reader(named)),
+                None => named.filter(|_| !is_promoted),
             };
             let (granted, declined) = (
                 granted.take().filter(|_| known == last),
@@ -171,7 +173,10 @@ impl Endpoint {
                 first_in_line = timeout(LINE_LIMIT, self.line.clone().lock_owned()).await.ok();
                 continue;
             }
-            self.asking.notify_one();
+            // During a promotion the writer's name is known, and the control process has better things to do.
+            if !is_promoted {
+                self.asking.notify_one();
+            }
             has_waited = true;
             tokio::select! {
                 () = tokio::time::sleep(pause) => pause = (pause + pause / 32).min(RETRY_PAUSE_MAX),
