@@ -12,7 +12,7 @@ use crate::machine::Machine;
 use crate::spread::distribution;
 
 const CLIENTS_COUNT: u32 = 32;
-/// A stall grows with the old backends, so it is measured with fewer, too.
+/// To show how little a stall depends on them.
 const FEW_CLIENTS_COUNT: u32 = 8;
 const IDLE_COUNT: usize = 60;
 /// After so many commits all clients are back.
@@ -35,18 +35,15 @@ pub struct Sizes {
 /// Measures, and publishes the report.
 pub fn run(sizes: &Sizes) -> Result<()> {
     let machine = Machine::observe()?;
-    let cluster = Cluster::up("failovers", &[])?;
-    cluster.pgbench(&["-i", "-q", "-s", "10"])?;
-    let ledger = Ledger::start(&cluster, CLIENTS_COUNT)?;
     let mut text = format!(
-        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each, a fifth of that in the first row. Idle clients have settings and a \
+        "{CLIENTS_COUNT} clients insert through the cluster endpoint, and repeat nothing; {} times each, a fifth of that in the third row. The first two rows have a cluster each, the others share one. Idle clients have settings and a \
          prepared statement of their own, and ask for them after each time: the run fails if an answer differs.\n\n\
          | from the last acknowledged commit to the next, ms | median | 99 % | most | 40001 | 40003 | clients dropped |\n\
          |---|---|---|---|---|---|---|\n",
         sizes.count
     );
-    let mut series = |ledger: &Ledger, what: &str, order: &[&str], idle_count: usize| {
-        let idle = (0..idle_count).map(|number| IdleClient::open(&cluster, number));
+    let mut series = |cluster: &Cluster, ledger: &Ledger, what: &str, order: &[&str], idle_count: usize| {
+        let idle = (0..idle_count).map(|number| IdleClient::open(cluster, number));
         let (mut idle, before) = (idle.collect::<Result<Vec<_>>>()?, ledger.troubles());
         let mut stalls = Vec::new();
         let count = if cluster.readers()?.is_empty() && idle_count == 0 {
@@ -55,7 +52,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
             sizes.count
         };
         for _ in 0..count {
-            stalls.push(stall(&cluster, ledger, order)?);
+            stalls.push(stall(cluster, ledger, order)?);
             idle.iter_mut().try_for_each(IdleClient::check)?;
         }
         let after = ledger.troubles();
@@ -68,21 +65,31 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         )?)
     };
     let (kill, with_idle) = (["kill", "writer"], format!("… with {IDLE_COUNT} idle clients besides"));
-    series(&ledger, "`kill -9` of PostgreSQL, no reader", &kill, 0)?;
-    series(&ledger, &with_idle, &kill, IDLE_COUNT)?;
+    let mut acknowledged = 0;
+    let few = format!("… with {FEW_CLIENTS_COUNT} clients");
+    for (what, clients_count) in [
+        ("`borealis failover` to a reader", CLIENTS_COUNT),
+        (&few, FEW_CLIENTS_COUNT),
+    ] {
+        let cluster = loaded()?;
+        cluster.borealis(&["reader", "add"])?;
+        let ledger = Ledger::start(&cluster, clients_count)?;
+        series(&cluster, &ledger, what, &["failover"], 0)?;
+        acknowledged += ledger.settle(&cluster)?.0;
+    }
+    let cluster = loaded()?;
+    let ledger = Ledger::start(&cluster, CLIENTS_COUNT)?;
+    series(&cluster, &ledger, "`kill -9` of PostgreSQL, no reader", &kill, 0)?;
+    series(&cluster, &ledger, &with_idle, &kill, IDLE_COUNT)?;
     cluster.borealis(&["reader", "add"])?;
-    series(&ledger, "`kill -9` of PostgreSQL, a reader takes over", &kill, 0)?;
-    series(&ledger, &with_idle, &kill, IDLE_COUNT)?;
-    series(&ledger, "`borealis failover` to a reader", &["failover"], 0)?;
-    let (mut acknowledged, _) = ledger.settle(&cluster)?;
-    cluster.sql("DROP TABLE ledger")?;
-    let ledger = Ledger::start(&cluster, FEW_CLIENTS_COUNT)?;
     series(
+        &cluster,
         &ledger,
-        &format!("… with {FEW_CLIENTS_COUNT} clients"),
-        &["failover"],
+        "`kill -9` of PostgreSQL, a reader takes over",
+        &kill,
         0,
     )?;
+    series(&cluster, &ledger, &with_idle, &kill, IDLE_COUNT)?;
     acknowledged += ledger.settle(&cluster)?.0;
     writeln!(
         text,
@@ -114,6 +121,13 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     cluster.sql("SELECT borealis_evict_all()")?;
     writeln!(text, "| a restart with an empty page cache | {} |", pages_after_kill()?)?;
     machine.publish("Failovers", &text)
+}
+
+/// A new cluster: one that has had hundreds of writers within its window takes longer to open.
+fn loaded() -> Result<Cluster> {
+    let cluster = Cluster::up("failovers", &[])?;
+    cluster.pgbench(&["-i", "-q", "-s", "10"])?;
+    Ok(cluster)
 }
 
 /// A client that says nothing while its writer ends.
