@@ -21,7 +21,7 @@ use crate::counters::count;
 use crate::page::PageBytes;
 use crate::readahead::Announced;
 use crate::size_entry::SizeEntry;
-use crate::{errors, log_position, settings, shared_memory};
+use crate::{errors, life, log_position, settings, shared_memory};
 
 /// A question is asked this often before its failure is reported.
 const ATTEMPTS_MAX: u32 = 3;
@@ -256,6 +256,7 @@ fn ask_for<T>(
             Err(AskError::Io(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX {
+                    life::await_kill();
                     errors::raise(
                         PgSqlErrorCode::ERRCODE_IO_ERROR,
                         format!(

@@ -26,6 +26,8 @@ const LINGER_MIN: Duration = Duration::from_millis(100);
 /// The others follow in so many steps, so that no commit waits for all of them.
 const LINGER_STEPS: u32 = 40;
 const LINGER_STEP: Duration = Duration::from_millis(5);
+/// From the end of the instance process to that of its server, on a busy host.
+const KILL_LIMIT: Duration = Duration::from_secs(2);
 
 unsafe extern "C" {
     fn PostmasterIsAliveInternal() -> bool;
@@ -57,6 +59,14 @@ pub fn tie_to_instance_process() {
             format!("process {parent} started this server, not the instance process {instance}"),
             "Start it with \"borealis up\", which starts it as its own child.",
         );
+    }
+}
+
+/// Before this process reports that the instance process is gone. The kernel closes that one's sockets some milliseconds before it
+/// kills this one, whose client shall hear what every other hears of a server's end.
+pub fn await_kill() {
+    if settings::instance_pid().is_some() {
+        std::thread::sleep(KILL_LIMIT);
     }
 }
 

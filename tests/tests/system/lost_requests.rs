@@ -205,3 +205,29 @@ fn a_client_hears_whether_its_commit_came_through() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_query_that_waits_for_a_page_is_lost_with_its_instance_process_like_any_other() -> Result<()> {
+    let cluster = with_table("lost-reads")?;
+    let storage = |verb| (1..=6).try_for_each(|node| cluster.borealis(&[verb, &format!("storage-{node}")]).map(drop));
+    cluster.script("INSERT INTO t SELECT generate_series(1, 5000); VACUUM t;")?;
+    for order in [&["kill", "instance-1"][..], &["failover"]] {
+        let mut wires = (0..8).map(|_| Wire::open(cluster.url())).collect::<Result<Vec<_>>>()?;
+        cluster.sql("SELECT borealis_evict_all()")?;
+        storage("pause")?;
+        for wire in &mut wires {
+            wire.send(&query("SELECT count(*) FROM t"))?;
+        }
+        cluster.borealis(order)?;
+        storage("start")?;
+        for mut wire in wires {
+            // One that its backend had not read yet is the next server's.
+            let answer = wire.answer()?;
+            assert!(
+                matches!(&*answer, "E 40001, Z I" | "T, D 5000, C SELECT 1, Z I"),
+                "{order:?}: {answer}"
+            );
+        }
+    }
+    Ok(())
+}
