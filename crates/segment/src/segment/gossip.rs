@@ -47,14 +47,19 @@ impl Segment {
         if now < not_before {
             return;
         }
+        self.gossip.not_before = Some(now + self.gossip.pause);
+        self.gossip.pause = (2 * self.gossip.pause).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.ask_for_standing(effects);
+    }
+
+    /// Asks the next peer how far it is.
+    pub(crate) fn ask_for_standing(&mut self, effects: &mut Vec<Effect>) {
         let peers = self.peers();
         if peers.is_empty() {
             return;
         }
         let peer = peers[self.gossip.turn % peers.len()].clone();
         self.gossip.turn = self.gossip.turn.wrapping_add(1);
-        self.gossip.not_before = Some(now + self.gossip.pause);
-        self.gossip.pause = (2 * self.gossip.pause).clamp(PAUSE_MIN, PAUSE_MAX);
         let request = Request::TellStanding { segment: peer.segment };
         effects.push(Effect::Fetch { peer, request });
     }

@@ -36,7 +36,7 @@ pub enum MendStep {
     LackBelow(Position),
     /// The journal lost a batch, and a peer has discarded it: so it is durable, and nobody asks for it any more. It need not come
     /// back: the segment forgets it, and everything before it. What lies beyond a hole comes again with what fills the hole.
-    /// Before it is known here, too, that the batch is durable nothing changes.
+    /// Before it is known here, too, that the batch is durable, the segment only asks a peer.
     Forgo(Position),
     /// Everything that was lost is in its place again, durably: the segment vouches for what it acknowledged.
     Mended,
@@ -108,7 +108,8 @@ impl Segment {
             MendStep::Forgo(lost) if self.state.path.sees(lost) && lost.lsn <= self.durable_here().lsn => {
                 self.forgone = Some(lost);
             }
-            MendStep::Forgo(_) => return,
+            // The writer may never tell: the group sleeps, or this copy refuses its log for lack of room.
+            MendStep::Forgo(_) => return self.ask_for_standing(effects),
             MendStep::Mended => {
                 self.vouches = true;
                 self.find_complete();

@@ -85,6 +85,30 @@ fn what_is_not_known_to_be_durable_stays() {
     assert_eq!(copy.segment.links_held(), 5);
 }
 
+/// Found by simulation: with a full journal it refused the writer's batches, and so never heard what is durable.
+#[test]
+fn a_peer_tells_what_is_durable_if_the_writer_does_not() {
+    let (mut copy, _) = with_loss();
+    let (last, mut effects) = (position(1, 500), Vec::new());
+    let mut peer = copy.segment.standing();
+    peer.durable = last;
+    copy.segment.mend(MendStep::Forgo(last), &mut effects);
+    assert!(matches!(
+        effects[..],
+        [Effect::Fetch {
+            request: Request::TellStanding { .. },
+            ..
+        }]
+    ));
+    let heard = copy
+        .segment
+        .fetched(Duration::ZERO, Some(Response::Standing(peer)), &mut effects);
+    assert_eq!(heard, Ok(()));
+    forgo(&mut copy, last);
+    copy.forget();
+    assert_eq!(copy.forget(), last);
+}
+
 /// What fills a hole before it may still be taken back: the journal has no room for it.
 #[test]
 fn nothing_is_forgotten_over_what_is_not_synced() {
