@@ -1,8 +1,9 @@
 //! The whole: one state of the volume with everybody who works on it, and every step that can come next.
 //!
 //! The steps themselves stand with the nouns that take them: [`crate::model::opener`], [`crate::model::writer`], [`crate::membership`],
-//! [`crate::model::segment`], `tails`, [`crate::forks`].
+//! [`crate::model::segment`], `tails`, [`crate::model::forks`].
 
+pub mod forks;
 pub mod opener;
 pub mod segment;
 pub mod writer;
@@ -12,8 +13,8 @@ use std::hash::Hash;
 use crate::action::Action;
 use crate::configuration::Configuration;
 use crate::descriptor::{Descriptor, Membership};
-use crate::forks::Fork;
 use crate::mistake::Mistake;
+use crate::model::forks::Fork;
 use crate::model::opener::{Opener, Phase};
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;

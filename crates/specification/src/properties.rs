@@ -2,7 +2,7 @@
 //!
 //! What was ever acknowledged is what a reader was ever shown and a client ever told: nothing of it may change.
 
-use crate::forks::Fork;
+use crate::model::forks::Fork;
 use crate::model::{Model, State};
 use crate::names::{Epoch, FlushSet, Lsn};
 

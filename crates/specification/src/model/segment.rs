@@ -8,8 +8,8 @@
 //! - A promise and the answer to it are one step, and both are synced before anybody hears of them.
 //! - `complete` counts an unbroken prefix, never single batches.
 
-use crate::forks::Reach;
 use crate::mistake::Mistake;
+use crate::model::forks::Reach;
 use crate::model::{Model, State};
 use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Seat};
 
