@@ -2,14 +2,18 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use system_tests::Cluster;
 
+const SOON: Duration = Duration::from_secs(20);
+
 #[test]
 fn a_login_that_is_not_utf8_and_a_long_statement_do_not_end_the_log() -> Result<()> {
     let cluster = Cluster::up("any-log", &[])?;
-    let heard = |said| cluster.log_with("instance-1", said);
+    let heard =
+        |said: &'static str| cluster.wait_for(said, SOON, |cluster| Ok(cluster.log("instance-1")?.contains(said)));
     let mut stranger = cluster.client_command("psql");
     stranger.args(["-X", "-c", "SELECT 1"]);
     let refused = stranger.env("PGUSER", OsStr::from_bytes(b"nobody\xff")).output()?;
@@ -37,7 +41,10 @@ fn a_failed_statement_stands_in_the_log_without_its_password() -> Result<()> {
         ensure!(!output.status.success(), "{statement}: it fails");
     }
     cluster.sql("DO $$ BEGIN RAISE LOG 'after the passwords'; END $$")?;
-    let log = cluster.log_with("instance-1", "after the passwords")?;
+    cluster.wait_for("the last word", SOON, |cluster| {
+        Ok(cluster.log("instance-1")?.contains("after the passwords"))
+    })?;
+    let log = cluster.log("instance-1")?;
     ensure!(!log.contains("sesame"), "a password is in the log");
     ensure!(
         log.contains("ALTER ROLE nobody PASSWORD '***'"),

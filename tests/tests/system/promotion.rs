@@ -146,13 +146,16 @@ fn each_promoted_reader_has_the_last_writers_pages_but_for_those_that_changed() 
     let settings = ["shared_buffers=2MB", "borealis.cache_size=64MB", "autovacuum=off"];
     let cluster = with_readers("adoption", &settings, &["1"])?;
     cluster.sql(&format!("CREATE TABLE t WITH (fillfactor = 10) AS SELECT 0 n, repeat('x', 900) FROM generate_series(1, {PAGES}); CHECKPOINT"))?;
-    for (next, round) in ["reader-1", "instance-1", "reader-1"].into_iter().zip(1..) {
+    for (next, round) in ["reader-1", "instance-1", "reader-1", "instance-1"]
+        .into_iter()
+        .zip(1..)
+    {
         cluster.caught_up(next)?;
         // These changes are in no cache, and the reader skips them.
         cluster.sql("UPDATE t SET n = n + 1 WHERE ctid < '(10,0)'")?;
         // An orderly failover leaves this one's backend for later.
         let _idle = Session::open(cluster.url())?;
-        cluster.replace_writer(if round == 2 { &["failover"] } else { &["kill", "writer"] })?;
+        cluster.replace_writer(if round == 4 { &["failover"] } else { &["kill", "writer"] })?;
         assert_eq!(
             cluster.sql("SELECT sum(n), aurora_db_instance_identifier() FROM t")?,
             format!("{}|{next}", 10 * round)
