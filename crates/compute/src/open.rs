@@ -123,7 +123,7 @@ fn tell(opening: &Opening, rescue: &Rescue, watch: &FleetWatch, status: &mut Ins
         status.activity += &remark(&opening.missing(), &watch.registry.borrow(), rescue.has_lost_copies());
     }
     let change = |made: BeingMade| ChangeStatus {
-        leaving: made.leaving.unwrap_or_default(),
+        leaving: made.leaving,
         ..ChangeStatus::of(made.group, &made.joining, ACTIVITY, &watch.fleet.borrow())
     };
     status.changes = made.into_iter().map(change).collect();

@@ -72,8 +72,8 @@ pub(crate) struct Checker {
     lists: BTreeMap<GroupId, Vec<List>>,
     /// The reign that changed them last.
     listed_in: Option<Epoch>,
-    /// What was acknowledged of a group when two lists were recorded: the new copy has to have it before its list counts alone.
-    before_joint: BTreeMap<GroupId, Vec<Position>>,
+    /// What was acknowledged of a group when two lists were recorded, or an opening's: a new copy has to have it before its list counts alone.
+    before_change: BTreeMap<GroupId, Vec<Position>>,
 }
 
 impl Checker {
@@ -149,17 +149,20 @@ impl Checker {
                 .collect();
             let before = self.lists.insert(id, lists).unwrap_or_default();
             let is_new = before != self.lists[&id];
-            if is_new && group.joining.is_some() {
+            if is_new && (group.joining.is_some() || by_opening) {
                 let acknowledged = self
                     .all_acknowledged()
                     .filter(|at| self.flushes[at].groups.contains(&id));
-                self.before_joint.insert(id, acknowledged.collect());
+                self.before_change.insert(id, acknowledged.collect());
             }
             if is_new && group.joining.is_none() {
-                // Of a list that an opening made a write quorum has it, and the others get it.
-                if !by_opening {
-                    self.newcomers_are_whole(id, &before, wiped, disks)?;
-                }
+                // An opening may also go on with the second list of two, whose new copy may lag like any other.
+                let old = if by_opening {
+                    &before[..]
+                } else {
+                    &before[..before.len().min(1)]
+                };
+                self.newcomers_are_whole(id, old, wiped, disks)?;
                 let history = self.all_acknowledged().chain(self.history(self.taken_over));
                 for at in history.filter(|at| self.flushes[at].groups.contains(&id)) {
                     self.lies_on_quorums(at, id, true, disks)?;
@@ -169,22 +172,20 @@ impl Checker {
         Ok(())
     }
 
-    /// A copy that was not in the old list of two, and is in the one that counts alone, has what was acknowledged before,
+    /// A copy that was in none of the `old` lists, and is in the one that counts alone, has what was acknowledged before,
     /// unless its disk was emptied since it said so.
     fn newcomers_are_whole(
         &self,
         id: GroupId,
-        before: &[List],
+        old: &[List],
         wiped: &BTreeSet<SegmentId>,
         disks: &[&Disk],
     ) -> Result<(), Violation> {
-        let [old, _] = before else {
-            return Ok(());
-        };
         let listed = self.lists[&id].iter().flatten();
-        let newcomers = listed.filter(|copy| !old.contains(copy) && !wiped.contains(&copy.segment));
+        let is_old = |copy: &Seat| old.iter().any(|list| list.contains(copy));
+        let newcomers = listed.filter(|copy| !is_old(copy) && !wiped.contains(&copy.segment));
         for copy in newcomers {
-            let needed = self.before_joint.get(&id).into_iter().flatten();
+            let needed = self.before_change.get(&id).into_iter().flatten();
             if let Some(missing) = needed.into_iter().find(|at| !copy.keeps(**at, disks)) {
                 let what = format!(
                     "the new copy of {id} on storage-{} counts, and lacks {missing}",

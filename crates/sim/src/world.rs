@@ -76,8 +76,6 @@ pub(crate) struct World {
     pub(crate) forks: Vec<forking::Forked>,
     /// Segments whose disks came back empty.
     pub(crate) wiped: BTreeSet<SegmentId>,
-    /// Segments that an opening wants, and that no node has said to have made yet.
-    pub(crate) unborn: BTreeSet<SegmentId>,
     /// What the writers know of the nodes.
     pub(crate) fleet: Fleet,
     /// Copies that took the place of others.
@@ -134,13 +132,11 @@ impl World {
         }
     }
 
-    /// A segment stands on a node from here on. Answers whether that is news.
-    pub(crate) fn place_segment(&mut self, segment: SegmentId, node: usize, group: GroupId) -> bool {
-        let is_new = self.homes.insert(segment, Home { node, group }).is_none();
-        if is_new {
+    /// A segment stands on a node from here on.
+    pub(crate) fn place_segment(&mut self, segment: SegmentId, node: usize, group: GroupId) {
+        if self.homes.insert(segment, Home { node, group }).is_none() {
             self.on_node[node].push(segment);
         }
-        is_new
     }
 
     pub(crate) fn place_group(&mut self, group: &GroupDescriptor) {
@@ -157,7 +153,7 @@ impl World {
 
     /// Whether what a copy has can no longer be counted on.
     pub(crate) fn is_lost(&self, node: usize, segment: SegmentId) -> bool {
-        self.nodes[node].disk.rots() || self.wiped.contains(&segment) || self.unborn.contains(&segment)
+        self.nodes[node].disk.rots() || self.wiped.contains(&segment)
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -283,13 +279,9 @@ impl World {
         for (node, _) in self.nodes.iter().enumerate().filter(|(_, node)| node.disk.rots()) {
             what += &format!("; the disk of storage-{} rots", node + 1);
         }
-        let gone = [(&self.wiped, "is wiped"), (&self.unborn, "was never made")];
-        for (segment, how) in gone
-            .iter()
-            .flat_map(|(copies, how)| copies.iter().map(move |copy| (copy, how)))
-        {
+        for segment in &self.wiped {
             let home = self.homes[segment];
-            what += &format!("; a copy of {} on storage-{} {how}", home.group, home.node + 1);
+            what += &format!("; a copy of {} on storage-{} is wiped", home.group, home.node + 1);
         }
         (promise, what)
     }

@@ -339,6 +339,7 @@ impl Opening {
         };
         match &self.phase {
             Phase::Copying if self.groups().all(AskedGroup::is_copied) => {
+                self.give_up_unfinished();
                 self.phase = Phase::Recording;
                 effects.push(OpeningEffect::CompareAndSwap(self.next_descriptor()));
             }

@@ -18,8 +18,8 @@ pub struct Rebuilt {
     pub group: GroupId,
     /// The list: copies that are there, new ones, and lost ones that nobody can replace yet.
     pub members: Vec<MemberDescriptor>,
-    /// Which of them are new.
-    pub new: BTreeSet<SegmentId>,
+    /// Which of them are new, each with the copy whose place it is to take.
+    pub new: BTreeMap<SegmentId, MemberDescriptor>,
 }
 
 /// What an opening can do for groups without a write quorum.
@@ -68,15 +68,11 @@ pub fn outright(
         let Some(entry) = descriptor.group(*id) else {
             continue;
         };
-        // Whatever was acknowledged while both lists counted is on either of them.
-        let useful_of =
-            |list: &[MemberDescriptor]| list.iter().filter(|member| useful.contains(&member.segment)).count();
-        let joining = entry
-            .joining
-            .as_ref()
-            .filter(|joining| useful_of(&entry.members) <= useful_of(joining));
+        // Whatever was acknowledged while both lists counted is on either of them. The second stays if its new copy is whole.
+        let may_stay = |member: &MemberDescriptor| entry.members.contains(member) || useful.contains(&member.segment);
+        let joining = entry.joining.as_ref().filter(|joining| joining.iter().all(may_stay));
         let mut list = entry.with_one_list(joining.unwrap_or(&entry.members).clone());
-        let mut new = BTreeSet::new();
+        let mut new = BTreeMap::new();
         for at in 0..list.members.len() {
             let member = list.members[at].clone();
             if useful.contains(&member.segment) || !is_to_leave(&member, nodes, lost) {
@@ -89,7 +85,7 @@ pub fn outright(
             };
             *loads.entry(&to.name).or_default() += 1;
             let segment = identity();
-            new.insert(segment);
+            new.insert(segment, member.clone());
             list.members[at] = MemberDescriptor {
                 segment,
                 node: to.name.clone(),
@@ -97,7 +93,8 @@ pub fn outright(
                 ..member
             };
         }
-        if list.membership().writable(&useful.union(&new).copied().collect()) {
+        let counting = useful.iter().chain(new.keys()).copied().collect();
+        if list.membership().writable(&counting) {
             plan.rebuilt.push(Rebuilt {
                 group: *id,
                 members: list.members,

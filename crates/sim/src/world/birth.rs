@@ -58,7 +58,6 @@ impl World {
             checker: Checker::default(),
             forks: Vec::new(),
             wiped: BTreeSet::new(),
-            unborn: BTreeSet::new(),
             fleet: Fleet::default(),
             replaced: 0,
             taken_back: 0,

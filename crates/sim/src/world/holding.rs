@@ -145,10 +145,7 @@ impl World {
         let ticked = rescue.tick(self.now, &mut self.fleet, opening, &mut effects);
         ticked.expect("the list was made from the record");
         for made in opening.being_made() {
-            if self.place_segment(made.joining.segment, node_named(&made.joining.node), made.group) {
-                // Others may be enough for the opening before it is made: it may be listed, and never be.
-                self.unborn.insert(made.joining.segment);
-            }
+            self.place_segment(made.joining.segment, node_named(&made.joining.node), made.group);
         }
         self.perform_opening(at, effects)
     }

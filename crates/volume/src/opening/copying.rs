@@ -104,13 +104,13 @@ pub(super) struct Context<'a> {
 }
 
 impl AskedGroup {
-    fn complete(&self, copy: &AskedCopy) -> bool {
+    pub(super) fn is_complete(&self, copy: &AskedCopy) -> bool {
         copy.counts() && self.target().lsn <= copy.complete.lsn
     }
 
     /// Whether a write quorum has everything up to the candidate.
     pub(super) fn is_copied(&self) -> bool {
-        let complete = self.copies.values().filter(|copy| self.complete(copy));
+        let complete = self.copies.values().filter(|copy| self.is_complete(copy));
         self.membership
             .writable(&complete.map(|copy| copy.member.segment).collect())
     }
@@ -121,7 +121,7 @@ impl AskedGroup {
         let behind = self.copies.values().filter(|copy| {
             copy.connected
                 && copy.counts()
-                && !self.complete(copy)
+                && !self.is_complete(copy)
                 && !copy.awaiting
                 && copy.again_at.is_none()
                 && copy.incoming.is_empty()

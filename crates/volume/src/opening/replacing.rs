@@ -11,6 +11,8 @@
 //!   flight has a part of the group: what was acknowledged of it may lie on copies that are replaced.
 //! - A new segment is born with this opening's epoch as its promise (hole 9), and counts once it is whole and has everything up
 //!   to the end.
+//! - Only a new segment that counts takes the place of an old one. The old one may merely be away, and what no list names is
+//!   removed: a copy that has the pages would go for one that has none (hole 33).
 //! - Until the descriptor is changed, the old list is what the next opener reads: dying here leaves segments that nobody knows.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +33,8 @@ const CREATE_PAUSE: Duration = Duration::from_secs(1);
 /// A segment that this opening makes.
 #[derive(Debug)]
 pub(super) struct Birth {
+    /// The copy whose place it is to take.
+    leaving: MemberDescriptor,
     node: String,
     request: Request,
     asked_at: Duration,
@@ -42,7 +46,7 @@ pub struct BeingMade {
     /// The group.
     pub group: GroupId,
     /// The node that has lost its copy.
-    pub leaving: Option<String>,
+    pub leaving: String,
     /// The new copy.
     pub joining: MemberDescriptor,
 }
@@ -93,8 +97,6 @@ impl Opening {
         else {
             return Ok(());
         };
-        let known: BTreeSet<SegmentId> = entry.all_members().iter().map(|member| member.segment).collect();
-        let is_new = |member: &&MemberDescriptor| !known.contains(&member.segment);
         let next = entry.with_one_list(rebuilt.members.clone());
         let group = match id {
             GroupId::LEAD => Some(&mut self.lead),
@@ -104,19 +106,18 @@ impl Opening {
             return Ok(());
         };
         group.find_end(&self.path);
-        group.membership = next.membership();
-        let kept: BTreeSet<SegmentId> = next.members.iter().map(|member| member.segment).collect();
-        group.copies.retain(|segment, _| kept.contains(segment));
-        let copies = &group.copies;
-        group
-            .fetching
-            .retain(|source, fetch| copies.contains_key(source) && copies.contains_key(&fetch.target));
+        group.count_by(&next);
         let mut new = Vec::new();
-        for member in next.members.iter().filter(is_new) {
+        for member in &next.members {
+            let Some(leaving) = rebuilt.new.get(&member.segment) else {
+                continue;
+            };
             let gives = |giver: &&MemberDescriptor| {
-                known.contains(&giver.segment) && (member.kind == SegmentKind::Tail || giver.kind == SegmentKind::Full)
+                let has_enough = member.kind == SegmentKind::Tail || giver.kind == SegmentKind::Full;
+                has_enough && !rebuilt.new.contains_key(&giver.segment)
             };
             let birth = Birth {
+                leaving: leaving.clone(),
                 node: member.node.clone(),
                 request: Request::CreateSegment {
                     volume: self.descriptor.volume,
@@ -152,23 +153,39 @@ impl Opening {
 
     /// Copies that are being made in the place of lost ones.
     pub fn being_made(&self) -> Vec<BeingMade> {
-        let mut made = Vec::new();
-        for (id, next) in &self.replaced {
-            let entry = self.descriptor.group(*id);
-            let known = entry.map(GroupDescriptor::all_members).unwrap_or_default();
-            for (at, member) in next.members.iter().enumerate() {
-                if known.iter().all(|known| known.segment != member.segment) {
-                    made.push(BeingMade {
-                        group: *id,
-                        leaving: entry
-                            .and_then(|entry| entry.members.get(at))
-                            .map(|left| left.node.clone()),
-                        joining: member.clone(),
-                    });
-                }
+        let members = self
+            .replaced
+            .iter()
+            .flat_map(|(id, next)| next.members.iter().map(|member| (*id, member)));
+        let made = members.filter_map(|(group, member)| {
+            let copy = self.groups().find_map(|asked| asked.copies.get(&member.segment))?;
+            Some(BeingMade {
+                group,
+                leaving: copy.birth.as_ref()?.leaving.node.clone(),
+                joining: member.clone(),
+            })
+        });
+        made.collect()
+    }
+
+    /// Every group has its write quorum. New segments that are no part of it give their places back to the old copies, which the
+    /// holder replaces one after the other, while the log goes on.
+    pub(super) fn give_up_unfinished(&mut self) {
+        for (id, next) in &mut self.replaced {
+            let group = match *id {
+                GroupId::LEAD => &mut self.lead,
+                _ => self.named.get_mut(id).expect("a replaced group was asked"),
+            };
+            for member in &mut next.members {
+                let copy = &group.copies[&member.segment];
+                let Some(birth) = copy.birth.as_ref().filter(|_| !group.is_complete(copy)) else {
+                    continue;
+                };
+                *member = birth.leaving.clone();
+                group.copies.insert(member.segment, AskedCopy::new(member.member()));
             }
+            group.count_by(next);
         }
-        made
     }
 
     /// Nodes that have not made their segment in time are asked once more.
@@ -196,6 +213,17 @@ impl Opening {
             .fold(opened, |descriptor, group: GroupDescriptor| {
                 descriptor.with_group(group)
             })
+    }
+}
+
+impl AskedGroup {
+    /// Only the copies of this list count from now on, and only they are asked.
+    fn count_by(&mut self, list: &GroupDescriptor) {
+        self.membership = list.membership();
+        let is_listed = |segment: &SegmentId| list.members.iter().any(|member| member.segment == *segment);
+        self.copies.retain(|segment, _| is_listed(segment));
+        self.fetching
+            .retain(|source, fetch| is_listed(source) && is_listed(&fetch.target));
     }
 }
 

@@ -22,7 +22,7 @@ fn rebuilt() -> Rebuilt {
     Rebuilt {
         group: GroupId::LEAD,
         members,
-        new: (11..=13).map(id).collect(),
+        new: (11..=13).map(id).zip(descriptor().groups[0].members.clone()).collect(),
     }
 }
 
@@ -143,12 +143,34 @@ fn the_new_list_is_recorded_once_a_new_copy_is_complete() {
         next.last().map(|last| (last.epoch.raw(), last.branch)),
         Some((2, lsn(30)))
     );
-    let expected = descriptor().groups[0].with_one_list(rebuilt().members);
+    // Copies 2 and 3 keep their places: 12 and 13 have nothing yet.
+    let mut members = descriptor().groups[0].members.clone();
+    members[0] = rebuilt().members[0].clone();
+    let expected = descriptor().groups[0].with_one_list(members);
     assert_eq!(next.groups[0], expected);
     // And that is what it is opened with.
     opener.opening.recorded(true, &mut opener.effects).expect("recorded");
     let members: BTreeSet<SegmentId> = opener.opening.members().iter().map(|member| member.segment).collect();
     assert_eq!(members, expected.members.iter().map(|member| member.segment).collect());
+}
+
+/// Hole 33: a copy that was to stay answers late, and gives the new list its quorum before any new segment has anything.
+#[test]
+fn no_old_copy_is_given_up_for_one_that_is_not_whole() {
+    let mut opener = three_are_left();
+    opener.later();
+    opener.hear_later(id(6), appended(6, position(1, 30)));
+    let old = descriptor().groups[0].members.clone();
+    let mut two = rebuilt();
+    two.members[2] = old[2].clone();
+    two.new.remove(&id(13));
+    opener.opening.replace(&two, &mut opener.effects).expect("a record");
+    opener.hear_later(id(11), told(11, false, 0));
+    assert_eq!(opener.swapped(), None);
+    opener.hear_later(id(3), Response::Promised(promised(3, 2, 30, 10)));
+    let next = opener.swapped().expect("3, 4, 5 and 6 are complete");
+    assert_eq!(next.groups[0].members, old);
+    assert_eq!(opener.opening.being_made(), []);
 }
 
 /// An old copy that comes back after it was replaced says nothing any more.
@@ -256,9 +278,10 @@ fn lost_copies_are_made_anew_in_their_zone_if_somebody_wants_it_or_in_time() {
     );
 }
 
-/// A change was under way when the copies were lost: either list has what was acknowledged, and the one with more left stays.
+/// A change was under way when the copies were lost: either list has what was acknowledged, and the second stays if its
+/// new copy is whole.
 #[test]
-fn of_two_lists_the_one_with_more_left_stays() {
+fn of_two_lists_the_second_stays_if_its_new_copy_is_whole() {
     let mut descriptor = descriptor();
     let joining = MemberDescriptor {
         segment: id(7),
@@ -275,4 +298,10 @@ fn of_two_lists_the_one_with_more_left_stays() {
     };
     assert!(rebuilt.new.is_empty());
     assert_eq!(rebuilt.members[0].segment, id(7));
+
+    let short = short_groups(&descriptor, |member| (4..=6).any(|copy| member.segment == id(copy)));
+    let mut nodes: Vec<StorageNode> = (1..=9).map(node).collect();
+    nodes[2].is_overdue = true;
+    let plan = outright(&descriptor, &nodes, &Lost::default(), &short, || id(100));
+    assert_eq!(plan.rebuilt[0].members[0].segment, id(1));
 }
