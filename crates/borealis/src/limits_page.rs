@@ -44,7 +44,7 @@ const STORAGE: &[Setting] = &[
     ),
     (
         "connections_max",
-        "connections of instances and other nodes, one for each group in use",
+        "connections of instances and other nodes, a few of each",
         "further ones are refused",
     ),
     (

@@ -1,34 +1,26 @@
-//! Connections to the copies: one to each for its log, and one to each node for reads, so that pages never queue behind log.
+//! Connections to the copies: to each node one for the log and one for reads, so that pages never queue behind log.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use node_link::{Caller, LinkEvent, NodeLink};
+use node_link::Caller;
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId, SegmentKind, Zone};
 use volume::VolumeDescriptor;
-use wire_format::frame::encode_request;
-use wire_format::{Member, Request};
+use wire_format::Member;
 
+use crate::log_links::{LogEvent, LogLinks};
 use crate::pages::ReadCopy;
 use crate::read_links::ReadLinks;
 
-/// Something happened on a log connection.
-pub(crate) struct LogEvent {
-    pub(crate) segment: SegmentId,
-    pub(crate) event: LinkEvent,
-}
-
 /// All connections of one reign. Dropping them closes all.
 pub(crate) struct Copies {
-    caller: Caller,
-    log: BTreeMap<SegmentId, NodeLink>,
+    pub(crate) log: LogLinks,
     pub(crate) reads: Vec<Rc<ReadCopy>>,
     pub(crate) read_links: ReadLinks,
     /// How often copies were added or removed.
     pub(crate) changes: u64,
-    sender: mpsc::UnboundedSender<LogEvent>,
     pub(crate) events: mpsc::UnboundedReceiver<LogEvent>,
     pub(crate) bytes_sent: Rc<Cell<u64>>,
 }
@@ -38,15 +30,14 @@ impl Copies {
     pub(crate) fn connect(members: &[Member], caller: &Caller) -> Copies {
         // Bounded by what the shipper has in flight: every event answers a message, or is one of a connection's two ends.
         let (sender, events) = mpsc::unbounded_channel();
+        let bytes_sent = Rc::<Cell<u64>>::default();
         let mut copies = Copies {
-            caller: caller.clone(),
-            log: BTreeMap::new(),
+            log: LogLinks::new(caller, sender, bytes_sent.clone()),
             reads: Vec::new(),
             read_links: ReadLinks::new(caller),
             changes: 0,
-            sender,
             events,
-            bytes_sent: Rc::default(),
+            bytes_sent,
         };
         copies.add(GroupId::LEAD, members);
         copies
@@ -54,27 +45,15 @@ impl Copies {
 
     /// Starts connecting to more members of a group; which of them are connected already.
     pub(crate) fn add(&mut self, group: GroupId, members: &[Member]) -> Vec<SegmentId> {
-        let mut connected = Vec::new();
         self.changes += 1;
-        for member in ring(members) {
-            let segment = member.segment;
-            if let Some(link) = self.log.get(&segment) {
-                if link.is_connected() {
-                    connected.push(segment);
-                }
-                continue;
+        let members = ring(members);
+        for member in &members {
+            if self.log.add(member) {
+                self.reads.push(self.read_links.copy(group, member));
             }
-            let sender = self.sender.clone();
-            let heard = move |event| {
-                // Nobody listens any more: the reign is over.
-                let _ = sender.send(LogEvent { segment, event });
-            };
-            let (node, address) = (&member.node, &member.address);
-            let link = NodeLink::start(&self.caller, node, address, self.bytes_sent.clone(), heard);
-            self.log.insert(segment, link);
-            self.reads.push(self.read_links.copy(group, member));
         }
-        connected
+        let segments = members.into_iter().map(|member| member.segment);
+        segments.filter(|segment| self.log.is_connected(*segment)).collect()
     }
 
     /// The copies of group 0 that have pages.
@@ -86,33 +65,20 @@ impl Copies {
         reads.cloned().collect()
     }
 
-    /// Closes the connections to copies that belong to no group any more.
+    /// Forgets copies that belong to no group any more.
     pub(crate) fn remove(&mut self, gone: &BTreeSet<SegmentId>) {
         self.changes += 1;
-        self.log.retain(|segment, _| !gone.contains(segment));
+        self.log.retain(|segment| !gone.contains(segment));
         self.reads.retain(|copy| !gone.contains(&copy.segment));
         self.read_links.keep(&self.reads);
     }
 
-    /// Closes the connections to copies that the descriptor does not name.
+    /// Forgets copies that the descriptor does not name.
     pub(crate) fn keep_members(&mut self, descriptor: &VolumeDescriptor) {
         let members: BTreeSet<SegmentId> = descriptor.listed().map(|member| member.segment).collect();
-        self.log.retain(|segment, _| members.contains(segment));
+        self.log.retain(|segment| members.contains(segment));
         self.reads.retain(|copy| members.contains(&copy.segment));
         self.read_links.keep(&self.reads);
-    }
-
-    /// Sends without waiting; the answer comes as an event. `false`: not taken.
-    pub(crate) fn post(&self, segment: SegmentId, request: &Request) -> bool {
-        self.log
-            .get(&segment)
-            .is_some_and(|link| link.post(encode_request(0, request)))
-    }
-
-    /// Copies whose log connection is up.
-    pub(crate) fn connected(&self) -> Vec<SegmentId> {
-        let up = self.log.iter().filter(|(_, link)| link.is_connected());
-        up.map(|(segment, _)| *segment).collect()
     }
 }
 

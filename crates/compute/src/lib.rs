@@ -48,6 +48,7 @@ mod groups;
 mod holding;
 mod keeping;
 pub mod log;
+mod log_links;
 pub mod memory;
 mod metadata;
 pub mod metrics;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use control_plane::message;
-use node_link::LinkEvent;
 use tokio::time::{Instant, timeout_at};
 use units::Epoch;
 use volume::fleet::{Identities, Pace};
 use volume::rescue::Rescue;
 use volume::{BeingMade, Opened, Opening, OpeningEffect, OpeningError, VolumeDescriptor};
 
-use crate::copies::{Copies, LogEvent};
+use crate::copies::Copies;
 use crate::ended::Ended;
 use crate::fleet::FleetWatch;
+use crate::log_links::{CopyEvent, LogEvent};
 use crate::metadata::Metadata;
 use crate::status::{ChangeStatus, InstanceStatus, SharedStatus};
 use crate::system::random_bytes;
@@ -45,14 +45,14 @@ pub(crate) async fn open(
         tracing::warn!(%group, "volume.open: it has lost its write quorum, and is to get new copies");
         opening.look_at(group, &mut effects);
     }
-    for segment in copies.connected() {
+    for segment in copies.log.connected() {
         opening.connected(segment, &mut effects);
     }
     loop {
         for effect in std::mem::take(&mut effects) {
             match effect {
                 // A connection that did not take it reports its end, and the next one begins anew.
-                OpeningEffect::Send { segment, request } => drop(copies.post(segment, &request)),
+                OpeningEffect::Send { segment, request } => drop(copies.log.post(segment, &request)),
                 OpeningEffect::Connect(group, members) => {
                     for segment in copies.add(group, &members) {
                         opening.connected(segment, &mut effects);
@@ -85,9 +85,9 @@ pub(crate) async fn open(
                     return Err(Ended::Broken("every connection was closed".to_owned()));
                 };
                 match event {
-                    LinkEvent::Connected => opening.connected(segment, &mut effects),
-                    LinkEvent::Disconnected => opening.disconnected(segment, &mut effects),
-                    LinkEvent::Response(response) => {
+                    CopyEvent::Connected => opening.connected(segment, &mut effects),
+                    CopyEvent::Disconnected => opening.disconnected(segment, &mut effects),
+                    CopyEvent::Response(response) => {
                         opening.response(began.elapsed(), segment, response, &mut effects).map_err(ended)?;
                     }
                 }

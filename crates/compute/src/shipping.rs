@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use node_link::LinkEvent;
 use quorum::Membership;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
@@ -12,9 +11,10 @@ use units::{Epoch, GroupId, Lsn, Position, SegmentId};
 use volume::{FlushParts, GroupMembers, Shipper, ShipperEffect};
 use wire_format::Member;
 
-use crate::copies::{Copies, LogEvent};
+use crate::copies::Copies;
 use crate::ended::{Ended, broken};
 use crate::groups::Groups;
+use crate::log_links::{CopyEvent, LogEvent};
 use crate::metrics::{COMMIT_SECONDS, COPY_REFUSALS, FLUSH_BYTES, FLUSHES_IN_FLIGHT};
 use crate::system::now_us;
 
@@ -50,7 +50,7 @@ impl Shipping {
             groups: Rc::default(),
             troubles: BTreeMap::new(),
         };
-        for segment in shipping.copies.connected() {
+        for segment in shipping.copies.log.connected() {
             shipping.shipper.connected(segment, &mut shipping.effects);
         }
         shipping.perform()?;
@@ -84,7 +84,7 @@ impl Shipping {
         self.perform()
     }
 
-    /// From now on these copies of a group count, and these are sent log. The connections to others are closed.
+    /// From now on these copies of a group count, and these are sent log. The others are forgotten.
     pub(crate) fn change_members(
         &mut self,
         group: GroupId,
@@ -122,9 +122,9 @@ impl Shipping {
     pub(crate) fn event(&mut self, event: LogEvent) -> Result<(), Ended> {
         let LogEvent { segment, event } = event;
         match event {
-            LinkEvent::Connected => self.shipper.connected(segment, &mut self.effects),
-            LinkEvent::Disconnected => self.shipper.disconnected(segment),
-            LinkEvent::Response(response) => {
+            CopyEvent::Connected => self.shipper.connected(segment, &mut self.effects),
+            CopyEvent::Disconnected => self.shipper.disconnected(segment),
+            CopyEvent::Response(response) => {
                 let now = self.now();
                 self.in_flight.now = now;
                 self.shipper.response(now, segment, &response, &mut self.effects);
@@ -181,7 +181,7 @@ impl Shipping {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 ShipperEffect::Send { segment, request } => {
-                    if !self.copies.post(segment, &request) {
+                    if !self.copies.log.post(segment, &request) {
                         COPY_REFUSALS.increment();
                         let now = self.now();
                         self.shipper.not_taken(now, segment);

@@ -13,6 +13,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
+use wire_format::frame::{call_number, posted_number, posted_tag};
 use wire_format::{Request, Response};
 
 use crate::caller::Caller;
@@ -37,8 +38,8 @@ pub enum LinkEvent {
     Connected,
     /// The connection is gone, and with it everything unanswered.
     Disconnected,
-    /// An answer to a message that was posted.
-    Response(Response),
+    /// An answer to a message that was posted, with the tag of that.
+    Response(u64, Response),
 }
 
 /// Why a call got no answer.
@@ -85,9 +86,6 @@ impl Drop for InFlight {
         self.0.set(self.0.get() - 1);
     }
 }
-
-/// Number of frames that expect no answer of their own.
-const POSTED: u64 = 0;
 
 impl NodeLink {
     /// Starts a link to a node that was recorded to listen at `recorded`; `on_event` hears what happens to it and what is
@@ -161,8 +159,13 @@ impl NodeLink {
         }
     }
 
-    /// Sends an encoded message whose answer comes as an event. `false`: it was not taken; the link is down or will be.
-    pub fn post(&self, frame: [Bytes; 2]) -> bool {
+    /// Sends a request whose answer comes as an event, with this tag. `false`: it was not taken; the link is down, or has too much
+    /// to send.
+    pub fn post(&self, tag: u64, request: &Request) -> bool {
+        self.post_frame(request_frame(posted_number(tag), request))
+    }
+
+    fn post_frame(&self, frame: [Bytes; 2]) -> bool {
         self.connected.get() && self.outgoing.try_send(Outgoing::Post { frame }).is_ok()
     }
 }
@@ -228,11 +231,11 @@ impl LinkTask {
             let mut buffer = BytesMut::new();
             loop {
                 while let Some((number, response)) = take_response(&mut buffer)? {
-                    let reply = waiting.borrow_mut().remove(&number);
-                    match reply {
+                    if let Some(tag) = posted_tag(number) {
+                        on_event(LinkEvent::Response(tag, response));
+                    } else if let Some(reply) = waiting.borrow_mut().remove(&number) {
                         // A caller that gave up has dropped its receiver; its answer is of no use to anyone.
-                        Some(reply) => drop(reply.answer.send(response)),
-                        None => on_event(LinkEvent::Response(response)),
+                        drop(reply.answer.send(response));
                     }
                 }
                 read_more(&mut reader, &mut buffer).await?;
@@ -241,14 +244,15 @@ impl LinkTask {
         let queue = &mut self.queue;
         let bytes_sent = &self.bytes_sent;
         let writing = async {
-            let mut number = POSTED;
+            let mut calls = 0;
             let mut out: Vec<u8> = Vec::with_capacity(WRITE_BYTES);
             while let Some(first) = queue.recv().await {
                 let mut next = Some(first);
                 while let Some(message) = next {
                     let frame = match message {
                         Outgoing::Call { request, reply } => {
-                            number += 1;
+                            let number = call_number(calls);
+                            calls += 1;
                             waiting.borrow_mut().insert(number, reply);
                             request_frame(number, &request)
                         }
@@ -339,7 +343,7 @@ mod tests {
             // More than the sockets take.
             let piece = Bytes::from(vec![0; 1 << 20]);
             for _ in 0..64 {
-                assert!(link.post([piece.clone(), Bytes::new()]));
+                assert!(link.post_frame([piece.clone(), Bytes::new()]));
             }
             tokio::time::sleep(SHORT).await;
             drop(link);
@@ -364,7 +368,7 @@ mod tests {
             ];
             let parts: Vec<Bytes> = (0..).zip(lengths).map(|(at, length)| vec![at; length].into()).collect();
             for frame in parts.chunks_exact(2) {
-                assert!(link.post([frame[0].clone(), frame[1].clone()]));
+                assert!(link.post_frame([frame[0].clone(), frame[1].clone()]));
             }
             let expected = parts.concat();
             let mut arrived = vec![0; expected.len()];

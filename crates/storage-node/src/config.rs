@@ -44,7 +44,7 @@ pub struct StorageConfig {
     /// Without log they take what the disk gives.
     #[serde(default = "default_repair_rate")]
     pub repair_bytes_per_second_busy: u64,
-    /// Connections of instances and peers at once, one for each group in use. Further ones are closed.
+    /// Connections of instances and peers at once, a few of each. Further ones are closed.
     #[serde(default = "default_connections")]
     pub connections_max: usize,
     /// Everything at rest is read again and checked so often, in seconds.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use segment::{MendStep, PartId, Taken};
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
 use units::SegmentId;
-use wire_format::frame::encode_response;
+use wire_format::frame::{encode_response, posted_tag};
 use wire_format::message::{Request, Response};
 
 /// The answers of one connection.
@@ -29,9 +29,9 @@ impl ReplyTo {
         self.connection
     }
 
-    /// Whether the caller matches answers by what they say, not by number.
+    /// Whether the caller matches answers by what they say, and needs none for each request.
     pub(crate) fn is_posted(&self) -> bool {
-        self.number == 0
+        posted_tag(self.number).is_some()
     }
 
     pub(crate) fn send(&self, response: &Response) {

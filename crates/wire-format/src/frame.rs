@@ -91,6 +91,21 @@ fn decode<T>(frame: Frame, read: impl FnOnce(&mut Reader) -> Result<T, CodecErro
     input.finish().map(|()| message)
 }
 
+/// The number of a call, after so many others on its connection: its caller waits for an answer of its own. It is odd.
+pub fn call_number(calls: u64) -> u64 {
+    2 * calls + 1
+}
+
+/// The number of a posted request: its sender tells answers apart by this tag and by what they say. It is even.
+pub fn posted_number(tag: u64) -> u64 {
+    2 * tag
+}
+
+/// The tag in the number of a posted request; `None` for a call.
+pub fn posted_tag(number: u64) -> Option<u64> {
+    number.is_multiple_of(2).then_some(number / 2)
+}
+
 /// A request as a frame. `number` comes back with the answer.
 pub fn encode_request(number: u64, request: &Request) -> [Bytes; 2] {
     encode(Some(number), request)
