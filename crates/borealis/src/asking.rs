@@ -1,6 +1,6 @@
 //! Questions to the daemons of a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use node_link::{Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use volume::VolumeDescriptor;
+use wire_format::frame::call_number;
 use wire_format::message::NodeStatus;
 use wire_format::{Request, Response};
 
@@ -71,7 +72,7 @@ pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -
     }
 }
 
-/// Asks a storage node several things at once; `None`: it does not answer all of them.
+/// Asks a storage node several things at once. The answers are in their order; `None`: it does not answer all of them.
 pub async fn ask_node_all(credentials: &Credentials, port: u16, requests: &[Request]) -> Option<Vec<Response>> {
     ask_node_within(ANSWER_LIMIT, credentials, port, requests).await
 }
@@ -86,19 +87,19 @@ pub async fn ask_node_within(
     let ask = async {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
         handshake::greet(&mut stream, credentials).await?;
-        let frames = (1..)
+        let frames = (0..)
             .zip(requests)
-            .flat_map(|(number, request)| handshake::request_frame(number, request));
+            .flat_map(|(calls, request)| handshake::request_frame(call_number(calls), request));
         stream.write_all(&frames.collect::<Vec<_>>().concat()).await?;
-        let (mut buffer, mut responses) = (BytesMut::new(), Vec::new());
+        let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
         while responses.len() < requests.len() {
-            if let Some((_, response)) = handshake::take_response(&mut buffer)? {
-                responses.push(response);
+            if let Some((number, response)) = handshake::take_response(&mut buffer)? {
+                responses.insert(number, response);
             } else if stream.read_buf(&mut buffer).await? == 0 {
                 return Err(std::io::ErrorKind::UnexpectedEof.into());
             }
         }
-        Ok::<_, std::io::Error>(responses)
+        Ok::<_, std::io::Error>(responses.into_values().collect())
     };
     tokio::time::timeout(limit, ask).await.ok()?.ok()
 }
@@ -140,10 +141,20 @@ fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
     on_node.map(|member| member.segment.to_string()).collect()
 }
 
+/// Every volume that is kept: those of the clusters, and those that their backtracks have left.
+pub async fn kept_volumes(layout: &Layout) -> Result<Vec<VolumeDescriptor>> {
+    let mut kept = Vec::new();
+    for (layout, present) in volumes(layout).await? {
+        kept.push(present);
+        for left in layout.control().histories().await?.left {
+            kept.push(VolumeDescriptor::parse(&left.descriptor)?);
+        }
+    }
+    Ok(kept)
+}
+
 /// How many copies of these volumes a node has.
-pub fn copies_count(volumes: &[(Layout, VolumeDescriptor)], node: &str) -> usize {
-    volumes
-        .iter()
-        .map(|(_, descriptor)| copies_on(descriptor, node).len())
-        .sum()
+pub fn copies_count<'a>(volumes: impl IntoIterator<Item = &'a VolumeDescriptor>, node: &str) -> usize {
+    let counts = volumes.into_iter().map(|descriptor| copies_on(descriptor, node).len());
+    counts.sum()
 }

@@ -237,6 +237,18 @@ impl Client {
         }
     }
 
+    /// Replaces the descriptor of a volume that the cluster has left; [`ControlError::Refused`] if that is not `before` any more, and
+    /// while a backtrack waits.
+    pub async fn change_left(&self, number: u64, before: String, descriptor: String) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::ChangeLeft {
+            number,
+            before,
+            descriptor,
+        })
+        .await
+        .map(drop)
+    }
+
     /// Discards a volume that the cluster has left; [`ControlError::Refused`] while a backtrack waits.
     pub async fn discard_left(&self, number: u64) -> Result<(), ControlError> {
         self.ask(&ControlRequest::DiscardLeft { number }).await.map(drop)

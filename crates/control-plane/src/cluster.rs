@@ -265,6 +265,23 @@ impl Cluster<'_> {
         })
     }
 
+    /// `false`: it is discarded or not as `before`, or a backtrack is under way, which may need the copies that it has read of.
+    pub(crate) fn change_left(&self, number: u64, before: &str, descriptor: String) -> Result<bool, StoreError> {
+        let is_meant = |left: &LeftVolume| left.number == number && left.descriptor == before;
+        let Some(left) = self.left()?.into_iter().find(is_meant) else {
+            return Ok(false);
+        };
+        let (name, changed) = (
+            numbered(&self.key(LEFT), number),
+            json(&LeftVolume { descriptor, ..left }),
+        );
+        self.store
+            .change(|change| match change.has_text(&self.key(BACKTRACK))? {
+                true => Ok(false),
+                false => change.replace_text(&name, &changed).map(|_| true),
+            })
+    }
+
     /// `false`: a backtrack is under way, which may need it.
     pub(crate) fn discard_left(&self, number: u64) -> Result<bool, StoreError> {
         self.store

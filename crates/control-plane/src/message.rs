@@ -108,6 +108,15 @@ pub enum ControlRequest {
     OrderBacktrack(Backtrack),
     /// Which volumes has the cluster?
     Histories,
+    /// Replace the descriptor of a volume that the cluster has left, if it is still as it was read.
+    ChangeLeft {
+        /// [`LeftVolume::number`].
+        number: u64,
+        /// What the change is based on.
+        before: String,
+        /// The new one.
+        descriptor: String,
+    },
     /// Discard a volume that the cluster has left.
     DiscardLeft {
         /// [`LeftVolume::number`].

@@ -54,6 +54,7 @@ pub(crate) fn count(request: &ControlRequest) {
         | ControlRequest::AbandonFork { .. }
         | ControlRequest::OrderBacktrack(_) => 13,
         ControlRequest::Histories
+        | ControlRequest::ChangeLeft { .. }
         | ControlRequest::DiscardLeft { .. }
         | ControlRequest::Discarded
         | ControlRequest::ForgetDiscarded { .. } => 14,

@@ -245,6 +245,11 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
         ControlRequest::AbandonFork { epoch, why } => outcome(cluster.abandon_fork(epoch, &why)?),
         ControlRequest::OrderBacktrack(order) => outcome(cluster.order_backtrack(order)?),
         ControlRequest::Histories => Ok(ControlAnswer::Histories(cluster.histories()?.into())),
+        ControlRequest::ChangeLeft {
+            number,
+            before,
+            descriptor,
+        } => outcome(cluster.change_left(number, &before, descriptor)?),
         ControlRequest::DiscardLeft { number } => outcome(cluster.discard_left(number)?),
         ControlRequest::Discarded => Ok(ControlAnswer::Discarded(store.discarded()?)),
         ControlRequest::ForgetDiscarded { number } => store.forget_discarded(number).map(|()| ControlAnswer::Done),

@@ -18,6 +18,7 @@ pub mod growth;
 pub mod heat;
 pub mod holder;
 pub mod holds;
+pub mod left;
 pub mod membership;
 mod opened;
 mod opening;

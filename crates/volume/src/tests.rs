@@ -4,6 +4,7 @@ mod gathering;
 mod groups;
 mod heat;
 mod holder;
+mod left;
 mod marks;
 mod membership;
 mod opening;

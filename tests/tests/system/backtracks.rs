@@ -165,6 +165,51 @@ fn every_stop_is_as_it_was_noted_also_in_histories_that_were_left_and_without_a_
 }
 
 #[test]
+fn a_history_that_was_left_outlives_every_disk_that_it_was_left_on() -> Result<()> {
+    let mut cluster = Cluster::prepare("backtrack-left", &["shared_buffers=2MB"])?;
+    cluster.start_with(&["--group-size", "16MiB", "--stripe-size", "1MiB", "--retention", "1h"])?;
+    cluster.sql("CREATE EXTENSION amcheck")?;
+    cluster.pgbench(&["-i", "-q", "-s", "1"])?;
+    let first = work_and_note(&cluster, "CREATE TABLE small AS SELECT 1")?;
+    let middle = work_and_note(&cluster, "DROP TABLE small")?;
+    let last = work_and_note(&cluster, "CREATE TABLE other AS SELECT 2")?;
+    cluster.borealis(&["backtrack", "--to", &first.at])?;
+    let count = cluster.segments_count()?;
+
+    // Two zones get other nodes. Everything is killed while the first copies move.
+    for (zone, nodes) in [("a", ["storage-1", "storage-2"]), ("b", ["storage-3", "storage-4"])] {
+        for node in nodes {
+            cluster.borealis(&["storage", "add", "--zone", zone])?;
+            cluster.borealis(&["storage", "drain", node, "--no-wait"])?;
+        }
+    }
+    cluster.log_with("agent", "left.change")?;
+    cluster.kill_everything()?;
+    cluster.start()?;
+    for node in ["storage-1", "storage-2", "storage-3", "storage-4"] {
+        cluster.borealis(&["storage", "drain", node])?;
+        cluster.borealis(&["storage", "remove", node])?;
+    }
+    // The third gets empty disks.
+    for node in ["storage-5", "storage-6"] {
+        cluster.borealis(&["stop", node])?;
+        std::fs::remove_dir_all(cluster.directory().join("storage").join(node))?;
+        cluster.borealis(&["start", node])?;
+        cluster.borealis(&["storage", "replace", node])?;
+    }
+    cluster.wait_for("every copy", SOON, |cluster| Ok(cluster.segments_count()? == count))?;
+
+    cluster.borealis(&["az", "fail", "a"])?;
+    for stop in [&last, &middle] {
+        cluster.borealis(&["backtrack", "--to", &stop.at])?;
+        ensure!(cluster.sql(CHECKSUMS)? == stop.checksums, "at {}", stop.at);
+    }
+    cluster
+        .client("pg_amcheck", &["--heapallindexed", "-s", "public"])
+        .map(drop)
+}
+
+#[test]
 fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() -> Result<()> {
     let mut cluster = Cluster::up("backtrack-killed", &[])?;
     cluster.pgbench(&["-i", "-q", "-s", "1"])?;

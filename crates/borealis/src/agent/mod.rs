@@ -6,6 +6,7 @@ mod clusters;
 mod collection;
 mod component;
 pub mod failover;
+mod left;
 pub mod metrics;
 mod orders;
 mod readers;
@@ -251,6 +252,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
+    tokio::task::spawn_local(left::run(agent.clone()));
     loop {
         tokio::select! {
             never = &mut measured => match never {},

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail};
 use control_plane::message::StorageWish;
 
 use super::orders::{Shared, stop};
-use crate::asking::{copies_count, descriptor, volumes};
+use crate::asking::{copies_count, descriptor, kept_volumes};
 use crate::setup;
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
@@ -40,7 +40,7 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
     if descriptor(&control).await.context(cannot_tell)?.is_none() {
         bail!("the volume is being made\nhint:  try again when `borealis status` shows it");
     }
-    let copies = copies_count(&volumes(&layout).await.context(cannot_tell)?, name);
+    let copies = copies_count(&kept_volumes(&layout).await.context(cannot_tell)?, name);
     if copies != 0 {
         if let Some(known) = known {
             control

@@ -13,7 +13,7 @@ use compute::status::{ChangeStatus, InstanceStatus};
 use control_plane::Client;
 use control_plane::message::{Roster, StorageWish};
 
-use crate::asking::{copies_count, copies_of_clusters, instance_status, volumes};
+use crate::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
 use crate::command::{ask_agent, order, scrub};
 use crate::layout::{Cluster, Layout};
 use crate::surface::order::Verb;
@@ -155,7 +155,7 @@ async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
 
 async fn list(layout: &Layout, cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
     let fleet = fleet(control).await?;
-    let volumes = volumes(layout).await?;
+    let volumes = kept_volumes(layout).await?;
     let mut nodes = Vec::new();
     for entry in &cluster.storage {
         let known = fleet.nodes.iter().find(|node| node.name == entry.name);
@@ -260,7 +260,7 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
         println!("the copies of {name} are being replaced; `borealis status` shows how far it is");
         return Ok(ExitCode::SUCCESS);
     }
-    watch(layout, control, name, async || {
+    let is_back = watch(layout, control, name, async || {
         let mut is_back = false;
         for (layout, held) in copies_of_clusters(layout, name).await? {
             if held.iter().any(|copy| copies.contains(copy)) {
@@ -275,12 +275,13 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
                 is_back = true;
             }
         }
-        Ok(Some(match is_back {
-            true => format!("{name} came back, and keeps its copies"),
-            false => format!("the copies of {name} are replaced"),
-        }))
-    })
-    .await
+        Ok(Some(is_back))
+    });
+    match is_back.await? {
+        true => println!("{name} came back, and keeps its copies"),
+        false => println!("the copies of {name} are replaced"),
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
@@ -290,26 +291,37 @@ async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Re
         return Ok(ExitCode::SUCCESS);
     }
     watch(layout, control, name, async || {
-        let is_empty = copies_count(&volumes(layout).await?, name) == 0;
-        Ok(is_empty.then(|| format!("{name} holds no copies any more; `borealis storage remove {name}` ends it")))
+        let is_empty = copies_count(volumes(layout).await?.iter().map(|(_, present)| present), name) == 0;
+        Ok(is_empty.then_some(()))
     })
-    .await
+    .await?;
+    let mut told = None;
+    while let count @ 1.. = copies_count(&kept_volumes(layout).await?, name) {
+        if told.is_none_or(|at: Instant| SILENCE_LIMIT < at.elapsed()) {
+            println!(
+                "  {count} copies of histories that backtracks have left follow; `borealis backtrack --list` shows when those end"
+            );
+            told = Some(Instant::now());
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    println!("{name} holds no copies any more; `borealis storage remove {name}` ends it");
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Tells what the writer does for `name` until `done` says what came of it.
-async fn watch(
+async fn watch<T>(
     layout: &Layout,
     control: &Client,
     name: &str,
-    mut done: impl AsyncFnMut() -> Result<Option<String>>,
-) -> Result<ExitCode> {
+    mut done: impl AsyncFnMut() -> Result<Option<T>>,
+) -> Result<T> {
     let mut told = BTreeSet::new();
     let mut heard_at = Instant::now();
     let mut waits_since = None;
     loop {
         if let Some(outcome) = done().await? {
-            println!("{outcome}");
-            return Ok(ExitCode::SUCCESS);
+            return Ok(outcome);
         }
         let mut status = InstanceStatus::default();
         for (layout, cluster) in layout.clusters()? {

@@ -106,8 +106,14 @@ async fn an_order_outlives_the_process_and_is_fulfilled_once_by_the_holder() {
         );
         assert_eq!(histories.left[0].descriptor, "first");
         assert_eq!(discarded(&client).await, ["broke off"]);
+        let change = async |before: &str, next: &str| {
+            let changed = client.change_left(histories.left[0].number, before.to_owned(), next.to_owned());
+            changed.await.is_ok()
+        };
+        assert!(change("first", "moved").await && !change("first", "stale").await && change("moved", "first").await);
 
         client.order_backtrack(order()).await.expect("the next order");
+        assert!(!change("first", "moved").await, "the order has read of its copies");
         assert!(
             client.discard_left(histories.left[0].number).await.is_err(),
             "the order needs it"

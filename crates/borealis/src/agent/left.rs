@@ -1,0 +1,88 @@
+//! The upkeep of volumes that backtracks have left ([`volume::left`]), carried out. No instance holds them, so the agent does it.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use compute::system::random_bytes;
+use node_link::Credentials;
+use volume::VolumeDescriptor;
+use volume::fleet::Identities;
+use volume::left::{self, Holdings};
+use wire_format::{Request, Response};
+
+use super::orders::Shared;
+use crate::asking::{ask_node, ask_node_all, credentials};
+use crate::layout::{Cluster, Layout, Stage};
+
+/// Between two looks while nothing moves, and while something does.
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Runs for as long as the agent does.
+pub(super) async fn run(first: Shared) {
+    let mut pause = IDLE_PAUSE;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, IDLE_PAUSE)).await;
+        let directory = first.borrow().cluster.clone();
+        for agent in super::all(&first) {
+            let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
+            if stage != Stage::Ready {
+                continue;
+            }
+            match look(&layout, &directory).await {
+                Ok(true) => pause = BUSY_PAUSE,
+                Ok(false) => {}
+                // Mostly the control process is away, which status shows. The next look tries again.
+                Err(error) => tracing::debug!(cluster = layout.name(), "left.look: {error:#}"),
+            }
+        }
+    }
+}
+
+/// Works for one volume at a time, the newest first. Answers whether there was something to do.
+async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
+    let control = layout.control();
+    let histories = control.histories().await?;
+    let Some(present) = histories.present.descriptor.filter(|_| !histories.left.is_empty()) else {
+        return Ok(false);
+    };
+    let (present, credentials) = (VolumeDescriptor::parse(&present)?, credentials(layout, directory)?);
+    let holdings = holdings(directory, &credentials).await;
+    let mut identities = Identities::from_seed(random_bytes().map_err(|why| anyhow!("{why:?}"))?);
+    for kept in histories.left.into_iter().rev() {
+        let descriptor = VolumeDescriptor::parse(&kept.descriptor)?;
+        let upkeep = left::look(&descriptor, &present, &holdings, &mut identities)?;
+        if let Some(next) = &upkeep.next {
+            control
+                .change_left(kept.number, kept.descriptor, next.to_text())
+                .await?;
+            let moving = next.groups.iter().filter(|group| group.joining.is_some()).count();
+            tracing::info!(cluster = layout.name(), volume = %next.volume, moving, "left.change");
+        }
+        for node in &directory.storage {
+            let Some(orders) = upkeep.orders.get(&node.name) else {
+                continue;
+            };
+            for answer in ask_node_all(&credentials, node.port, orders).await.unwrap_or_default() {
+                if let Response::Refused(refusal) = answer {
+                    tracing::debug!(node = node.name, %refusal, "left.order: the next look orders it again");
+                }
+            }
+        }
+        if upkeep != left::Upkeep::default() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn holdings(directory: &Cluster, credentials: &Credentials) -> Holdings {
+    let mut holdings = Holdings::new();
+    for node in &directory.storage {
+        if let Some(status) = ask_node(credentials, node.port, &Request::Status).await {
+            let segments = status.segments.into_iter().map(|held| (held.segment, held));
+            holdings.insert(node.name.clone(), segments.collect());
+        }
+    }
+    holdings
+}
