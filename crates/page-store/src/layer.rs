@@ -300,6 +300,17 @@ pub(crate) fn each_layer<'a>(
     all
 }
 
+/// What two reads give. The second is tried also if the first lacks a piece, for the same reason.
+pub(crate) fn both<A, B>(
+    first: Result<A, ReadError>,
+    second: impl FnOnce() -> Result<B, ReadError>,
+) -> Result<(A, B), ReadError> {
+    match first {
+        Err(lacking @ ReadError::NotFetched { .. }) => second().and(Err(lacking)),
+        first => Ok((first?, second()?)),
+    }
+}
+
 /// What a footer leads to: the index, or the list of pieces.
 struct Section {
     at: u64,

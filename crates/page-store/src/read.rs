@@ -10,7 +10,7 @@ use wire_format::SentPage;
 use crate::cache::Cache;
 use crate::error::ReadError;
 use crate::key::{Key, Value, Version};
-use crate::layer::BlockCache;
+use crate::layer::{BlockCache, both};
 use crate::marks::Marks;
 use crate::search::{Depth, View};
 use crate::segment_store::SegmentStore;
@@ -139,8 +139,8 @@ impl Reading<'_> {
         let made = self.made_before(segment, key, read_point);
         let after = made.as_ref().map_or(Position::ZERO, |made| made.newest);
         let view = Some(self.view(read_point));
-        let versions = segment.versions_of(&Key::Page(key), after, view, Depth::Base, self.blocks)?;
-        let marks = segment.marks(key.fork, self.blocks)?;
+        let versions = segment.versions_of(&Key::Page(key), after, view, Depth::Base, self.blocks);
+        let (versions, marks) = both(versions, || segment.marks(key.fork, self.blocks))?;
         let truncations = self.seen_truncations(&marks, read_point);
         self.make_of(segment, key, read_point, made, versions, (&marks, &truncations))
     }
@@ -155,12 +155,13 @@ impl Reading<'_> {
         read_point: Lsn,
     ) -> Result<Vec<SentPage>, ReadError> {
         let end = first.block.saturating_add(count);
-        let Some(run) = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks)? else {
+        let run = segment.visible_run(first, end - first.block, self.path, read_point, self.blocks);
+        let (run, marks) = both(run, || segment.marks(first.fork, self.blocks))?;
+        let Some(run) = run else {
             return (first.block..end)
                 .map(|block| self.page(segment, first.fork.page(block), read_point))
                 .collect();
         };
-        let marks = segment.marks(first.fork, self.blocks)?;
         let truncations = self.seen_truncations(&marks, read_point);
         let pages = (first.block..end).zip(run).map(|(block, versions)| {
             let key = first.fork.page(block);

@@ -17,7 +17,7 @@ use crate::horizon::Horizon;
 use crate::index::{self, Fragments};
 use crate::key::{Key, Value, Version, order};
 use crate::layer::writer::LayerWriter;
-use crate::layer::{BlockCache, Layer, each_layer};
+use crate::layer::{BlockCache, Layer, both, each_layer};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
@@ -432,9 +432,9 @@ impl SegmentStore {
     pub(crate) fn marks(&self, fork: ForkKey, cache: &BlockCache) -> Result<Arc<Marks>, ReadError> {
         self.marks.of(fork, || {
             let every = |key: &Key| self.versions_of(key, Position::ZERO, None, Depth::All, cache);
-            let mut truncations = every(&Key::Truncation(fork))?;
-            truncations.extend(every(&Key::drop_of(fork.relation))?);
-            let unreadable = every(&Key::Unreadable)?;
+            let ends = both(every(&Key::Truncation(fork)), || every(&Key::drop_of(fork.relation)));
+            let ((mut truncations, drops), unreadable) = both(ends, || every(&Key::Unreadable))?;
+            truncations.extend(drops);
             Ok(Marks {
                 truncations,
                 unreadable,

@@ -21,8 +21,10 @@ use crate::{copies, reads, upkeep};
 /// Threads for the pieces that reads wait for, and for all others.
 const AWAITED_THREADS: u64 = 8;
 const BACKGROUND_THREADS: u64 = 4;
-/// All of those but one rest for so long after a read or a restore has waited: they share the store, the disk and the processors with it.
+/// The latter rest for so long after a read or a restore has waited: they share the store, the disk and the processors with it.
 const GIVING_WAY: Duration = Duration::from_secs(1);
+/// One of them fetches a piece after each such pause nevertheless: reads without end keep no restore from ending.
+const GIVING_WAY_PAUSE: Duration = Duration::from_millis(250);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The pause after a piece that could not be had.
@@ -59,8 +61,7 @@ fn start(node: &Arc<Node>) -> io::Result<Arc<AtomicBool>> {
         let named = thread::Builder::new().name("fetch".to_owned());
         named.spawn(move || match number {
             ..AWAITED_THREADS => fetch_awaited(&node, &is_wanted),
-            AWAITED_THREADS => fetch_rest(&node, &is_wanted, Duration::ZERO),
-            _ => fetch_rest(&node, &is_wanted, GIVING_WAY),
+            _ => fetch_rest(&node, &is_wanted, number == AWAITED_THREADS),
         })?;
     }
     Ok(is_wanted)
@@ -89,12 +90,14 @@ fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
 }
 
 /// It yields to all other threads, and rests while log comes in, as repair does.
-fn fetch_rest(node: &Node, is_wanted: &AtomicBool, giving_way: Duration) {
+fn fetch_rest(node: &Node, is_wanted: &AtomicBool, is_steady: bool) {
     upkeep::yield_to_others();
     while is_wanted.load(Ordering::Relaxed) {
-        if node.fetching.was_urgent_within(giving_way) {
-            thread::sleep(LOOK_PAUSE);
-            continue;
+        if node.fetching.was_urgent_within(GIVING_WAY) {
+            thread::sleep(GIVING_WAY_PAUSE);
+            if !is_steady {
+                continue;
+            }
         }
         let room = node.fetching.archives.require_room();
         match node.store.next_fetch() {

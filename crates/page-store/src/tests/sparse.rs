@@ -1,5 +1,7 @@
 //! A store whose layers begin sparse, against the naive model.
 
+use std::collections::BTreeSet;
+
 use io::Disk;
 use proptest::prelude::*;
 use units::Position;
@@ -116,6 +118,27 @@ fn a_read_fetches_what_it_needs_and_upkeep_takes_nothing_unfetched_for_damage() 
     while store.maintain(&|| ()).expect("nothing fails") != Progress::Idle {}
     assert!(store.has_unfetched() && !store.is_damaged(SEGMENT));
     restore.check_whole();
+}
+
+#[test]
+fn a_read_asks_for_the_marks_of_its_fork_together_with_its_versions() {
+    let asked_by = |read: &dyn Fn(&Restore) -> bool| {
+        let restore = Restore::new();
+        assert!(!read(&restore), "nothing is fetched yet");
+        let fetches: Vec<Fetch> = std::iter::from_fn(|| restore.target.store.awaited_fetch()).collect();
+        BTreeSet::from_iter(fetches.iter().map(|fetch| fetch.origin().offset))
+    };
+    let of_marks = asked_by(&|Restore { target, .. }| {
+        let segment = target.store.segment(SEGMENT).expect("it is there");
+        segment.marks(FORK, &target.store.blocks).is_ok()
+    });
+    for count in [1, 2] {
+        let of_read = asked_by(&|Restore { world, target, .. }| {
+            let read = (target.store).read_pages(SEGMENT, &world.path, target.complete.lsn, FORK.page(2), count);
+            read.is_ok()
+        });
+        assert!(of_marks.is_subset(&of_read) && of_marks != of_read);
+    }
 }
 
 #[test]
