@@ -1,5 +1,5 @@
-//! The cluster as an archiver's source: its storage nodes, its control process and its directory. Every question has a connection of
-//! its own, since they are rare or large.
+//! The cluster as an archiver's source: its storage nodes, its control process and its directory. No connection is kept: questions
+//! are rare or large.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,9 @@ use crate::surface::backup::BackupSettings;
 
 /// Bytes of versions that are asked for at once.
 const PART_BYTES_MAX: u32 = 4 << 20;
-/// How long a node may take for them: it gives them when it has time.
+/// Questions that a node is asked at once: it cuts a caller off whose answers pile up.
+const QUESTIONS_MAX: usize = 512;
+/// How long a node may take for versions: it gives them when it has time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 /// The nodes hear a moment later than the writer what is durable.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(25);
@@ -241,14 +243,13 @@ impl Nodes {
     }
 
     /// `None`: the node does not answer, and is not asked again before the next look.
-    fn call(&mut self, node: &str, request: Request) -> Option<Response> {
-        let (port, requests) = (*self.answering.get(node)?, [request]);
-        let asked = ask_node_within(ANSWER_LIMIT, &self.credentials, port, &requests);
-        let response = self.runtime.block_on(asked).and_then(|mut responses| responses.pop());
-        if response.is_none() {
+    fn call(&mut self, node: &str, requests: &[Request]) -> Option<Vec<Response>> {
+        let asked = ask_node_within(ANSWER_LIMIT, &self.credentials, *self.answering.get(node)?, requests);
+        let responses = self.runtime.block_on(asked);
+        if responses.is_none() {
             self.answering.remove(node);
         }
-        response
+        responses
     }
 
     /// Asks one full copy after the other, until one gives what `useful` takes. Groups begin with different ones.
@@ -263,7 +264,8 @@ impl Nodes {
         let (first, mut refusals) = (group.raw() as usize % copies.len().max(1), Vec::new());
         copies.rotate_left(first);
         for copy in copies {
-            match self.call(&copy.node, request(copy.segment)).map(&useful) {
+            let responses = self.call(&copy.node, &[request(copy.segment)]);
+            match responses.and_then(|mut responses| responses.pop()).map(&useful) {
                 Some(Ok(answer)) => return Ok(answer),
                 Some(Err(why)) => refusals.push(format!("{}: {why}", copy.node)),
                 None => refusals.push(format!("{} does not answer", copy.node)),
@@ -275,14 +277,24 @@ impl Nodes {
     fn last_batches(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>> {
         let (descriptor, mut ends) = (self.known()?.clone(), BTreeMap::new());
         let path = descriptor.path()?;
-        for group in &descriptor.groups {
-            let end = group.last_batch(|copy| {
-                let (segment, path) = (copy.segment, path.clone());
-                match self.call(&copy.node, Request::TellReach { segment, path, cut })? {
-                    Response::Reach { last, .. } => Some(last),
-                    _ => None,
+        let mut questions: BTreeMap<&str, Vec<Request>> = BTreeMap::new();
+        for copy in descriptor.listed() {
+            let (segment, path) = (copy.segment, path.clone());
+            let of_node = questions.entry(&copy.node).or_default();
+            of_node.push(Request::TellReach { segment, path, cut });
+        }
+        let mut told = BTreeMap::new();
+        for (node, questions) in questions {
+            for asked in questions.chunks(QUESTIONS_MAX) {
+                for (question, answer) in asked.iter().zip(self.call(node, asked).unwrap_or_default()) {
+                    if let (Some(segment), Response::Reach { last, .. }) = (question.segment(), answer) {
+                        told.insert(segment, last);
+                    }
                 }
-            });
+            }
+        }
+        for group in &descriptor.groups {
+            let end = group.last_batch(|copy| told.get(&copy.segment).copied());
             let id = GroupId::from_raw(group.group);
             ends.insert(
                 id,
