@@ -13,6 +13,7 @@ use system_tests::{Cluster, Session, endpoint};
 
 use crate::clients::transactions_a_second;
 use crate::machine::Machine;
+use crate::spread::{median, ratios};
 
 const MEBIBYTE: f64 = 1_048_576.0;
 /// Every transaction of `pgbench` keeps it true.
@@ -69,6 +70,13 @@ fn loaded(name: &str, scale: u32) -> Result<Cluster> {
 fn half_rate(cluster: &Cluster) -> Result<String> {
     let rate = transactions_a_second(&cluster.pgbench(&["-n", "-c", "8", "-T", "15"])?)?;
     Ok(format!("{:.0}", rate / 2.0))
+}
+
+/// Of rounds that each measure without something and with it: the medians of both, and the cell with their ratios.
+fn compared(rounds: &[[f64; 2]]) -> Result<([f64; 2], String)> {
+    let medians = [0, 1].map(|at| median(&Vec::from_iter(rounds.iter().map(|round| round[at]))));
+    let each = Vec::from_iter(rounds.iter().map(|[without, with]| with / without));
+    Ok((medians, ratios(&each)?))
 }
 
 /// What a command said, and how many seconds it took.

@@ -8,14 +8,14 @@ use serde_json::Value;
 use system_tests::bucket::{Relay, SECRET, Server, command};
 use system_tests::{Cluster, Session, new_directory};
 
-use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, page_milliseconds, remove};
+use super::{BALANCED, MEBIBYTE, compared, endpoint, half_rate, loaded, page_milliseconds, remove};
 use crate::clients::transactions_a_second;
 use crate::latency;
-use crate::spread::median;
+use crate::spread::{in_turns, median};
 
 const DELAY: Duration = Duration::from_millis(30);
 /// Of `pgbench` with a backup and without, in turn; each is as long as the time between two uploads.
-const TURNS: usize = 3;
+const TURNS: usize = 5;
 const TURN_SECONDS: &str = "30";
 /// Pages that are read as soon as a restored cluster answers, spread over a table.
 const PAGES_COUNT: u64 = 21;
@@ -61,30 +61,23 @@ pub(super) fn run(scale: u32) -> Result<String> {
 fn cost(cluster: &Cluster, back_up: &dyn Fn() -> Result<()>) -> Result<String> {
     let (first, log_before) = (stored_bytes(cluster)?, log_bytes(cluster)?);
     let half = half_rate(cluster)?;
-    let (mut with, mut without) = (Vec::new(), Vec::new());
-    for _ in 0..TURNS {
-        cluster.borealis(&["backup", "off"])?;
-        without.push(median_latency(cluster, &half)?);
+    let rounds = in_turns(TURNS, [false, true], |is_on| {
         back_up()?;
-        with.push(median_latency(cluster, &half)?);
-    }
-    cluster.borealis(&["backup", "now"])?;
+        if !is_on {
+            cluster.borealis(&["backup", "off"])?;
+        }
+        median_latency(cluster, &half)
+    })?;
+    let ([without, with], ratio) = compared(&rounds)?;
+    back_up()?;
     let (later, log) = (stored_bytes(cluster)? - first, log_bytes(cluster)? - log_before);
     let volume = cluster.status_with("a size", |status| status["volume"]["size_bytes"].as_f64())?;
-    let [with, without, first, later, log, volume] = [
-        median(&with),
-        median(&without),
-        first / MEBIBYTE,
-        later / MEBIBYTE,
-        log / MEBIBYTE,
-        volume / MEBIBYTE,
-    ];
+    let [first, later, log, volume] = [first, later, log, volume].map(|bytes| bytes / MEBIBYTE);
     Ok(format!(
         "| backup | with | without, or of | ratio |\n|---|---|---|---|\n\
-         | median latency at {half} transactions a second, ms; median of {TURNS} turns | {with:.2} | {without:.2} | {:.2} |\n\
+         | median latency at {half} transactions a second, ms; median of {TURNS} turns | {with:.2} | {without:.2} | {ratio} |\n\
          | the first copy, of the volume's size, MiB | {first:.0} | {volume:.0} | {:.2} |\n\
          | later uploads, of the log, MiB | {later:.0} | {log:.0} | {:.2} |\n",
-        with / without,
         first / volume,
         later / log
     ))

@@ -8,11 +8,11 @@ use anyhow::{Context, Result, ensure};
 use system_tests::{Cluster, Session};
 
 use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, remove, timed};
-use crate::spread::distribution;
+use crate::spread::{distribution, in_turns};
 
 const CLONES_COUNT: usize = 20;
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
-const BACKTRACKS_COUNT: usize = 3;
+const BACKTRACKS_COUNT: usize = 5;
 /// Clones that are there at once, and those of them that run.
 const KEPT_COUNT: usize = 50;
 const IN_USE_COUNT: usize = 5;
@@ -23,15 +23,16 @@ pub(super) fn run(scale: u32) -> Result<String> {
     let half = half_rate(&cluster)?;
     let groups = cluster.status_with("groups", |status| status["volume"]["groups"].as_u64())?;
     let mut rows = under_load(&cluster, &half, || clones(&cluster))?;
-    for (what, moment) in [("by two seconds", "2s"), ("to the end of the load", &end_of_load)] {
-        let backtrack = || {
+    let backtracks = in_turns(BACKTRACKS_COUNT, ["2s", &end_of_load], |moment| {
+        under_load(&cluster, &half, || {
             std::thread::sleep(Duration::from_secs(3));
             let (_, seconds) = timed(&cluster, &["backtrack", "--to", moment])?;
             ensure!(cluster.sql(BALANCED)? == "t", "half a transaction at {moment}");
             Ok(seconds)
-        };
-        let times = (0..BACKTRACKS_COUNT).map(|_| under_load(&cluster, &half, backtrack));
-        let times = distribution(&times.collect::<Result<Vec<f64>>>()?);
+        })
+    })?;
+    for (at, what) in ["by two seconds", "to the end of the load"].into_iter().enumerate() {
+        let times = distribution(&Vec::from_iter(backtracks.iter().map(|round| round[at])));
         writeln!(rows, "| a backtrack {what}, {BACKTRACKS_COUNT} times, s | {times} |")?;
     }
     rows += &many_clones(&cluster)?;

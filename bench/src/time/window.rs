@@ -6,12 +6,13 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use system_tests::{Cluster, Session};
 
-use super::{MEBIBYTE, endpoint, page_milliseconds, remove};
+use super::{MEBIBYTE, compared, endpoint, page_milliseconds, remove};
 use crate::clients::transactions_a_second;
-use crate::spread::{distribution, median};
+use crate::spread::{distribution, in_turns};
 
-const ROUNDS: usize = 5;
-const ROUND_SECONDS: &str = "5";
+/// Many and short: the machine's speed changes within a minute.
+const ROUNDS: usize = 15;
+const ROUND_SECONDS: &str = "2";
 /// Moments of the window as of which the most changed page is read.
 const MOMENTS_COUNT: u32 = 10;
 
@@ -38,16 +39,11 @@ pub(super) fn run(seconds: u32) -> Result<String> {
          | median of {ROUNDS} turns | no window | `1h` | ratio |\n|---|---|---|---|\n"
     );
     for script in ["tpcb-like", "select-only"] {
-        let mut rates = [Vec::new(), Vec::new()];
-        for _ in 0..ROUNDS {
-            for (cluster, rates) in clusters.iter().zip(&mut rates) {
-                let said = cluster.pgbench(&["-n", "-c", "8", "-b", script, "-T", ROUND_SECONDS])?;
-                rates.push(transactions_a_second(&said)?);
-            }
-        }
-        let [without, with] = rates.map(|rates| median(&rates));
-        let ratio = with / without;
-        writeln!(text, "| {script}, a second | {without:.0} | {with:.0} | {ratio:.2} |")?;
+        let rounds = in_turns(ROUNDS, clusters.each_ref(), |cluster| {
+            transactions_a_second(&cluster.pgbench(&["-n", "-c", "8", "-b", script, "-T", ROUND_SECONDS])?)
+        })?;
+        let ([without, with], ratio) = compared(&rounds)?;
+        writeln!(text, "| {script}, a second | {without:.0} | {with:.0} | {ratio} |")?;
     }
     let [without, with] = [most_memory(&clusters[0])?, most_memory(window)?];
     writeln!(
