@@ -3,6 +3,7 @@
 pub mod config;
 pub mod daemon;
 pub mod filling;
+mod giving;
 mod leases;
 pub mod metrics;
 mod nodes;

@@ -23,8 +23,8 @@ const AWAITED_THREADS: u64 = 8;
 const BACKGROUND_THREADS: u64 = 4;
 /// The latter rest for so long after a read or a restore has waited: they share the store, the disk and the processors with it.
 const GIVING_WAY: Duration = Duration::from_secs(1);
-/// One of them fetches a piece after each such pause nevertheless: reads without end keep no restore from ending.
-const GIVING_WAY_PAUSE: Duration = Duration::from_millis(250);
+/// One of them goes on at this pace nevertheless: reads without end keep no restore from ending.
+const GIVING_WAY_BYTES_PER_SECOND: f64 = 4e6;
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The pause after a piece that could not be had.
@@ -93,18 +93,20 @@ fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
 fn fetch_rest(node: &Node, is_wanted: &AtomicBool, is_steady: bool) {
     upkeep::yield_to_others();
     while is_wanted.load(Ordering::Relaxed) {
-        if node.fetching.was_urgent_within(GIVING_WAY) {
-            thread::sleep(GIVING_WAY_PAUSE);
-            if !is_steady {
-                continue;
-            }
+        let gives_way = node.fetching.was_urgent_within(GIVING_WAY);
+        if gives_way && !is_steady {
+            thread::sleep(LOOK_PAUSE);
+            continue;
         }
         let room = node.fetching.archives.require_room();
         match node.store.next_fetch() {
             Some(piece) => {
                 let bytes = piece.bytes();
                 fetch(node, piece, room);
-                copies::rest(node, BACKGROUND_THREADS * bytes);
+                match gives_way {
+                    true => thread::sleep(Duration::from_secs_f64(bytes as f64 / GIVING_WAY_BYTES_PER_SECOND)),
+                    false => copies::rest(node, BACKGROUND_THREADS * bytes),
+                }
             }
             None => thread::sleep(LOOK_PAUSE),
         }

@@ -1,44 +1,38 @@
 //! A new volume out of an archive: a fork whose copies are filled with the objects of a plan, or with the outlines of the large ones.
-//!
-//! Invariant: a copy counts as filled only if it has taken every part of its group, in order. One that has missed a part is asked no
-//! more, and copies its peers once they have begun.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use archive::{ArchiveError, Gathering, ObjectName, Part, Parts, Plan, Settings, read, read_each, read_outlines};
+use anyhow::{Context, Result, anyhow};
+use archive::{ArchiveError, Gathering, ObjectName, Parts, Plan, Settings, read, read_each, read_outlines};
 use compute::fork::Forking;
-use compute::state::said;
 use compute_mariadb::settings::ENVIRONMENT_FILE;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
 use object_store::Store;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
-use units::{ByteCount, GroupId, SegmentId, VolumeId};
+use units::{GroupId, SegmentId, VolumeId};
 use volume::descriptor::{OpenedTimeline, Seal};
-use volume::fork::FILLED_COPIES_MIN;
-use volume::placement::{DISK_FREE_BYTES_MIN, StorageNode};
+use volume::placement::StorageNode;
 use volume::retention::WINDOW_USUAL;
 use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
-use wire_format::versions::{Outline, Run};
-use wire_format::{Member, Request, Response};
+use wire_format::versions::Outline;
 
+use super::giving::Giving;
 use super::{explain, ways};
 use crate::engine_name::EngineName;
 use crate::engines::{self, Files};
 use crate::layout::{Cluster, Layout};
 
-/// How long a node may take to write one part.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 /// How long the storage nodes may take to be heard of: they may be starting.
 const NODES_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 /// An object up to this length is fetched at once: it takes no longer than its head, and small ones make one layer together.
 const SMALL_OBJECT_BYTES: u64 = 1 << 20;
+/// So are this many bytes of the newest rounds: every read looks into every round.
+const NEWEST_BYTES_MAX: u64 = 64 << 20;
 /// What the directory has for itself: no settings file of an archive goes there.
 const RESERVED: [&str; 13] = [
     "bin",
@@ -96,7 +90,7 @@ impl Filling {
 
     /// Whether it has objects that are worth leaving in the archive.
     pub fn has_large_objects(&self) -> bool {
-        self.plan.data.iter().any(is_large)
+        !staying(&self.plan.data).is_empty()
     }
 
     /// Makes the volume of the cluster that `forking` works for, and tells how many bytes of the plan are done with. With the number by
@@ -112,38 +106,25 @@ impl Filling {
         }
         let cut = self.plan.cut.position;
         let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
-        let mut copies: BTreeMap<GroupId, Vec<Member>> = BTreeMap::new();
-        for (group, copy) in fork.unborn() {
-            copies.entry(group).or_default().push(copy);
-        }
+        let mut giving = Giving::new(layout, fork.unborn());
         let (mut objects, mut gathering) = (self.download(archive), Gathering::default());
-        let (mut bytes, mut left_bytes, mut lacking) = (0, 0, BTreeMap::new());
+        let (mut bytes, mut left_bytes) = (0, 0);
         for name in &self.plan.data {
             let object = objects.recv().await.context("the download has ended")?;
             match object.map_err(explain)? {
                 Fetched::Whole(Parts { parts }) => {
-                    for part in parts.into_iter().filter_map(|part| gathering.add(part)) {
-                        give_part(forking, &mut copies, &part).await?;
-                    }
+                    let mut due = parts.into_iter().filter_map(|part| gathering.add(part));
+                    due.try_for_each(|part| giving.add_part(&part))?;
                 }
                 Fetched::Head(outlines) => {
                     for (group, outline) in outlines {
                         gathering.pass_by(group, outline.next.is_some());
-                        for copy in copies.get(&group).into_iter().flatten() {
-                            *lacking.entry(copy.node.clone()).or_default() +=
-                                outline.runs.iter().map(Run::bytes).sum::<u64>();
-                        }
-                        let outline = Box::new(outline);
-                        let request = |segment| Request::OutlineSegment {
-                            segment,
-                            outline: outline.clone(),
-                        };
-                        give(forking, &mut copies, group, request).await?;
+                        giving.add_outline(group, &outline)?;
                     }
                     left_bytes += name.bytes;
                 }
             }
-            require_room(layout, &copies, &lacking).await?;
+            giving.go_on(forking).await?;
             bytes += name.bytes;
             tell(bytes);
         }
@@ -151,9 +132,10 @@ impl Filling {
             .finish()
             .context("the backup ends amid the versions of a group")?
         {
-            give_part(forking, &mut copies, &part).await?;
+            giving.add_part(&part)?;
+            giving.go_on(forking).await?;
         }
-        for copy in copies.values().flatten() {
+        for copy in giving.finish(forking).await? {
             fork.filled(copy.segment, engines::of(self.engine()?).log_needed_from(cut.lsn));
         }
         forking.adopt(fork, None).await?;
@@ -164,9 +146,12 @@ impl Filling {
     fn download(&self, archive: Option<u64>) -> mpsc::Receiver<Result<Fetched, ArchiveError>> {
         let (store, names, (arrived, objects)) = (self.store.clone(), self.plan.data.clone(), mpsc::channel(8));
         std::thread::spawn(move || {
-            let mut objects = read_each(&names, |name| match archive.filter(|_| is_large(name)) {
-                Some(archive) => read_outlines(&*store, name, archive).map(Fetched::Head),
-                None => read(&*store, name).map(Fetched::Whole),
+            let staying = staying(&names);
+            let mut objects = read_each(&names, |name| {
+                match archive.filter(|_| staying.contains(&name.text())) {
+                    Some(archive) => read_outlines(&*store, name, archive).map(Fetched::Head),
+                    None => read(&*store, name).map(Fetched::Whole),
+                }
             });
             objects.try_for_each(|(_, object)| arrived.blocking_send(object).ok())
         });
@@ -216,8 +201,16 @@ impl Filling {
     }
 }
 
-fn is_large(object: &ObjectName) -> bool {
-    SMALL_OBJECT_BYTES < object.bytes
+/// The objects of a plan that are worth leaving in the archive, by their names.
+fn staying(objects: &[ObjectName]) -> BTreeSet<String> {
+    let mut newest_bytes = 0;
+    let is_among_newest = |object: &&ObjectName| {
+        newest_bytes += object.bytes;
+        newest_bytes <= NEWEST_BYTES_MAX && objects[0].list != object.list
+    };
+    let older = objects.iter().rev().skip_while(is_among_newest);
+    let large = older.filter(|object| SMALL_OBJECT_BYTES < object.bytes);
+    large.map(ObjectName::text).collect()
 }
 
 /// Whether a settings file may have this name in a cluster's directory.
@@ -242,73 +235,26 @@ async fn nodes(layout: &Layout) -> Result<Vec<StorageNode>> {
     }
 }
 
-/// A restore ends before it fills a disk: other clusters commit there. Each node is still to fetch what it is `lacking`.
-async fn require_room(
-    layout: &Layout,
-    copies: &BTreeMap<GroupId, Vec<Member>>,
-    lacking: &BTreeMap<String, u64>,
-) -> Result<()> {
-    for node in layout.control().storage().await?.nodes {
-        let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
-        let is_filled = copies.values().flatten().any(|copy| copy.node == node.name);
-        let needed = DISK_FREE_BYTES_MIN + lacking.get(&node.name).unwrap_or(&0);
-        if is_filled && 0 < node.disk_total_bytes && free < needed {
-            let (name, free, needed) = (node.name, ByteCount(free), ByteCount(needed));
-            bail!(
-                "{name} has only {free} left, and needs at least {needed}\nhint:  make room, or restore on another host with `borealis up --restore`"
-            );
-        }
-    }
-    Ok(())
-}
-
-async fn give_part(forking: &mut Forking<'_>, copies: &mut BTreeMap<GroupId, Vec<Member>>, part: &Part) -> Result<()> {
-    let request = |segment| Request::FillSegment {
-        segment,
-        from: part.from.clone(),
-        versions: part.versions().into(),
-    };
-    give(forking, copies, part.group, request).await
-}
-
-/// Asks all copies of a group at once to take a part. Those that do not leave `copies`.
-async fn give(
-    forking: &mut Forking<'_>,
-    copies: &mut BTreeMap<GroupId, Vec<Member>>,
-    group: GroupId,
-    request: impl Fn(SegmentId) -> Request,
-) -> Result<()> {
-    let copies = copies
-        .get_mut(&group)
-        .context("the backup names a group that it does not have")?;
-    let mut giving = JoinSet::new();
-    for copy in copies.drain(..) {
-        let request = request(copy.segment);
-        let link = forking.link(&copy);
-        giving.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
-    }
-    let mut refusals = Vec::new();
-    for (answer, copy) in giving.join_all().await {
-        match answer {
-            Ok(Ok(Response::SegmentFilled)) => copies.push(copy),
-            Ok(Ok(other)) => refusals.push(format!("{}: {}", copy.node, said(other))),
-            Ok(Err(_)) | Err(_) => refusals.push(format!("{} does not answer", copy.node)),
-        }
-    }
-    let why = refusals.join("; ");
-    ensure!(
-        FILLED_COPIES_MIN <= copies.len(),
-        "too few copies of group {group} take the data ({why})"
-    );
-    if !refusals.is_empty() {
-        eprintln!("warning: {why}; it gets group {group} from the others later");
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_whole_copy_stays_in_the_archive_and_so_do_large_rounds_before_the_newest() {
+        let object = |(random, (list, mebibytes)): (u64, (u64, u64))| ObjectName {
+            list,
+            random,
+            bytes: mebibytes << 20,
+            digest: [0; 32],
+            head: None,
+        };
+        let sizes = [(1, 8), (1, 8), (2, 30), (3, 1), (4, 30), (5, 30), (6, 30)];
+        let objects: Vec<ObjectName> = (0..).zip(sizes).map(object).collect();
+        let named = |places: &[usize]| BTreeSet::from_iter(places.iter().map(|at| objects[*at].text()));
+        assert_eq!(staying(&objects), named(&[0, 1, 2, 4]));
+        assert_eq!(staying(&objects[..4]), named(&[0, 1]));
+        assert_eq!(staying(&[]), named(&[]));
+    }
 
     #[test]
     fn settings_files_stay_in_the_directory_and_out_of_what_it_has_for_itself() {
