@@ -1,8 +1,14 @@
 //! What the numbers were measured on.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+
+/// The machine is at rest if its processors work for less than this share of so long.
+const BUSY_SHARE_MAX: f64 = 0.25;
+const REST_LOOK: Duration = Duration::from_secs(3);
+const REST_LIMIT: Duration = Duration::from_secs(600);
 
 /// The machine as it was before the run.
 pub struct Machine {
@@ -42,6 +48,49 @@ fn value(path: &str, label: &str) -> Result<String> {
 pub fn load() -> Result<String> {
     let text = std::fs::read_to_string("/proc/loadavg").context("read /proc/loadavg")?;
     Ok(text.split(' ').next().unwrap_or_default().to_owned())
+}
+
+/// What all processors have done since the machine started, in the kernel's ticks.
+pub struct ProcessorTimes {
+    busy: f64,
+    /// A virtual machine had work, and its host ran others.
+    stolen: f64,
+    all: f64,
+}
+
+impl ProcessorTimes {
+    /// Up to now.
+    pub fn read() -> Result<ProcessorTimes> {
+        let text = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
+        let ticks = text.split_whitespace().skip(1).take(8).map(str::parse);
+        let ticks = ticks.collect::<Result<Vec<f64>, _>>()?;
+        let [user, nice, system, idle, waiting, interrupts, soft_interrupts, stolen] = ticks[..] else {
+            bail!("/proc/stat has another form");
+        };
+        let busy = user + nice + system + interrupts + soft_interrupts;
+        let all = busy + idle + waiting + stolen;
+        Ok(ProcessorTimes { busy, stolen, all })
+    }
+
+    /// The shares of the time since then in which they worked, and which was stolen.
+    pub fn shares_since(&self) -> Result<(f64, f64)> {
+        let now = ProcessorTimes::read()?;
+        let all = now.all - self.all;
+        Ok(((now.busy - self.busy) / all, (now.stolen - self.stolen) / all))
+    }
+}
+
+/// Waits until what a load leaves behind is done: merges, autovacuum.
+pub fn wait_for_rest() -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let before = ProcessorTimes::read()?;
+        std::thread::sleep(REST_LOOK);
+        if before.shares_since()?.0 < BUSY_SHARE_MAX {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < REST_LIMIT, "the machine does not come to rest");
+    }
 }
 
 impl Machine {

@@ -12,7 +12,7 @@ use serde_json::Value;
 use system_tests::{Cluster, Session, endpoint};
 
 use crate::clients::transactions_a_second;
-use crate::machine::Machine;
+use crate::machine::{Machine, ProcessorTimes, wait_for_rest};
 use crate::spread::{median, ratios};
 
 const MEBIBYTE: f64 = 1_048_576.0;
@@ -46,11 +46,14 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let (machine, mut parts) = (Machine::observe()?, Vec::new());
     let is_wanted = |part: &&Part| sizes.only.is_none_or(|only| only == **part);
     for part in Part::value_variants().iter().filter(is_wanted) {
+        let before = ProcessorTimes::read()?;
         let text = match part {
             Part::Forks => forks::run(sizes.scale)?,
             Part::Backup => backup::run(sizes.scale)?,
             Part::Window => window::run(sizes.seconds)?,
         };
+        let stolen = 100.0 * before.shares_since()?.1;
+        let text = format!("{text}\nMeanwhile the machine's host took {stolen:.0} % of its processors' time.\n");
         println!("{text}");
         parts.push(text);
     }
@@ -68,6 +71,7 @@ fn loaded(name: &str, scale: u32) -> Result<Cluster> {
 
 /// Half of the most transactions a second, as `pgbench` takes it.
 fn half_rate(cluster: &Cluster) -> Result<String> {
+    wait_for_rest()?;
     let rate = transactions_a_second(&cluster.pgbench(&["-n", "-c", "8", "-T", "15"])?)?;
     Ok(format!("{:.0}", rate / 2.0))
 }
