@@ -182,7 +182,10 @@ impl PageStore {
         if !self.put_in_place(&mut mend, &old)? {
             return Ok(false);
         }
-        self.counters.mended(rotten.len() as u64, bytes);
+        // A file that several segments name is mended when the last of them has given it up.
+        let manifest = self.manifest.lock();
+        let gone = old.iter().filter(|layer| !manifest.names(layer.number));
+        self.counters.mended(gone.count() as u64, bytes);
         Ok(true)
     }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, SOON, endpoint};
 
 /// Small, so that every page is read from a storage node.
 const SETTINGS: [&str; 2] = ["shared_buffers=1MB", "borealis.overlay_size=1MB"];
@@ -196,4 +196,49 @@ fn damage_at_rest_is_found_told_and_mended_under_load() -> Result<()> {
         "after a restart of what was mended the table reads otherwise"
     );
     Ok(())
+}
+
+#[test]
+fn a_shared_layer_that_rots_is_mended_for_every_cluster_and_its_disk_is_free_after_the_last() -> Result<()> {
+    let mut cluster = Cluster::prepare("scrub-shared", &SETTINGS)?;
+    cluster.start_with(&["--segments", "full", "--retention", "1h"])?;
+    let layer_bytes = |cluster: &Cluster| -> Result<u64> {
+        // One may be merged away just now.
+        let files = fs::read_dir(folder(cluster, "storage-1").join("layers"))?.flatten();
+        Ok(files.flat_map(|file| file.metadata()).map(|found| found.len()).sum())
+    };
+    let remove = |name: &str| {
+        cluster.borealis(&["cluster", "stop", name])?;
+        cluster.borealis(&["cluster", "remove", name])
+    };
+    let parent = endpoint(&cluster.borealis(&["clone", "parent"])?)?.to_owned();
+    let (empty, bytes_before) = (
+        cluster.sql_at(&parent, "SELECT clock_timestamp()")?,
+        layer_bytes(&cluster)?,
+    );
+    let rows = "SELECT id, sha512(id::text::bytea)::text AS filler FROM generate_series(1, 200000) id";
+    cluster.sql_at(&parent, &format!("CREATE TABLE big AS {rows}"))?;
+    let sums = cluster.sql_at(&parent, SUMS)?;
+    let child = endpoint(&cluster.borealis(&["clone", "child", "--from", "parent"])?)?.to_owned();
+
+    let mut attempts = 0;
+    while !is_found_and_mended(&cluster, "storage-1", flip_bits)? {
+        attempts += 1;
+        ensure!(attempts < ATTEMPTS_MAX, "no pass finds what was lost");
+    }
+    for url in [&parent, &child] {
+        let pages_read = || anyhow::Ok(node(&cluster, "storage-1")?["pages_read"].as_u64());
+        let before = pages_read()?;
+        ensure!(
+            cluster.sql_at(url, SUMS)? == sums && before < pages_read()?,
+            "from the mended copy"
+        );
+    }
+    cluster.borealis(&["backtrack", "--cluster", "parent", "--to", &empty])?;
+    remove("parent")?;
+    ensure!(cluster.sql_at(&child, SUMS)? == sums, "without its parent");
+    ensure!(bytes_before + (16 << 20) < layer_bytes(&cluster)?);
+    remove("child")?;
+    let is_free = |cluster: &Cluster| Ok(layer_bytes(cluster)? < bytes_before + (1 << 20));
+    cluster.wait_for("the disk to be free", SOON, is_free).map(drop)
 }
