@@ -210,7 +210,44 @@ fn a_history_that_was_left_outlives_every_disk_that_it_was_left_on() -> Result<(
 }
 
 #[test]
+#[ignore = "takes minutes"]
+fn twenty_jumps_to_and_fro_find_every_stop_with_all_zones_and_twenty_without_one() -> Result<()> {
+    let mut cluster = Cluster::prepare("backtrack-jumps", &["shared_buffers=2MB"])?;
+    cluster.start_with(&["--group-size", "8MiB", "--stripe-size", "1MiB", "--retention", "1h"])?;
+    cluster.sql("CREATE EXTENSION amcheck")?;
+    cluster.pgbench(&["-i", "-q", "-s", "2"])?;
+    for is_without_zone in [false, true] {
+        if is_without_zone {
+            cluster.borealis(&["az", "fail", "c"])?;
+        }
+        let mut stops = vec![work_and_note(&cluster, "VACUUM")?];
+        for jump in 0..20 {
+            stops.push(work_and_note(
+                &cluster,
+                &format!("CREATE TABLE t_{is_without_zone}_{jump} AS SELECT 1"),
+            )?);
+            // Back into the first half, then forward into the second: mostly into histories that were left.
+            let stop = &stops[(jump * 7 % stops.len() + jump % 2 * stops.len()) / 2];
+            cluster.borealis(&["backtrack", "--to", &stop.at])?;
+            ensure!(cluster.sql(CHECKSUMS)? == stop.checksums, "at {}", stop.at);
+            cluster.client("pg_amcheck", &["--heapallindexed", "-s", "public"])?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() -> Result<()> {
+    kill_amid_backtracks(4)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn ten_backtracks_that_are_killed_have_each_happened_once_or_not_at_all() -> Result<()> {
+    kill_amid_backtracks(10)
+}
+
+fn kill_amid_backtracks(count: usize) -> Result<()> {
     let mut cluster = Cluster::up("backtrack-killed", &[])?;
     cluster.pgbench(&["-i", "-q", "-s", "1"])?;
     let (mut is, mut other) = {
@@ -218,7 +255,7 @@ fn a_backtrack_that_is_killed_with_everything_has_happened_once_or_not_at_all() 
         (work_and_note(&cluster, "DROP TABLE earlier")?, earlier)
     };
     let mut backtracks = 0;
-    for _ in 0..4 {
+    for _ in 0..count {
         let mut command = cluster.borealis_command(&["backtrack", "--to", &other.at]);
         let mut command = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         std::thread::sleep(random_below(Duration::from_millis(1200)));

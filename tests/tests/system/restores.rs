@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use system_tests::{Cluster, SOON, Session, endpoint};
 
-use crate::backups::{Shelf, change, check, files, with_table};
+use crate::backups::{Shelf, change, check, files, refused, with_table};
 
 /// Stands in the middle of a table whose pages fill several pieces on either side.
 const MARK: &str = "Qx7-Zk2_Wp9+Hm4=Tb6~Vc1!";
@@ -198,4 +198,28 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
     assert_eq!(Session::open(endpoint(&cloned)?)?.sql(CHECKSUM)?, far);
     // It fails if anything is damaged.
     cluster.borealis(&["storage", "scrub", "--all", "--wait"]).map(drop)
+}
+
+#[test]
+fn a_snapshot_of_another_format_version_is_refused_and_leaves_nothing() -> Result<()> {
+    const VERSION_AT: usize = 7;
+    let (shelf, cluster) = (Shelf::new("versions")?, Cluster::up("restore-version", &[])?);
+    let url = shelf.url("shop");
+    cluster.borealis(&["backup", "to", &url])?;
+    cluster.borealis(&["snapshot", "create", "kept"])?;
+    cluster.borealis(&["backup", "off"])?;
+    for list in files(&shelf.path("shop/lists"))? {
+        let mut bytes = std::fs::read(&list)?;
+        bytes[VERSION_AT] += 1;
+        let (checked, checksum) = bytes.split_last_chunk_mut().context("a list has a checksum")?;
+        *checksum = crc32c::crc32c(checked).to_le_bytes();
+        std::fs::write(&list, bytes)?;
+    }
+    let restore = ["restore", "later", "--from", &url, "--snapshot", "kept"];
+    refused(
+        &mut cluster.borealis_command(&restore),
+        "has format version 2, this build reads version 1",
+    )?;
+    ensure!(!cluster.borealis(&["cluster", "list"])?.contains("later"));
+    Ok(())
 }

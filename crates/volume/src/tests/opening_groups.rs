@@ -296,7 +296,7 @@ fn a_replaced_group_without_a_part_of_the_end_gets_what_it_had() {
     let rebuilt = Rebuilt {
         group: GroupId::from_raw(1),
         members: list,
-        new: (11..=13).map(|copy| id(1, copy)).collect(),
+        new: (11..=13).map(|copy| id(1, copy)).zip(members(1)).collect(),
     };
     let replaced = opener.opening.replace(&rebuilt, &mut opener.effects);
     replaced.expect("a record");
