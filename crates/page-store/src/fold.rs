@@ -115,8 +115,7 @@ impl<'a> Folder<'a> {
         Ok(&self.truncations.as_ref().expect("it was set just now").1)
     }
 
-    /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies, and that
-    /// of the present as short as folding would.
+    /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies.
     fn add_images(&self, page: PageKey, versions: &mut Vec<Version>) {
         let path = &self.horizon.path;
         let (after, through) = (self.horizon.fold_point(), self.horizon.gapless_point());
@@ -126,7 +125,6 @@ impl<'a> Folder<'a> {
         );
         let (mut due, mut deltas, mut bytes) = (Vec::new(), 0, 0);
         let is_final = |version: &&Version| version.position.lsn <= through && path.sees(version.position);
-        let last = versions.iter().take_while(is_final).last().map(|last| last.position);
         for version in versions.iter().take_while(is_final) {
             (deltas, bytes) = (deltas + 1, bytes + version.bytes());
             if version.is_base() {
@@ -137,8 +135,6 @@ impl<'a> Folder<'a> {
                 (deltas, bytes) = (0, 0);
             }
         }
-        let is_long = self.config.chain_deltas_max < deltas || self.config.chain_bytes_max < bytes;
-        due.extend(last.filter(|last| is_long && after < last.lsn));
         if due.is_empty() {
             return;
         }

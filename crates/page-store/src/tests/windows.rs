@@ -4,7 +4,7 @@ use units::{Lsn, Position};
 
 use super::toy::*;
 use super::world::World;
-use crate::key::{Key, Value, Version};
+use crate::key::{Key, Value};
 
 const FLUSHES: u64 = 6000;
 
@@ -82,27 +82,6 @@ fn a_read_of_any_moment_looks_into_few_blocks() {
         let blocks = world.store.activity().blocks.misses;
         assert!(blocks < 60, "{blocks} blocks as of {lsn}");
     }
-}
-
-#[test]
-fn a_read_of_the_present_applies_as_few_deltas_as_without_a_window() {
-    let mut world = World::new();
-    let chain_max = config().chain_deltas_max;
-    for flush in 0..=chain_max {
-        world.append(&[vec![0, 20]], flush as u8);
-    }
-    world.sync();
-    world.announce(u64::MAX, true);
-    world.store.write_tables().expect("a good disk");
-    let (segment, page) = (
-        world.store.segment(SEGMENT).expect("it is there"),
-        Key::Page(FORK.page(0)),
-    );
-    let all = segment.visible(&page, &world.path, Position::ZERO, Lsn::MAX, &world.store.blocks);
-    let is_image = |version: &Version| matches!(version.value, Value::Image(_));
-    let images: Vec<bool> = all.expect("its versions").iter().map(is_image).collect();
-    assert_eq!(images, [vec![false; chain_max + 1], vec![true]].concat());
-    check_moment(&world, world.last.lsn);
 }
 
 #[test]
