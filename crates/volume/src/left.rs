@@ -19,6 +19,7 @@ use crate::creation::create_copy;
 use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::fleet::Identities;
 use crate::holder::CHANGES_MAX;
+use crate::placement::strays;
 
 /// The segments of every node that answers, by the node's name.
 pub type Holdings = BTreeMap<String, BTreeMap<SegmentId, SegmentStatus>>;
@@ -56,12 +57,12 @@ pub fn look(
             view.tell(left, group, &mut upkeep)?;
         }
     }
-    for (node, held) in holdings {
+    let ours = holdings.iter().flat_map(|(node, held)| {
         let ours = held.values().filter(|held| held.volume == left.volume);
-        for stray in ours.filter(|held| next.listed().all(|copy| copy.segment != held.segment)) {
-            let (segment, epoch) = (stray.segment, stray.promised);
-            upkeep.order(node, Request::RemoveSegment { segment, epoch });
-        }
+        ours.map(move |held| ((node, held.promised), held.segment))
+    });
+    for ((node, epoch), segment) in strays(&next, ours, |_| false) {
+        upkeep.order(node, Request::RemoveSegment { segment, epoch });
     }
     upkeep.next = (next != *left).then_some(next);
     Ok(upkeep)
