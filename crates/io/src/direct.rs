@@ -5,7 +5,7 @@
 //! Directly means in whole blocks, so the block with the log's end is kept in memory and written again with what follows.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -13,8 +13,10 @@ use rustix::fs::OFlags;
 
 /// What is written directly begins, ends and lies in memory at multiples of this: the largest block that disks have.
 const BLOCK_BYTES: usize = 4096;
-/// Longer writes gain nothing: the page cache gathers them, and the sync writes them in large pieces.
-const DIRECT_BYTES_MAX: usize = 128 << 10;
+/// Log that is written at once. More goes in several writes: through the page cache, the log of a load would push out what reads need.
+const WRITE_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 1 << 20 };
+/// Bytes that are read at once.
+const READ_BYTES_MAX: usize = 128 << 10;
 
 /// Zeros written at once.
 const ZEROS_BYTES: usize = 1 << 20;
@@ -44,7 +46,7 @@ impl DirectLog {
                 length: file.metadata()?.len(),
                 file,
                 end: None,
-                buffer: AlignedBuffer::new(DIRECT_BYTES_MAX + 2 * BLOCK_BYTES),
+                buffer: AlignedBuffer::new(WRITE_BYTES_MAX),
             })),
             Err(error) if is_unable(&error) => Ok(None),
             Err(error) => Err(error),
@@ -54,36 +56,40 @@ impl DirectLog {
     /// Writes at `at`, unless it cannot be done directly: then it answers `false`, and the caller writes in the usual way.
     /// What lies behind the written bytes in their last block becomes zeros.
     pub(crate) fn write_at(&mut self, at: u64, parts: &[&[u8]]) -> io::Result<bool> {
-        let length = parts.iter().map(|part| part.len()).sum::<usize>();
-        let known = self.end.take() == Some(at);
-        let before = (at % BLOCK_BYTES as u64) as usize;
-        let block = at - before as u64;
-        let filled = before + length;
-        if DIRECT_BYTES_MAX < length || !self.has(block + filled.next_multiple_of(BLOCK_BYTES) as u64)? {
+        let end = at + parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        let is_known = self.end.take() == Some(at);
+        if !self.has(end.next_multiple_of(BLOCK_BYTES as u64))? {
             return Ok(false);
         }
-        let buffer = self.buffer.bytes();
-        if !known && before != 0 {
-            match self.file.read_exact_at(&mut buffer[..BLOCK_BYTES], block) {
-                Err(error) if is_unable(&error) => return Ok(false),
-                read => read?,
-            }
-        }
-        let through = filled.next_multiple_of(BLOCK_BYTES);
-        let mut end = before;
-        for part in parts {
-            buffer[end..end + part.len()].copy_from_slice(part);
-            end += part.len();
-        }
-        buffer[filled..through].fill(0);
-        match self.file.write_all_at(&buffer[..through], block) {
+        match self.write_blocks(at, parts, is_known) {
             Err(error) if is_unable(&error) => return Ok(false),
             written => written?,
         }
-        let last = filled - filled % BLOCK_BYTES;
-        buffer.copy_within(last..last + BLOCK_BYTES, 0);
-        self.end = Some(at + length as u64);
+        self.end = Some(end);
         Ok(true)
+    }
+
+    /// `is_known`: the buffer begins with what is before `at` in its block.
+    fn write_blocks(&mut self, at: u64, parts: &[&[u8]], is_known: bool) -> io::Result<()> {
+        let (buffer, mut filled) = (self.buffer.bytes(), (at % BLOCK_BYTES as u64) as usize);
+        let mut block = at - filled as u64;
+        if !is_known && filled != 0 {
+            self.file.read_exact_at(&mut buffer[..BLOCK_BYTES], block)?;
+        }
+        for mut part in parts.iter().copied() {
+            while !part.is_empty() {
+                if filled == WRITE_BYTES_MAX {
+                    self.file.write_all_at(&buffer[..filled], block)?;
+                    (block, filled) = (block + filled as u64, 0);
+                }
+                filled += part.read(&mut buffer[filled..WRITE_BYTES_MAX])?;
+            }
+        }
+        let through = filled.next_multiple_of(BLOCK_BYTES);
+        buffer[filled..through].fill(0);
+        self.file.write_all_at(&buffer[..through], block)?;
+        buffer.copy_within(filled - filled % BLOCK_BYTES..filled, 0);
+        Ok(())
     }
 
     /// Whether the file reaches so far: a block must not make it longer.
@@ -129,14 +135,14 @@ pub(crate) fn read_at(path: &Path, at: u64, buffer: &mut [u8]) -> io::Result<boo
         Err(error) if is_unable(&error) => return Ok(false),
         opened => opened?,
     };
-    let mut blocks = AlignedBuffer::new(DIRECT_BYTES_MAX);
+    let mut blocks = AlignedBuffer::new(READ_BYTES_MAX);
     let mut read = 0;
     while read < buffer.len() {
         let here = at + read as u64;
         let before = (here % BLOCK_BYTES as u64) as usize;
         let wanted = (before + buffer.len() - read)
             .next_multiple_of(BLOCK_BYTES)
-            .min(DIRECT_BYTES_MAX);
+            .min(READ_BYTES_MAX);
         // Of the file's last block only what belongs to it comes.
         let found = match file.read_at(&mut blocks.bytes()[..wanted], here - before as u64) {
             Err(error) if is_unable(&error) => return Ok(false),

@@ -41,6 +41,11 @@ pub trait Disk: Send + Sync {
     /// Makes the file's content durable.
     fn sync(&self, file: &str) -> io::Result<()>;
 
+    /// The same for several files, which may share what a sync costs the device.
+    fn sync_all(&self, files: &[String]) -> io::Result<()> {
+        files.iter().try_for_each(|file| self.sync(file))
+    }
+
     /// Makes the names in a folder durable.
     fn sync_names(&self, folder: &str) -> io::Result<()>;
 

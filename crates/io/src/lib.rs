@@ -8,8 +8,10 @@ mod direct;
 mod disk;
 mod memory;
 mod real;
+mod syncing;
 
 pub use at_once::at_once;
 pub use disk::Disk;
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
+pub use syncing::sync_tree;

@@ -10,15 +10,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::direct::{self, DirectLog};
 use crate::disk::zeros;
+use crate::syncing::sync_each;
 use crate::{Disk, at_once};
 
 /// Files kept open, at most. The one used longest ago is closed first, never the one that log is written to: what a failed
 /// write leaves behind is reported by a sync of the same open file, and perhaps of no other.
-const OPEN_FILES_MAX: usize = 128;
+const OPEN_FILES_MAX: usize = 512;
 
 /// A folder, and the files of it that are open.
 pub struct RealDisk {
     root: PathBuf,
+    naming: Mutex<()>,
     open: Mutex<OpenFiles>,
     /// The file that log is written to, and how; `None`: through the page cache.
     log: Mutex<(String, Option<DirectLog>)>,
@@ -29,6 +31,24 @@ struct OpenFiles {
     /// With when it was used last.
     files: BTreeMap<String, (u64, Arc<OpenFile>)>,
     uses: u64,
+}
+
+impl OpenFiles {
+    fn use_file(&mut self, name: &str) -> Option<Arc<OpenFile>> {
+        self.uses += 1;
+        let (used, file) = self.files.get_mut(name)?;
+        *used = self.uses;
+        Some(file.clone())
+    }
+
+    fn insert(&mut self, name: &str, file: Arc<OpenFile>) {
+        if OPEN_FILES_MAX <= self.files.len() {
+            let oldest = self.files.iter().min_by_key(|(_, (used, _))| *used);
+            let oldest = oldest.map(|(name, _)| name.clone());
+            oldest.and_then(|name| self.files.remove(&name));
+        }
+        self.files.insert(name.to_owned(), (self.uses, file));
+    }
 }
 
 struct OpenFile {
@@ -71,6 +91,7 @@ impl RealDisk {
     pub fn new(root: impl Into<PathBuf>) -> RealDisk {
         RealDisk {
             root: root.into(),
+            naming: Mutex::default(),
             open: Mutex::default(),
             log: Mutex::default(),
         }
@@ -85,13 +106,20 @@ impl RealDisk {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Held while a file is opened, renamed or removed, and taken before the open files.
+    fn naming(&self) -> std::sync::MutexGuard<'_, ()> {
+        self.naming.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A file that is open already waits for no other: the journal's is among them.
     fn file(&self, name: &str, create: bool) -> io::Result<Arc<OpenFile>> {
-        let mut open = self.open_files();
-        open.uses += 1;
-        let use_now = open.uses;
-        if let Some((used, file)) = open.files.get_mut(name) {
-            *used = use_now;
-            return Ok(file.clone());
+        let known = || self.open_files().use_file(name);
+        if let Some(file) = known() {
+            return Ok(file);
+        }
+        let _alone = self.naming();
+        if let Some(file) = known() {
+            return Ok(file);
         }
         let path = self.path(name);
         if create && let Some(folder) = path.parent() {
@@ -104,21 +132,20 @@ impl RealDisk {
             .truncate(false)
             .open(&path)?;
         let file = Arc::new(OpenFile::new(file));
-        if OPEN_FILES_MAX <= open.files.len() {
-            let oldest = open
-                .files
-                .iter()
-                .min_by_key(|(_, (used, _))| *used)
-                .map(|(name, _)| name.clone());
-            oldest.and_then(|name| open.files.remove(&name));
-        }
-        open.files.insert(name.to_owned(), (use_now, file.clone()));
+        self.open_files().insert(name, file.clone());
         Ok(file)
     }
 
-    fn close(&self, name: &str) {
-        self.open_files().files.remove(name);
-        self.forget_log(name);
+    /// Closes the files of these names, and changes what the names mean.
+    fn change_names(&self, names: &[&str], change: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        names.iter().for_each(|name| self.forget_log(name));
+        let alone = self.naming();
+        let closed = Vec::from_iter(names.iter().map(|name| self.open_files().files.remove(*name)));
+        let changed = change();
+        drop(alone);
+        // The file system frees a removed file now, which takes long for a large one.
+        drop(closed);
+        changed
     }
 
     fn log(&self) -> std::sync::MutexGuard<'_, (String, Option<DirectLog>)> {
@@ -220,6 +247,10 @@ impl Disk for RealDisk {
         self.file(file, false)?.sync()
     }
 
+    fn sync_all(&self, files: &[String]) -> io::Result<()> {
+        sync_each(files, |file| self.sync(file))
+    }
+
     fn sync_names(&self, folder: &str) -> io::Result<()> {
         std::fs::create_dir_all(self.path(folder))?;
         File::open(self.path(folder))?.sync_all()?;
@@ -231,14 +262,11 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.close(from);
-        self.close(to);
-        std::fs::rename(self.path(from), self.path(to))
+        self.change_names(&[from, to], || std::fs::rename(self.path(from), self.path(to)))
     }
 
     fn remove(&self, file: &str) -> io::Result<()> {
-        self.close(file);
-        match std::fs::remove_file(self.path(file)) {
+        match self.change_names(&[file], || std::fs::remove_file(self.path(file))) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
@@ -367,7 +395,7 @@ mod tests {
         let mut at = 1000;
         loop {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            // Mostly short writes; some end a block, some are too long to go directly, some come after a gap.
+            // Mostly short writes; some end a block, some take several writes, some come after a gap.
             let bytes = match state >> 28 {
                 0 => 200 << 10,
                 1 => 4096 - at % 4096,
