@@ -205,13 +205,16 @@ impl Segments {
         notices
     }
 
-    /// The journal has synced the turn.
+    /// The journal has synced the turn. Segments without a part in it are not looked at: a node has thousands.
     pub fn synced<R>(&mut self, turn: &Turn<R>) {
-        if turn.entries.is_empty() {
-            return;
+        for id in &turn.removed {
+            self.all.remove(id);
         }
-        self.all.retain(|id, _| !turn.removed.contains(id));
-        self.all.values_mut().for_each(Segment::synced);
+        for JournalEntry::State { segment, .. } | JournalEntry::Batch { segment, .. } in &turn.entries {
+            if let Some(segment) = self.all.get_mut(segment) {
+                segment.synced();
+            }
+        }
     }
 
     /// The journal did not take the turn: its segments go back to what the journal has of them. Answers with those whose state cannot

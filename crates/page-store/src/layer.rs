@@ -8,7 +8,7 @@ pub(crate) mod writer;
 
 use std::io as std_io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use io::Disk;
@@ -64,6 +64,8 @@ pub(crate) struct Layer {
     obsolete: AtomicBool,
     rotten: AtomicBool,
     unfetched: Unfetched,
+    /// Blocks that searches for single keys have read from the file.
+    searched_blocks: AtomicUsize,
     /// This process wrote it with old versions that a retention window wanted: it is written anew once the floor has passed it.
     pub(crate) keeps_history: bool,
     /// Known of layers that this process wrote. Of others it turns out when they are merged.
@@ -121,6 +123,7 @@ impl Layer {
             obsolete: AtomicBool::new(false),
             rotten: AtomicBool::new(false),
             unfetched: Unfetched::new(pieces),
+            searched_blocks: AtomicUsize::new(0),
             keeps_history: false,
             settled: SettledBlocks::default(),
         })
@@ -143,6 +146,11 @@ impl Layer {
     /// Whether all of it can be read.
     pub(crate) fn is_whole(&self) -> bool {
         !self.is_rotten() && !self.is_sparse()
+    }
+
+    /// Whether searches for single keys have read more blocks from the file than it has.
+    pub(crate) fn is_much_searched(&self) -> bool {
+        self.blocks.count() < self.searched_blocks.load(Ordering::Relaxed)
     }
 
     pub(crate) fn corrupt(&self, what: &str) -> ReadError {
@@ -186,14 +194,15 @@ impl Layer {
         Ok(())
     }
 
-    fn block(&self, at: usize, entry: &BlockEntry, cache: &BlockCache) -> Result<Block, ReadError> {
+    /// A block, and whether it came from the file.
+    fn block(&self, at: usize, entry: &BlockEntry, cache: &BlockCache) -> Result<(Block, bool), ReadError> {
         let key = (self.number, at as u32);
         if let Some(block) = cache.get(&key) {
-            return Ok(block);
+            return Ok((block, false));
         }
         let block = Block::read(self.unpack(entry)?).map_err(|error| self.corrupt(&error.to_string()))?;
         cache.insert(key, block.clone(), block.memory_bytes());
-        Ok(block)
+        Ok((block, true))
     }
 
     /// Offers the search what the layer has of its key.
@@ -212,7 +221,8 @@ impl Layer {
         }
         let found_before = search.found.len();
         for (at, entry) in blocks {
-            let block = self.block(at, &entry, cache)?;
+            let (block, is_from_file) = self.block(at, &entry, cache)?;
+            self.searched_blocks.fetch_add(is_from_file.into(), Ordering::Relaxed);
             block.collect_run(key, key, &mut |_, version| search.offer(&version));
             if after < search.after || (search.depth == Depth::Newest && found_before < search.found.len()) {
                 break;
@@ -234,7 +244,7 @@ impl Layer {
             while low < high {
                 let middle = low.midpoint(high);
                 let (at, entry) = &blocks[middle];
-                match self.block(*at, entry, cache)?.first_position() <= Some(bound) {
+                match self.block(*at, entry, cache)?.0.first_position() <= Some(bound) {
                     true => low = middle + 1,
                     false => high = middle,
                 }
@@ -266,7 +276,7 @@ impl Layer {
             return Ok(false);
         }
         for (at, entry) in blocks {
-            self.block(at, &entry, cache)?.collect_run(first, last, add);
+            self.block(at, &entry, cache)?.0.collect_run(first, last, add);
         }
         Ok(true)
     }
@@ -285,7 +295,8 @@ impl Layer {
     }
 }
 
-/// Reads one layer after the other. It goes on behind one that lacks a piece, so that what all of them lack is fetched at once.
+/// Reads one layer after the other. It goes on behind one that lacks a piece or would wait for the disk, so that what all of them lack
+/// is on its way at once.
 pub(crate) fn each_layer<'a>(
     layers: impl IntoIterator<Item = &'a Arc<Layer>>,
     mut read: impl FnMut(&'a Arc<Layer>) -> Result<(), ReadError>,
@@ -293,7 +304,7 @@ pub(crate) fn each_layer<'a>(
     let mut all = Ok(());
     for layer in layers {
         match read(layer) {
-            lacking @ Err(ReadError::NotFetched { .. }) => all = lacking,
+            lacking @ Err(ReadError::NotFetched { .. } | ReadError::WouldWait) => all = lacking,
             other => other?,
         }
     }

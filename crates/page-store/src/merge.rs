@@ -20,7 +20,7 @@ const STRETCH_BLOCKS: usize = 64;
 /// Shared layers are merged when their size class has so many times the usual number.
 const SHARED_PATIENCE: usize = 4;
 
-/// Writes a table out, folded. `None`: nothing of it has to stay. `pace` is called between keys.
+/// Writes a table out, folded; the caller syncs it. `None`: nothing of it has to stay. `pace` is called between keys.
 pub(crate) fn write_table(
     table: &Table,
     mut folder: Option<&mut Folder<'_>>,
@@ -36,7 +36,7 @@ pub(crate) fn write_table(
         push_all(&mut writer, key, &versions)?;
         pace();
     }
-    writer.finish()
+    writer.finish_unsynced()
 }
 
 fn push_all(writer: &mut LayerWriter, key: &Key, versions: &[Version]) -> Result<(), ReadError> {
@@ -62,6 +62,14 @@ pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers
         }
         (merge_layers <= same.len()).then_some(same)
     })
+}
+
+/// The layers that searches have read so often that a merge costs less than they did: a page has its versions in one block afterwards,
+/// where it had some in a block of each.
+pub(crate) fn much_searched(layers: &[Arc<Layer>], shared: &BTreeSet<u64>) -> Option<Vec<Arc<Layer>>> {
+    let is_due = |layer: &&Arc<Layer>| layer.is_much_searched() && layer.is_whole() && !shared.contains(&layer.number);
+    let due: Vec<Arc<Layer>> = layers.iter().filter(is_due).cloned().collect();
+    (1 < due.len()).then_some(due)
 }
 
 /// The layers whose old versions nobody wants any more. They need not wait for others to be merged with.

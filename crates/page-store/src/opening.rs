@@ -94,6 +94,7 @@ impl PageStore {
             shared_layers: Mutex::new(Arc::new(manifest.shared_layers())),
             sparse_arrivals: AtomicU64::new(1),
             fetched_arrivals: AtomicU64::new(0),
+            unmeasured_bytes: 0.into(),
             damage_saved: AtomicBool::new(damage_saved),
             counters: Counters::default(),
             writing: Ranked::new(Rank::Writing, ()),

@@ -341,7 +341,14 @@ impl SegmentStore {
     }
 
     pub(crate) fn thaw(&self) {
-        self.tables.write().unwrap_or_else(PoisonError::into_inner).frozen = None;
+        let frozen = self
+            .tables
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .frozen
+            .take();
+        // Without the lock: to free a table takes longer than a read or a commit may wait.
+        drop(frozen);
     }
 
     /// Every version of `key` above `after` that the path sees at or below `read_point`, oldest first, each position once.

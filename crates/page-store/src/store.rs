@@ -1,7 +1,7 @@
 //! The store of one node: one journal, many segments.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -34,6 +34,8 @@ use crate::segment_store::SegmentStore;
 
 /// Tables may outgrow their limit so many times before appending waits until one is written out.
 pub(crate) const TABLES_OVERRUN: usize = 3;
+/// Appending measures the tables so many times while as much log comes in as their limit is. It takes a lock of every segment.
+const MEASUREMENTS_PER_TABLE: usize = 256;
 
 /// The header of a flush, as recovery needs it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,6 +85,8 @@ pub struct PageStore {
     pub(crate) journal_files: Arc<Ranked<JournalFiles>>,
     /// Everything below this journal offset was handed to the segments.
     pub(crate) handed_over: AtomicU64,
+    /// Bytes that were to be appended since the tables were last found to have room.
+    pub(crate) unmeasured_bytes: AtomicUsize,
     pub(crate) segments: RwLock<BTreeMap<SegmentId, Arc<SegmentStore>>>,
     pub(crate) manifest: Ranked<Manifest>,
     /// Mirrors [`Manifest::shared_layers`], which goes through all layers.
@@ -125,7 +129,7 @@ impl PageStore {
     /// Journals the entries, in order. They count once [`PageStore::sync`] has returned. If tables are written out much more
     /// slowly than log comes in, the caller is made to help: memory stays bounded.
     pub fn append(&self, entries: &[JournalEntry]) -> Result<(), AppendError> {
-        self.make_room()?;
+        self.make_room(entries.iter().map(JournalEntry::journaled_bytes).sum())?;
         let mut journal = self.journal.lock();
         journal.append(entries)?;
         for entry in entries {
@@ -178,7 +182,11 @@ impl PageStore {
         }
     }
 
-    fn make_room(&self) -> Result<(), AppendError> {
+    fn make_room(&self, bytes: usize) -> Result<(), AppendError> {
+        let unmeasured = self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if unmeasured < self.config.table_bytes_max / MEASUREMENTS_PER_TABLE {
+            return Ok(());
+        }
         let table_bytes_limit = TABLES_OVERRUN * self.config.table_bytes_max;
         while table_bytes_limit <= self.table_bytes(&self.all_segments()) {
             let written = self.write_due_table(&|| ());
@@ -190,6 +198,7 @@ impl PageStore {
                 break;
             }
         }
+        self.unmeasured_bytes.store(0, Ordering::Relaxed);
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use crate::fold::Folder;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
 use crate::layer;
+use crate::layer::writer::sync_layers;
 use crate::layer_change::LayerChange;
 use crate::manifest::Manifest;
 use crate::merge;
@@ -248,6 +249,8 @@ impl PageStore {
                 }
             }
         }
+        let written = changes.iter().flat_map(|change| &change.new).map(Arc::as_ref);
+        sync_layers(&*self.disk, &Vec::from_iter(written))?;
         self.commit_layers(&mut self.manifest.lock(), &changes)?;
         for change in &changes {
             self.counters.table_written(change.new.first().map(|layer| &**layer));
@@ -291,7 +294,9 @@ impl PageStore {
             return Ok(false);
         };
         let layers = segment.layers();
-        let chosen = merge::choose(&layers, shared, layers_min).or_else(|| merge::expired(&layers, shared, &horizon));
+        let chosen = merge::choose(&layers, shared, layers_min)
+            .or_else(|| merge::expired(&layers, shared, &horizon))
+            .or_else(|| merge::much_searched(&layers, shared));
         drop(layers);
         let Some(chosen) = chosen else {
             return Ok(false);

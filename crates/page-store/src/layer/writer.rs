@@ -15,7 +15,9 @@ use wire_format::versions::{Extent, Origin, Outline, Run, Versions};
 use crate::config::StoreConfig;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
-use crate::layer::{BlockEntry, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse};
+use crate::layer::{
+    BlockEntry, FOLDER, IndexCache, Layer, MAGIC, Piece, ScannedBlock, Section, file_name, pack, sparse,
+};
 use crate::settled::{SettledBlocks, Settling};
 
 /// Runs in one answer, at most: each has a layer being written. Merging keeps them far fewer.
@@ -380,7 +382,14 @@ impl LayerWriter {
     }
 
     /// Writes the index, makes the file durable and opens it; `None`: nothing was pushed.
-    pub(crate) fn finish(mut self) -> Result<Option<Layer>, ReadError> {
+    pub(crate) fn finish(self) -> Result<Option<Layer>, ReadError> {
+        let disk = self.disk.clone();
+        let layer = self.finish_unsynced()?;
+        sync_layers(&*disk, &Vec::from_iter(&layer)).map(|()| layer)
+    }
+
+    /// The same, but the caller makes it durable, with [`sync_layers`].
+    pub(crate) fn finish_unsynced(mut self) -> Result<Option<Layer>, ReadError> {
         let name = file_name(self.number);
         let io = |error: std_io::Error| ReadError::io(&name, &error);
         self.close_block(false).map_err(io)?;
@@ -406,11 +415,19 @@ impl LayerWriter {
             self.write_section(&pieces.finish(), sparse::MAGIC).map_err(io)?;
         }
         self.write_gathered().map_err(io)?;
-        self.disk.sync(&name).map_err(io)?;
         let mut layer = Layer::open(self.disk.clone(), self.indexes.clone(), self.number)?;
         let is_settled = |at: usize| self.settled.binary_search(&self.blocks[at].offset).is_ok();
         layer.settled = SettledBlocks::of(self.blocks.len(), is_settled);
         self.finished = true;
         Ok(Some(layer))
     }
+}
+
+/// Makes new layers durable, all together. After an error their files go.
+pub(crate) fn sync_layers(disk: &dyn Disk, layers: &[&Layer]) -> Result<(), ReadError> {
+    let files = Vec::from_iter(layers.iter().map(|layer| file_name(layer.number)));
+    disk.sync_all(&files).map_err(|error| {
+        layers.iter().for_each(|layer| layer.make_obsolete());
+        ReadError::io(FOLDER, &error)
+    })
 }

@@ -8,7 +8,7 @@ use super::toy::*;
 use super::world::*;
 use crate::Progress;
 use crate::key::Key;
-use crate::layer::Layer;
+use crate::layer::{BlockCache, Layer};
 
 /// Changes of each page, more than a chain may have.
 const CHANGES: u8 = 6;
@@ -77,6 +77,27 @@ fn blocks_that_meet_nothing_go_over_as_they_are_until_they_can_be_folded() {
     assert!(versions(&world, 0..9).iter().all(|count| *count == 1), "folded");
     world.restart(Some(0));
     versions(&world, 0..12);
+    world.check();
+}
+
+#[test]
+fn layers_are_merged_early_once_reads_have_cost_as_much_as_the_merge() {
+    let mut world = World::new();
+    (0..2).for_each(|_| load(&mut world, 0, 1));
+    world.announce(0, true);
+    let segment = world.store.segment(SEGMENT).expect("it is there");
+    // The cache spares the files.
+    (0..20).for_each(|_| drop(versions(&world, 0..1)));
+    world.upkeep();
+    assert_eq!(segment.layers().len(), 2);
+    for block in blocks(0) {
+        let (key, empty) = (Key::Page(FORK.page(block)), BlockCache::new(1 << 20));
+        segment
+            .visible(&key, &world.path, Position::ZERO, world.last.lsn, &empty)
+            .expect("a good disk");
+    }
+    world.upkeep();
+    assert_eq!(segment.layers().len(), 1);
     world.check();
 }
 
