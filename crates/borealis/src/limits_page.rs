@@ -92,7 +92,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.full_lag_ms_max",
-        "mean lag of the slowest full copy, while tails get small flushes every 10 ms",
+        "mean lag of the slowest full copy, while tails get small flushes every 50 ms",
         "tails get every flush at once",
     ),
     (

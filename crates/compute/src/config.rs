@@ -109,7 +109,7 @@ pub struct Limits {
     /// Flushes of less than 32 KiB sent but not durable yet. What is committed meanwhile goes with the next one.
     pub small_flushes_max: usize,
     /// By how many milliseconds the slowest full copy may follow the fastest on average, while tails get small flushes only every
-    /// 10 ms. 0: tails get every flush at once.
+    /// 50 ms. 0: tails get every flush at once.
     pub full_lag_ms_max: u64,
     /// Log of one flush, in bytes; a longer record travels in fragments.
     pub flush_bytes_max: usize,

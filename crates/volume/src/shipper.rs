@@ -31,6 +31,7 @@ use wire_format::message::{Refusal, Request};
 use crate::opened::GroupMembers;
 use crate::{FlushParts, FlushTooLong, Opened};
 use copy::{Flights, ShippedCopy};
+use gathering::Gathering;
 use group::ShippedGroup;
 
 /// How long a copy that refused or did not take a message is left alone.
@@ -51,8 +52,8 @@ pub struct ShipperLimits {
     /// is paused, or slower than the others, makes neither this instance's memory nor its own queue grow without end. Both
     /// yield to one flush.
     pub retained_bytes_max: u64,
-    /// While the slowest full copy of a busy group follows the fastest by less than this on average, the tails get small batches
-    /// once a tick. Zero: always at once.
+    /// While the slowest full copy of a group follows the fastest by less than this on average, the tails of a busy volume get
+    /// small batches together. Zero: always at once.
     pub full_lag_max: Duration,
 }
 
@@ -133,8 +134,9 @@ pub struct Shipper {
     starved: BTreeSet<(usize, GroupId, SegmentId)>,
     /// Copies that are left alone for a while.
     stalled: BTreeSet<(GroupId, SegmentId)>,
-    /// Groups that had a batch since the last tick, or one for their tails at that tick.
-    busy: BTreeSet<GroupId>,
+    gathering: Gathering,
+    /// When the other groups last heard their news.
+    others_announced_at: Duration,
     /// Flushes that wait for a group to wake, and those behind them.
     waiting: VecDeque<FlushParts>,
     /// Of other groups: the first batch of each that has no write quorum yet.
@@ -182,7 +184,8 @@ impl Shipper {
             flights: Flights::new(),
             starved: BTreeSet::new(),
             stalled: BTreeSet::new(),
-            busy: BTreeSet::new(),
+            gathering: Gathering::default(),
+            others_announced_at: Duration::ZERO,
             waiting: VecDeque::new(),
             missing: BTreeSet::new(),
             kept: BTreeSet::new(),

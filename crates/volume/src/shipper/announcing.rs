@@ -11,6 +11,10 @@ use super::{STALL_PAUSE, Shipper, ShipperEffect};
 
 /// How often the durable position is announced while nothing is sent.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(20);
+/// How often other groups hear their news while the volume is busy and more than [`FEW_GROUPS`] have some: commits that are spread over
+/// many groups would otherwise cause more announcements than batches.
+const BUSY_PAUSE: Duration = Duration::from_millis(250);
+const FEW_GROUPS: usize = 4;
 /// How often it is announced although nothing is new: a writer that sleeps through a failover and has nothing to write must
 /// hear soon after it wakes that it is over (`docs/protocol.md`, hole 27). To group 0 alone: an opener that fences the volume, fences
 /// that.
@@ -90,7 +94,13 @@ impl Shipper {
     pub fn tick(&mut self, now: Duration, effects: &mut Vec<ShipperEffect>) {
         self.try_again(now, effects);
         // Before the announcement: a tail that hears of log which it lacks asks its peers.
-        self.send_gathered(now, effects);
+        if self.send_gathered(now, effects) {
+            self.announce_due(now, effects);
+        }
+        self.check();
+    }
+
+    fn announce_due(&mut self, now: Duration, effects: &mut Vec<ShipperEffect>) {
         if self.floor_announced_at + FLOOR_PAUSE <= now {
             self.floor_announced_at = now;
             self.loud.append(&mut self.lagging);
@@ -110,11 +120,14 @@ impl Shipper {
         self.announced = self.durable;
         self.announced_complete = all_complete;
         self.announce(&self.lead, self.durable_position(), effects);
+        if self.gathering.is_busy && FEW_GROUPS < self.loud.len() && now < self.others_announced_at + BUSY_PAUSE {
+            return;
+        }
+        self.others_announced_at = now;
         let loud: Vec<GroupId> = self.loud.iter().copied().collect();
         for id in loud {
             self.announce_to(id, effects);
         }
-        self.check();
     }
 
     /// Whether the copies were told the last there is: that every one of them has all of the log.

@@ -28,6 +28,10 @@ impl Shipper {
                 previous.is_none() || previous == group.last,
                 "the next batch links to the last one"
             );
+            assert!(
+                group.withheld_from.is_none() || self.gathering.groups.contains(&group.id),
+                "a tick finds every batch that is withheld"
+            );
         }
         assert_eq!(
             self.retained_bytes, retained_bytes,

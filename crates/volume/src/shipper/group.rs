@@ -38,7 +38,7 @@ pub(super) struct ShippedGroup {
     pub(super) quorum: Lsn,
     /// What the shipper's sets have of it: the first batch without a write quorum, and the first that is kept.
     pub(super) listed: Listed,
-    /// The first batch that the tails get only with the next tick.
+    /// The first batch that the tails get only with a later tick.
     pub(super) withheld_from: Option<Lsn>,
     pub(super) full_lag: Lag,
 }

@@ -36,6 +36,11 @@ impl Lag {
         self.mean.max(self.mean_with(self.so_far))
     }
 
+    /// How long the slowest copy has been behind.
+    pub(super) fn so_far(&self) -> Duration {
+        self.so_far
+    }
+
     fn mean_with(&self, measured: Duration) -> Duration {
         (self.mean * (WEIGHT - 1) + measured) / WEIGHT
     }

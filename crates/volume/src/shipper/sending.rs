@@ -70,6 +70,7 @@ impl Shipper {
             others.push((group, self.batch(group, end, last, None, share)?));
         }
         self.last = first.position();
+        self.gathering.note_flush();
         let sent = |others, batch: EncodedBatch| Sent {
             end,
             boundary,

@@ -45,16 +45,30 @@ impl Writer {
 }
 
 #[test]
-fn tails_of_a_busy_group_get_its_batches_with_the_tick_and_those_of_a_quiet_one_at_once() {
+fn tails_of_a_busy_volume_get_its_batches_with_every_fifth_tick_and_hear_of_none_before() {
     let mut writer = Writer::busy();
-    writer.commit(103, Duration::ZERO);
     writer.appended(2..=2, 101);
-    assert!(writer.sent_to_a_tail().is_empty());
+    let mut sends = Vec::new();
+    for end in 103..=117 {
+        writer.commit(end, Duration::ZERO);
+        assert!(writer.sent_to_a_tail().is_empty());
+        writer.next_tick();
+        let is_silent = writer.effects.is_empty();
+        let sent = writer.sent_to_a_tail();
+        assert_eq!(is_silent, sent.is_empty());
+        sends.extend((!is_silent).then_some(sent));
+    }
+    assert_eq!(sends, [102..=107, 108..=112, 113..=117].map(Vec::from_iter));
+}
+
+#[test]
+fn tails_get_everything_once_commits_pause_and_the_next_batch_at_once() {
+    let mut writer = Writer::busy();
     writer.next_tick();
-    assert_eq!(writer.sent_to_a_tail(), [102, 103]);
     writer.next_tick();
-    writer.submit(104, 104);
-    assert_eq!(writer.sent_to_a_tail(), [104]);
+    assert_eq!(writer.sent_to_a_tail(), [102]);
+    writer.submit(103, 103);
+    assert_eq!(writer.sent_to_a_tail(), [103]);
 }
 
 #[test]

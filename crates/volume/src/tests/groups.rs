@@ -53,7 +53,7 @@ fn limits() -> ShipperLimits {
     }
 }
 
-/// A second reign that begins at 100, group 0 awake, and groups 1 and 2 in the record.
+/// A second reign that begins at 100, group 0 awake, and groups 1 to 5 in the descriptor.
 struct Writer {
     shipper: Shipper,
     effects: Vec<ShipperEffect>,
@@ -68,7 +68,7 @@ impl Writer {
         let path = Path::new(vec![branch(1, Position::ZERO), branch(2, position(1, 100))]).expect("a path");
         let volume = VolumeId::from_bytes([9; 16]);
         let mut shipper = Shipper::new(volume, path, six(0), position(1, 100), lsn(100), limits);
-        for group in [1, 2] {
+        for group in 1..=5 {
             shipper.add_group(GroupMembers {
                 group: GroupId::from_raw(group),
                 membership: Membership::new(ids(&six(group))),
@@ -277,6 +277,25 @@ fn an_idle_group_hears_of_its_own_last_batch_and_then_nothing() {
     writer.install(1, 2, position(1, 40), true);
     assert_eq!(writer.announced(1, 22_000).len(), 6, "one may not have heard");
     assert_eq!(writer.announced(2, 23_000), [], "group 2 sleeps");
+}
+
+#[test]
+fn many_groups_of_a_busy_volume_hear_their_news_four_times_a_second_and_when_it_rests() {
+    let (mut writer, others) = (Writer::new(limits()), [1, 2, 3, 4, 5]);
+    for group in others {
+        writer.shipper.wake(GroupId::from_raw(group), &mut writer.effects);
+        (1..=6).for_each(|copy| writer.install(group, copy, position(1, 40), true));
+    }
+    let mut heard_at_ms = Vec::new();
+    for at_ms in (1000..=1600).step_by(50) {
+        for end in [at_ms, at_ms + 1] {
+            writer.submit(end, &others);
+            (0..=5).for_each(|group| writer.appended(group, 1..=6, end));
+        }
+        heard_at_ms.extend(writer.announced(1, at_ms).first().map(|_| at_ms));
+    }
+    assert_eq!(heard_at_ms, [1000, 1250, 1500]);
+    assert_eq!(writer.announced(1, 1650), [position(2, 1601); 6]);
 }
 
 /// Nobody writes the group, so that nothing but an announcement asks a new copy how far it is.
