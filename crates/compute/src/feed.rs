@@ -247,20 +247,11 @@ impl Feed {
     }
 
     /// Takes what has changed, before any log goes to a group that is new. `starting_point` is asked if a new reader waits.
-    pub(crate) fn tick(
-        &self,
-        descriptor: &VolumeDescriptor,
-        floor: Lsn,
-        starting_point: impl FnOnce() -> Option<StartingPoint>,
-    ) {
+    pub(crate) fn tick(&self, floor: Lsn, starting_point: impl FnOnce() -> Option<StartingPoint>) {
         let state = &mut *self.shared.state.borrow_mut();
         state.floor = floor;
         let awake_count = self.shared.groups.awake().len();
         if std::mem::replace(&mut state.awake_count, awake_count) != awake_count {
-            self.shared.news.send_replace(());
-        }
-        if *state.descriptor != *descriptor {
-            state.descriptor = Rc::new(descriptor.clone());
             self.shared.news.send_replace(());
         }
         state.starting.retain(|reader| !reader.is_closed());
@@ -273,6 +264,12 @@ impl Feed {
                 .drain(..)
                 .for_each(|reader| drop(reader.send(point.clone())));
         }
+    }
+
+    /// The volume's descriptor has changed.
+    pub(crate) fn note_descriptor(&self, descriptor: &VolumeDescriptor) {
+        self.shared.state.borrow_mut().descriptor = Rc::new(descriptor.clone());
+        self.shared.news.send_replace(());
     }
 }
 

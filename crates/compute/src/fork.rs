@@ -1,6 +1,6 @@
 //! A [`Fork`], carried out: its questions on one connection a node, and its plan in the metadata store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use control_plane::message::Leaving;
 use control_plane::{Client, ControlError};
 use node_link::{Caller, NodeLink};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use units::{Epoch, Position, VolumeId};
 use volume::VolumeDescriptor;
 use volume::fleet::Identities;
@@ -23,6 +23,8 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(10);
 const LAST_NODES_LIMIT: Duration = Duration::from_secs(1);
 /// Before a question is asked again.
 const PAUSE: Duration = Duration::from_millis(5);
+/// How long answers are gathered before the questions are looked at again, unless all have come: a look goes through all groups.
+const GATHERING_LIMIT: Duration = Duration::from_millis(50);
 /// A node that takes no connection for so long is away.
 const CONNECT_LIMIT: Duration = Duration::from_millis(300);
 
@@ -124,7 +126,7 @@ impl<'a> Forking<'a> {
     /// Asks until every question is answered, or enough are and the other nodes are away or slow.
     async fn take(&mut self, fork: &mut Fork, step: Step) -> Result<(), ForkError> {
         let (began, mut progressed_at) = (Instant::now(), Instant::now());
-        let (mut asking, mut asked) = (JoinSet::new(), Vec::new());
+        let (mut asking, mut asked) = (JoinSet::new(), BTreeSet::new());
         let mut open_count = usize::MAX;
         loop {
             let open = fork.questions(step);
@@ -135,8 +137,7 @@ impl<'a> Forking<'a> {
             for Question { member, request } in open {
                 let node = self.node(&member);
                 is_awaited |= node.link.is_connected() || node.since.elapsed() < CONNECT_LIMIT;
-                if node.link.is_connected() && !asked.contains(&member.segment) {
-                    asked.push(member.segment);
+                if node.link.is_connected() && asked.insert(member.segment) {
                     asking.spawn_local(
                         async move { (member.segment, node.link.call(request.clone()).await.ok(), request) },
                     );
@@ -150,10 +151,11 @@ impl<'a> Forking<'a> {
                 _ => {}
             }
             sleep(PAUSE).await;
-            while let Some(joined) = asking.try_join_next() {
+            let deadline = Instant::now() + GATHERING_LIMIT;
+            while let Ok(Some(joined)) = timeout_at(deadline, asking.join_next()).await {
                 let (segment, response, request) =
                     joined.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-                asked.retain(|open| *open != segment);
+                asked.remove(&segment);
                 match response {
                     Some(Response::Refused(refusal)) => tracing::debug!(%segment, %refusal, ?step, "fork.ask"),
                     Some(response) => fork.answered(&request, &response),

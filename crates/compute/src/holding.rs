@@ -43,14 +43,17 @@ impl Holding {
         }
     }
 
-    /// Time passes, and the holder hears what came of its effects.
-    pub(crate) fn tick(&mut self, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<(), Ended> {
-        let mut effects = Vec::new();
+    /// Time passes, and the holder hears what came of its effects. Answers whether the descriptor has changed.
+    pub(crate) fn tick(&mut self, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<bool, Ended> {
+        let (mut effects, mut is_amended) = (Vec::new(), false);
         while let Ok(outcome) = self.outcomes.try_recv() {
             let fleet = self.watch.fleet.borrow();
             match outcome {
                 Outcome::Created(segment) => self.holder.created(segment, &fleet, &mut effects),
-                Outcome::Swapped(is_swapped) => self.holder.swapped(is_swapped, &fleet, &mut effects),
+                Outcome::Swapped(is_swapped) => {
+                    is_amended |= is_swapped;
+                    self.holder.swapped(is_swapped, &fleet, &mut effects);
+                }
             }
         }
         // Before the holder looks at stripes and shipper again.
@@ -69,7 +72,8 @@ impl Holding {
         );
         effects
             .into_iter()
-            .try_for_each(|effect| self.perform(effect, stripes, shipping))
+            .try_for_each(|effect| self.perform(effect, stripes, shipping))?;
+        Ok(is_amended)
     }
 
     /// Tells what moves.

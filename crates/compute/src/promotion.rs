@@ -42,8 +42,7 @@ pub(crate) async fn promote<D: Database>(
             held.shipping.go_on(&mut ticks).await?;
             held.shipping.wake_wanted()?;
             held.source.set_copies(held.shipping.copies.reads.clone());
-            held.feed
-                .tick(held.holding.holder.descriptor(), held.shipping.shipper.floor(), || None);
+            held.feed.tick(held.shipping.shipper.floor(), || None);
         }
     };
     let limit = Duration::from_millis(process.instance.limits.promotion_ms_max);

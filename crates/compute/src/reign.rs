@@ -30,6 +30,10 @@ const COMPLETION_LIMIT: Duration = Duration::from_secs(5);
 /// and the last copies after the quorum.
 const LAST_COPIES_LIMIT: Duration = Duration::from_millis(500);
 
+/// So many copies are surveyed for each tick: a volume of many groups has all its copies surveyed every few ticks.
+const SURVEYED_COPIES_COUNT: usize = 16;
+const SURVEY_PAUSE_MAX: Duration = Duration::from_millis(500);
+
 struct Reign<'a, D: Database> {
     process: &'a Process<'a, D>,
     server: D::Server,
@@ -41,6 +45,7 @@ struct Reign<'a, D: Database> {
     source: Rc<PageSource>,
     /// The changes of the copies that the source knows of.
     copy_changes: u64,
+    next_survey: Instant,
 }
 
 impl<D: Database> Process<'_, D> {
@@ -114,6 +119,7 @@ impl<D: Database> Process<'_, D> {
             catalog,
             source,
             copy_changes: 0,
+            next_survey: Instant::now(),
         }
     }
 }
@@ -141,6 +147,7 @@ impl<D: Database> Reign<'_, D> {
                     }
                     self.submit_flushes()?;
                 }
+                () = self.shipping.groups.wanting.notified() => self.shipping.wake_wanted()?,
                 steps = self.feed.heard() => for (step, done) in steps {
                     let draining = self.server.drain(step);
                     tokio::task::spawn_local(async move {
@@ -206,13 +213,15 @@ impl<D: Database> Reign<'_, D> {
         let floor = self.floor.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
-        self.holding
+        let is_amended = self
+            .holding
             .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping)?;
-        self.shipping.wake_wanted()?;
-        let (descriptor, floor) = (self.holding.holder.descriptor(), self.shipping.shipper.floor());
+        if is_amended {
+            self.feed.note_descriptor(self.holding.holder.descriptor());
+        }
         // A server that starts may log settings that a reader has to start with.
         let has_started = self.process.stage.get() == Stage::Available;
-        self.feed.tick(descriptor, floor, || {
+        self.feed.tick(self.shipping.shipper.floor(), || {
             has_started.then(|| self.server.starting_point())?
         });
         if self.copy_changes != self.shipping.copies.changes {
@@ -220,7 +229,22 @@ impl<D: Database> Reign<'_, D> {
             self.source.set_copies(self.shipping.copies.reads.clone());
         }
         self.tell();
+        if self.next_survey <= Instant::now() {
+            self.survey();
+        }
         Ok(())
+    }
+
+    /// The part of a tick that goes through all copies.
+    fn survey(&mut self) {
+        let ticks_count = self.shipping.copies.reads.len() / SURVEYED_COPIES_COUNT;
+        self.next_survey = Instant::now() + SURVEY_PAUSE_MAX.min(TICK * ticks_count as u32);
+        self.shipping.note_completeness();
+        let (shipper, status) = (&self.shipping.shipper, &mut *self.process.status.borrow_mut());
+        status.copies = shipper.standing();
+        let silent = status.copies.iter().filter(|copy| !copy.live);
+        status.quorum.missing = silent.map(|copy| copy.member.node.clone()).collect();
+        (status.quorum.write, status.quorum.read) = (shipper.writable().into(), shipper.readable().into());
     }
 
     /// Tells in the status where everything stands.
@@ -247,10 +271,6 @@ impl<D: Database> Reign<'_, D> {
             processor_permille: self.process.instance.topology.processor_permille(),
             ..InstanceStanding::default()
         });
-        status.copies = shipper.standing();
-        let silent = status.copies.iter().filter(|copy| !copy.live);
-        status.quorum.missing = silent.map(|copy| copy.member.node.clone()).collect();
-        (status.quorum.write, status.quorum.read) = (shipper.writable().into(), shipper.readable().into());
     }
 
     fn become_available(&mut self) {

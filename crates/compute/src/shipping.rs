@@ -139,14 +139,17 @@ impl Shipping {
         self.in_flight.set_clocks(now);
         FLUSHES_IN_FLIGHT.set(self.in_flight.flushes.len() as u64);
         self.shipper.tick(now, &mut self.effects);
-        self.perform()?;
+        self.perform()
+    }
+
+    /// Lets reads know how complete each copy is, by which they choose.
+    pub(crate) fn note_completeness(&self) {
         let epoch = self.shipper.epoch();
         for copy in &self.copies.reads {
             if let Some(complete) = self.shipper.complete_of(copy.segment) {
                 copy.complete.set(Position::new(epoch, complete));
             }
         }
-        Ok(())
     }
 
     /// Waits for the next answer of a copy, or the next tick, and takes it.
