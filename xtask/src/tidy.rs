@@ -161,6 +161,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "units",
             "timeline",
             "engine",
+            "io",
             "redo",
             "innodb-redo",
             "compute-mariadb",
