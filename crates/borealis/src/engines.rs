@@ -57,6 +57,7 @@ pub trait Engine: Sync {
     fn settings_files(&self, layout: &Layout) -> Result<Files>;
 
     /// Gives a cluster the settings of the one that it is made `like`. Files that were `archived` take the place of all of them.
+    /// The caller syncs them.
     fn inherit_settings(&self, like: &Layout, layout: &Layout, with_jobs: bool, archived: Option<&Files>)
     -> Result<()>;
 

@@ -24,3 +24,8 @@ pub fn remove_folder(folder: &Path) -> Result<()> {
 pub fn make_folder(folder: &Path) -> Result<()> {
     compute::files::make(folder).context("make a folder")
 }
+
+/// Writes a file of a folder that nothing reads yet. The caller syncs the folder when it is whole.
+pub fn write_unsynced(path: &Path, bytes: &[u8]) -> Result<()> {
+    std::fs::write(path, bytes).with_context(|| format!("write {}", path.display()))
+}

@@ -18,6 +18,8 @@ pub const ENVIRONMENT_SETTINGS: &str = "config/postgresql-environment.conf";
 pub const AUTO_SETTINGS: &str = "postgresql.auto.conf";
 /// Files without settings that PostgreSQL does not start without, either.
 pub const AUTHENTICATION: [&str; 2] = ["pg_hba.conf", "pg_ident.conf"];
+/// The rules for the clients of a newborn cluster, while its `pg_hba.conf` lets none in. They count as that file.
+pub const INHERITED_HBA: &str = "pg_hba.conf.inherited";
 
 /// A line that sets something.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,8 +78,14 @@ impl SettingsFiles {
         for name in [SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS] {
             read.file(source, directory.join(name), &mut Vec::new());
         }
-        for path in AUTHENTICATION.map(|name| directory.join(name)) {
-            if let Some(text) = source.read(&path) {
+        // First: the agent may rename it at any moment.
+        let inherited = [source.read(&directory.join(INHERITED_HBA)), None];
+        for (path, inherited) in AUTHENTICATION
+            .map(|name| directory.join(name))
+            .into_iter()
+            .zip(inherited)
+        {
+            if let Some(text) = inherited.or_else(|| source.read(&path)) {
                 read.files.insert(path, text);
             }
         }

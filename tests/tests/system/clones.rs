@@ -120,6 +120,9 @@ fn a_clone_has_the_settings_but_neither_the_password_nor_the_jobs_of_its_origina
     cluster.borealis(&["backtrack", "--cluster", "früher", "--to", &born])?;
     cluster.borealis(&["clone", "jobs", "--cluster", "früher", "--with-jobs"])?;
     ensure!(sql(&cluster, "jobs", own)? == "1|9MB|4");
+    // The rules that kept clients out of its first start are none to go back to.
+    let said = cluster.borealis(&["settings", "--cluster", "jobs"])?;
+    ensure!(!said.contains("pg_hba.conf"), "{said}");
 
     // A stopped cluster stays so, and the directory moves with all of them.
     cluster.borealis(&["cluster", "stop", "main"])?;

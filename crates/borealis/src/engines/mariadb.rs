@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use units::Lsn;
 
 use super::{Client, Engine, Files, NO_SERVER, Running, environment_text, private_file, variables};
-use crate::files::make_folder;
-use crate::layout::{Cluster, Layout, Stage, write_atomically};
+use crate::files::{make_folder, write_unsynced};
+use crate::layout::{Cluster, Layout, Stage};
 
 const PREFIX: &str = "BOREALIS_MARIADB_";
 const SETTINGS: &str = "\
@@ -81,7 +81,7 @@ impl Engine for MariaDb {
         for name in [FILE, ENVIRONMENT_FILE] {
             let text = files.iter().find(|(file, _)| file == name).map(|(_, text)| &text[..]);
             let text = with_or_without_jobs(text.unwrap_or_default(), with_jobs);
-            write_atomically(&layout.directory().join(name), &text)?;
+            write_unsynced(&layout.directory().join(name), &text)?;
         }
         Ok(())
     }

@@ -3,10 +3,11 @@
 use anyhow::{Context, Result, bail, ensure};
 use compute_postgresql::config::CERTIFICATES_FOLDER;
 use proxy::ProxyConfig;
+use serde_json::to_vec_pretty;
 
-use super::{configuration, next_instance, ports, random_hex, without_daemons, write_secret};
+use super::{choose_metrics_address, configuration, next_instance, ports, random_hex, without_daemons, write_secret};
 use crate::engines;
-use crate::files::{make_folder, remove_folder};
+use crate::files::{make_folder, remove_folder, write_unsynced};
 use crate::layout::{Cluster, Further, Layout, Stage};
 use crate::surface::order::NewCluster;
 
@@ -69,9 +70,19 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     let mut settings: compute_postgresql::config::InstanceConfig = configuration::read(&like, &writer.name)?;
     // The disk was measured out for one cluster.
     (settings.name, settings.cache_disk_bytes) = (entry.name.clone(), 0);
-    configuration::store(layout, &entry.name, &settings)?;
-    configuration::store(layout, "proxy", &configuration::read::<ProxyConfig>(&like, "proxy")?)?;
+    write_unsynced(&layout.config_file(&entry.name), &to_vec_pretty(&settings)?)?;
+    let proxy: ProxyConfig = configuration::read(&like, "proxy")?;
+    write_unsynced(&layout.config_file("proxy"), &to_vec_pretty(&proxy)?)?;
+    let daemons = [entry.name.clone(), "proxy".to_owned()];
     cluster.instances.push(entry);
+    for name in &daemons {
+        // Here it costs no sync of its own. The agent tries again, and warns.
+        if let Err(error) = choose_metrics_address(&mut cluster, name) {
+            tracing::debug!(name, %error, "metrics.address");
+        }
+    }
+    let directory = layout.directory();
+    io::sync_tree(layout.home().directory(), directory).with_context(|| format!("sync {}", directory.display()))?;
     // Last: a folder without it holds no cluster.
     cluster.store(layout)
 }

@@ -1,14 +1,16 @@
 //! The settings that a further cluster gets of the one that it is made like.
 
+use std::collections::btree_map::Entry;
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, SettingsFiles};
+use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, INHERITED_HBA, SettingsFiles};
+use compute_postgresql::settings_that_worked::SettingsThatWorked;
 
 use crate::engines::Files;
-use crate::files::make_folder;
-use crate::layout::{Layout, write_atomically};
+use crate::files::{make_folder, write_unsynced};
+use crate::layout::Layout;
 
 /// Until the superuser has its new password, nobody gets in but through the socket of the directory's owner.
 const NEWBORN_HBA: &str = "local all all trust\n";
@@ -17,7 +19,7 @@ const WITHOUT_JOBS: [&str; 2] = ["max_logical_replication_workers = '0'", "cron.
 
 /// Where a newborn cluster keeps the rules for its clients meanwhile.
 pub fn inherited_hba(layout: &Layout) -> PathBuf {
-    layout.directory().join("pg_hba.conf.inherited")
+    layout.directory().join(INHERITED_HBA)
 }
 
 /// Copies PostgreSQL's settings files as far as they lie in the original's directory. Others are shared with it.
@@ -29,19 +31,21 @@ pub(super) fn inherit_settings(
     archived: Option<&Files>,
 ) -> Result<()> {
     let within = |(name, text): &(String, Vec<u8>)| (like.directory().join(name), text.clone());
-    let mut files = match archived {
-        Some(files) => files.iter().map(within).collect(),
-        None => SettingsFiles::read(like.directory()).files,
+    let (libraries, mut files) = match archived {
+        Some(files) => (None, files.iter().map(within).collect()),
+        None => {
+            let read = SettingsFiles::read(like.directory());
+            (libraries_if_they_worked(like, &read), read.files)
+        }
     };
     let [hba, ident] = AUTHENTICATION.map(|name| like.directory().join(name));
     for path in [&hba, &ident] {
-        match archived {
-            // What could not be read when the archive was written lets nobody in.
-            Some(_) => drop(files.entry(path.clone()).or_default()),
-            None => drop(files.insert(
-                path.clone(),
-                fs::read(path).with_context(|| format!("read {}", path.display()))?,
-            )),
+        if let Entry::Vacant(unread) = files.entry(path.clone()) {
+            unread.insert(match archived {
+                // What could not be read when the archive was written lets nobody in.
+                Some(_) => Vec::new(),
+                None => fs::read(path).with_context(|| format!("read {}", path.display()))?,
+            });
         }
     }
     let automatic = files.entry(like.directory().join(AUTO_SETTINGS)).or_default();
@@ -51,13 +55,25 @@ pub(super) fn inherit_settings(
             continue;
         };
         if *path == hba {
-            write_atomically(&inherited_hba(layout), &std::mem::replace(text, NEWBORN_HBA.into()))?;
+            write_unsynced(&inherited_hba(layout), &std::mem::replace(text, NEWBORN_HBA.into()))?;
         }
         let copy = layout.directory().join(within);
         copy.parent().map_or(Ok(()), make_folder)?;
-        write_atomically(&copy, text)?;
+        write_unsynced(&copy, text)?;
+    }
+    if let Some(libraries) = libraries {
+        // The first start then does not ask PostgreSQL whether it takes them.
+        let directory = layout.directory();
+        SettingsThatWorked::new(directory, &SettingsFiles::read(directory), libraries).keep(directory)?;
     }
     Ok(())
+}
+
+/// The libraries that these settings preload, if PostgreSQL is known to have started with them.
+fn libraries_if_they_worked(like: &Layout, files: &SettingsFiles) -> Option<String> {
+    // The original's instance warns of a file that cannot be read.
+    let worked = SettingsThatWorked::read(like.directory()).ok()??;
+    worked.are(like.directory(), files).then_some(worked.libraries)
 }
 
 /// The text of `ALTER SYSTEM`, which wins over every other.
