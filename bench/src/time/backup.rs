@@ -15,7 +15,7 @@ use crate::spread::{in_turns, median};
 
 const DELAY: Duration = Duration::from_millis(30);
 /// Of `pgbench` with a backup and without, in turn; each is as long as the time between two uploads.
-const TURNS: usize = 5;
+const TURNS: usize = 9;
 const TURN_SECONDS: &str = "30";
 /// Pages that are read as soon as a restored cluster answers, spread over a table.
 const PAGES_COUNT: u64 = 21;
