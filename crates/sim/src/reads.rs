@@ -1,7 +1,7 @@
 //! What a simulated node reads from its store, with the mistakes that are planted around that.
 
 use node_core::reads::take_versions;
-use page_store::PageStore;
+use page_store::{Horizon, PageStore};
 use segment::{PartId, Read, Segment, Taken};
 use timeline::Path;
 use units::{Position, SegmentId};
@@ -57,6 +57,21 @@ pub(crate) fn permit(segment: &Segment, request: &Request, broken: Option<Broken
             Ok(read)
         }
         _ => segment.permit(request),
+    }
+}
+
+/// The store guards the floor a second time. For a read below it, the store forgets the floor until the next tick.
+pub(crate) fn hide_floor(store: &PageStore, id: SegmentId, segment: &Segment, read: &Read) {
+    let known = segment.horizon();
+    if matches!(read, Read::Pages { read_point, .. } if *read_point < known.floor.lsn) {
+        let horizon = Horizon {
+            path: known.path,
+            durable: known.durable,
+            floor: Position::ZERO,
+            recycle_through: Position::ZERO,
+            discarded: known.discarded,
+        };
+        store.set_horizon(id, horizon);
     }
 }
 

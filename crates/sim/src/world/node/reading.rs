@@ -9,10 +9,10 @@ use wire_format::message::{Refusal, Request, Response};
 use super::{ReplyTo, UPKEEP_CHANGES};
 use crate::checker::Violation;
 use crate::outcome::Promise;
-use crate::reads;
 use crate::tally::Fault;
 use crate::world::World;
 use crate::world::event::Event;
+use crate::{Broken, reads};
 
 impl World {
     /// A read is answered without waiting for the journal: permitted now, carried out a little later.
@@ -49,6 +49,11 @@ impl World {
         let is_sharing = matches!(read, Read::Layers { .. });
         if is_sharing && self.strikes(Fault::CrashInUpkeep, 30) {
             self.nodes[at].disk.stop_after(self.random.below(UPKEEP_CHANGES));
+        }
+        if self.broken == Some(Broken::BelowTheFloor)
+            && let Some(segment) = self.nodes[at].segments.get(&id)
+        {
+            reads::hide_floor(self.nodes[at].disk.store(), id, segment, &read);
         }
         let outcome = carry_out(self.nodes[at].disk.store(), id, read);
         if is_sharing && self.nodes[at].disk.stopped() {
