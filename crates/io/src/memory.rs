@@ -369,9 +369,21 @@ impl Disk for MemoryDisk {
         let State {
             names, durable_names, ..
         } = &mut *state;
-        durable_names.retain(|name, _| in_folder(name, folder).is_none());
-        let of_folder = names.iter().filter(|(name, _)| in_folder(name, folder).is_some());
-        durable_names.extend(of_folder.map(|(name, number)| (name.clone(), *number)));
+        let mut present = names
+            .iter()
+            .filter(|(name, _)| in_folder(name, folder).is_some())
+            .peekable();
+        // Both are in order, and most names are in both: only the others are copied.
+        let mut new = Vec::new();
+        durable_names.retain(|name, number| {
+            new.extend(std::iter::from_fn(|| present.next_if(|(other, _)| *other < name)));
+            present.next_if(|other| *other == (name, &*number)).is_some() || in_folder(name, folder).is_none()
+        });
+        durable_names.extend(
+            new.into_iter()
+                .chain(present)
+                .map(|(name, number)| (name.clone(), *number)),
+        );
         Ok(())
     }
 
