@@ -16,12 +16,16 @@ use crate::layer_change::LayerChange;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
+/// Tables that share their syncs. Far fewer than the files that a disk keeps open: of one that is closed before its sync, a failed
+/// write may go unreported.
+const TABLES_AT_ONCE_MAX: usize = 64;
+
 /// A source and its heir.
 type Pair = (Arc<SegmentStore>, Arc<SegmentStore>);
 
 impl PageStore {
     /// For each source and heir: lets the heir name layers with everything that the source has synced, durably. They may lack versions
-    /// that only reads below its answer need. The manifest is written as often for all as for one.
+    /// that only reads below its answer need. The manifest is written as often for dozens as for one.
     pub fn share_layers(&self, pairs: &[(SegmentId, SegmentId)]) -> Vec<Result<Lsn, ReadError>> {
         let find = |(source, heir): &(SegmentId, SegmentId)| Ok((self.indexed_segment(*source)?, self.segment(*heir)?));
         let mut pairs: Vec<Result<Pair, ReadError>> = pairs.iter().map(find).collect();
@@ -40,7 +44,9 @@ impl PageStore {
         // The first may be one that a full disk has left frozen.
         for _ in 0..2 {
             sources.retain(|source| source.table_bytes() != 0);
-            self.write_tables_of(&sources, &|| ())?;
+            for some in sources.chunks(TABLES_AT_ONCE_MAX) {
+                self.write_tables_of(some, &|| ())?;
+            }
         }
         Ok(())
     }
