@@ -7,6 +7,19 @@ use anyhow::{Context, Result, bail};
 
 use crate::tidy;
 
+/// A program without the variables that describe xtask's own package. Build scripts watch those, so a cargo that saw them would
+/// build again what a person's cargo has built.
+pub fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
+    command
+}
+
 /// Runs a command, shown before and timed after; one that fails is an error.
 pub fn run(environment: &[(&str, &str)], program: &str, arguments: &[&str]) -> Result<()> {
     let shown: Vec<String> = environment
@@ -15,7 +28,7 @@ pub fn run(environment: &[(&str, &str)], program: &str, arguments: &[&str]) -> R
         .collect();
     println!("==> {}{program} {}", shown.concat(), arguments.join(" "));
     let started = Instant::now();
-    let status = Command::new(program)
+    let status = command(program)
         .envs(environment.iter().copied())
         .args(arguments)
         .status()

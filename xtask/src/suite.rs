@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::process::Command;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -92,7 +91,7 @@ fn side_by_side<A, B: Send>(
 /// The names of all test programs that are no crate's unit tests.
 fn integration_tests() -> Result<BTreeSet<String>> {
     let arguments = ["metadata", "--no-deps", "--locked", "--format-version", "1"];
-    let output = Command::new("cargo").args(arguments).output().context("start cargo")?;
+    let output = steps::command("cargo").args(arguments).output().context("start cargo")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).context("read cargo's metadata")?;
     let packages = metadata["packages"].as_array().context("cargo names no packages")?;
@@ -112,7 +111,7 @@ fn cargo_test(targets: &[&str], mut show: impl FnMut(String)) -> Result<Outcome>
     show(format!("==> cargo {}", arguments.join(" ")));
     let started = Instant::now();
     let (output, input) = std::io::pipe().context("make a pipe")?;
-    let cargo = Command::new("cargo")
+    let cargo = steps::command("cargo")
         .args(arguments)
         .stderr(input.try_clone()?)
         .stdout(input)
