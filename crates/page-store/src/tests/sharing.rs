@@ -143,3 +143,36 @@ fn many_heirs_cost_the_disk_as_much_as_one_and_none_fails_for_another() {
         assert_eq!(world.store.layer_bytes(heir), world.store.layer_bytes(SEGMENT));
     }
 }
+
+#[test]
+fn more_tables_than_are_synced_at_once_all_reach_their_heirs() {
+    let mut world = World::new();
+    let pairs = Vec::from_iter((100..170).map(|number| {
+        let [source, heir] = [number, number + 80].map(|byte| SegmentId::from_bytes([byte; 16]));
+        (source, heir)
+    }));
+
+    let batch = world.next_batch(&[vec![1, 50]], 1);
+    world.model.batches.insert(world.last, batch.clone());
+    for segment in pairs.iter().flat_map(|(source, heir)| [*source, *heir]) {
+        let bytes = Bytes::from_static(b"state");
+        journal(&world, JournalEntry::State { segment, bytes });
+    }
+    // In one turn: the store writes no table out in between.
+    let entries = Vec::from_iter(pairs.iter().map(|(segment, _)| JournalEntry::Batch {
+        segment: *segment,
+        batch: batch.clone(),
+    }));
+    world.store.append(&entries).expect("room");
+    world.store.sync().expect("a good disk");
+    assert_eq!(world.store.status().layers_count, 0);
+    assert!(world.store.share_layers(&pairs).iter().all(Result::is_ok));
+    world.disk.cut_power(0);
+    world.store = open(&world.disk).store;
+    let expected = world.model.page(&world.path, Lsn::MAX, 1);
+    assert!(expected != units::Page::zeroed());
+    for (_, heir) in pairs {
+        let pages = world.store.read_pages(heir, &world.path, Lsn::MAX, FORK.page(1), 1);
+        assert!(pages.expect("the heir's page")[0] == expected, "{heir}");
+    }
+}
