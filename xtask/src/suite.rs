@@ -91,7 +91,10 @@ fn side_by_side<A, B: Send>(
 /// The names of all test programs that are no crate's unit tests.
 fn integration_tests() -> Result<BTreeSet<String>> {
     let arguments = ["metadata", "--no-deps", "--locked", "--format-version", "1"];
-    let output = steps::command("cargo").args(arguments).output().context("start cargo")?;
+    let output = steps::command("cargo")
+        .args(arguments)
+        .output()
+        .context("start cargo")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).context("read cargo's metadata")?;
     let packages = metadata["packages"].as_array().context("cargo names no packages")?;
