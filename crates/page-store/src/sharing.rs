@@ -18,7 +18,7 @@ use crate::store::PageStore;
 
 /// Tables that share their syncs. Far fewer than the files that a disk keeps open: of one that is closed before its sync, a failed
 /// write may go unreported.
-const TABLES_AT_ONCE_MAX: usize = 64;
+pub(crate) const TABLES_AT_ONCE_MAX: usize = 64;
 
 /// A source and its heir.
 type Pair = (Arc<SegmentStore>, Arc<SegmentStore>);

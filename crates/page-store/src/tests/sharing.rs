@@ -7,6 +7,7 @@ use units::{Epoch, Lsn, Position, SegmentId};
 
 use super::toy::*;
 use super::world::{World, appended};
+use crate::sharing::TABLES_AT_ONCE_MAX;
 use crate::{Horizon, JournalEntry, ReadError, layer};
 
 const HEIR: SegmentId = SegmentId::from_bytes([8; 16]);
@@ -151,7 +152,7 @@ fn more_tables_than_are_synced_at_once_all_reach_their_heirs() {
         let [source, heir] = [number, number + 80].map(|byte| SegmentId::from_bytes([byte; 16]));
         (source, heir)
     }));
-
+    assert!(TABLES_AT_ONCE_MAX < pairs.len(), "so few show nothing");
     let batch = world.next_batch(&[vec![1, 50]], 1);
     world.model.batches.insert(world.last, batch.clone());
     for segment in pairs.iter().flat_map(|(source, heir)| [*source, *heir]) {
