@@ -112,7 +112,7 @@ fn build(work: &Path, is_brief: bool) -> Result<()> {
         "fuzz/libfuzzer/Cargo.toml",
     ];
     println!("==> RUSTFLAGS={:?} cargo {}", COVERAGE.join(" "), arguments.join(" "));
-    let status = Command::new("cargo")
+    let status = crate::steps::command("cargo")
         .args(arguments)
         .env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f"))
         .env("CARGO_TARGET_DIR", work)
