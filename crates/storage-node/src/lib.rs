@@ -14,8 +14,8 @@
 //! | `node` | the segments and the store, shared by all threads |
 //! | `turns` | the journal thread |
 //! | `farewell` | the end of a node that is asked to end |
-//! | `reads` | the reading threads |
-//! | `network` | connections of instances and peers |
+//! | `reads`, `read_queue` | the reading threads, and what waits for them |
+//! | `network`, `answers` | connections of instances and peers, and the way back on each |
 //! | `peers` | questions to other nodes |
 //! | `copies` | the threads that give and take the versions of whole segments |
 //! | `archives` | the way to archives, and the reads that wait for them |
@@ -25,6 +25,7 @@
 //! | `mend` | the thread that takes what was lost at rest from peers |
 //! | [`metrics`] | what it tells in numbers |
 
+mod answers;
 mod archives;
 pub mod config;
 mod contained;
@@ -42,6 +43,7 @@ mod network;
 mod node;
 mod passes;
 mod peers;
+mod read_queue;
 mod reads;
 mod sampling;
 mod scrub;
@@ -73,6 +75,7 @@ pub use network::GREETING_LIMIT;
 use network::Served;
 use node::Node;
 pub use page_store::STORE_VERSION;
+use read_queue::ReadQueue;
 
 /// Runs the node, and serves its metrics on their address, until `stop` says so. Everything acknowledged is on disk at any moment: a farewell only spares the next start some reading.
 pub async fn run(
@@ -99,7 +102,7 @@ pub async fn run(
     tracing::info!(node = %config.name, address = %config.listen, segments = node.segment_count(), "node.start");
 
     let (work, work_queue) = mpsc::channel(turns::QUEUE_MAX);
-    let (reads, read_queue) = mpsc::channel(reads::QUEUE_MAX);
+    let read_queue = ReadQueue::open(reads::QUEUE_MAX);
     let (copies, copy_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (shares, share_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (versions, version_queue) = mpsc::channel(copies::QUEUE_MAX);
@@ -108,7 +111,7 @@ pub async fn run(
     let served = Served {
         node: node.clone(),
         work: work.clone(),
-        reads,
+        reads: read_queue.0.clone(),
         copies,
         shares,
     };
@@ -128,9 +131,8 @@ pub async fn run(
         };
         named("journal").spawn(journal).map_err(StorageError::Thread)?;
     }
-    let read_queue = reads::shared(read_queue);
     for _ in 0..reads::THREADS {
-        let (node, read_queue) = (node.clone(), read_queue.clone());
+        let (node, read_queue) = (node.clone(), served.reads.clone());
         named("read")
             .spawn(move || reads::run(&node, &read_queue))
             .map_err(StorageError::Thread)?;

@@ -3,26 +3,24 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use node_core::reads::is_read;
-use node_link::{Credentials, Outbox, handshake};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use node_link::{Credentials, handshake};
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use wire_format::Request;
 use wire_format::message::Response;
 
+use crate::answers::Answers;
 use crate::error::StorageError;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
+use crate::read_queue::ReadQueue;
 use crate::reads;
 use crate::strangers::Strangers;
-use crate::work::{Answers, ReadWork, ReplyTo, Work};
+use crate::work::{ReadWork, ReplyTo, Work};
 
-/// Answers waiting to be written to one connection; a caller that does not read them is cut off.
-const ANSWERS_MAX: usize = 4096;
-/// Bytes written to the socket at once, about.
-const WRITE_BYTES: usize = 64 << 10;
 /// How long a caller may take for its greeting.
 pub const GREETING_LIMIT: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -31,7 +29,7 @@ pub const GREETING_LIMIT: std::time::Duration = std::time::Duration::from_secs(5
 pub(crate) struct Served {
     pub(crate) node: Arc<Node>,
     pub(crate) work: mpsc::Sender<Work>,
-    pub(crate) reads: mpsc::Sender<ReadWork>,
+    pub(crate) reads: Arc<ReadQueue<ReadWork>>,
     /// Peers that take whole segments.
     pub(crate) copies: mpsc::Sender<ReadWork>,
     /// Requests to share layers with a fork.
@@ -182,15 +180,11 @@ impl Connection {
     pub(crate) async fn converse(self, served: Served) {
         let (number, place) = (self.number, self.place);
         let _counted = CONNECTIONS.hold();
-        let (sender, queue) = mpsc::channel(ANSWERS_MAX);
-        let answers = Arc::new(Answers {
-            queue: sender,
-            stuck: Notify::new(),
-        });
         let reader = match TcpStream::from_std(self.stream) {
             Ok(stream) => {
                 let (reader, writer) = stream.into_split();
-                let writing = tokio::spawn(write(writer, queue));
+                let (answers, writing) = Answers::new(writer);
+                let (answers, writing) = (Arc::new(answers), tokio::spawn(writing));
                 let ended = tokio::select! {
                     ended = answer_all(reader, self.buffer, self.first, number, answers.clone(), &served) => ended,
                     () = answers.stuck.notified() => Err(io::Error::other("cut off: its answers are not read")),
@@ -254,7 +248,7 @@ async fn answer_all(
                         reply.send(&response);
                         true
                     }
-                    None => served.reads.send(ReadWork { reply, request }).await.is_ok(),
+                    None => served.reads.push(ReadWork { reply, request }).await,
                 },
                 request => {
                     let Some(room) = served.node.room_for(&request).await else {
@@ -272,22 +266,5 @@ async fn answer_all(
         }
         handshake::read_more(&mut reader, &mut buffer).await?;
         next = handshake::take_request(&mut buffer)?;
-    }
-}
-
-/// Writes what is queued, several answers at once where there are several.
-async fn write(mut writer: OwnedWriteHalf, mut queue: mpsc::Receiver<[Bytes; 2]>) {
-    let mut outbox = Outbox::default();
-    while let Some(first) = queue.recv().await {
-        first.into_iter().for_each(|part| outbox.push(part));
-        while outbox.bytes() < WRITE_BYTES
-            && let Ok(next) = queue.try_recv()
-        {
-            next.into_iter().for_each(|part| outbox.push(part));
-        }
-        if outbox.write_to(&mut writer).await.is_err() {
-            // The reading side sees the same end and reports it.
-            return;
-        }
     }
 }

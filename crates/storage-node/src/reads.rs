@@ -1,7 +1,6 @@
 //! The reading threads: pages, catalog entries and batches, without waiting for the journal.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use node_core::reads::refusal;
@@ -13,6 +12,7 @@ use wire_format::message::{Refusal, Request, Response};
 
 use crate::metrics::{self, CATCH_UP_SERVED_BYTES, PAGE_READ_SECONDS};
 use crate::node::Node;
+use crate::read_queue::ReadQueue;
 use crate::work::ReadWork;
 
 /// Reads waiting for a thread; beyond it connections are no longer read.
@@ -24,21 +24,11 @@ const PAGES_AT_ONCE_MAX: u32 = 4;
 /// Segments that share their layers together: the fork's maker hears of progress in between.
 const SHARES_AT_ONCE_MAX: usize = 64;
 
-pub(crate) type SharedQueue = Arc<Mutex<mpsc::Receiver<ReadWork>>>;
-
-pub(crate) fn shared(queue: mpsc::Receiver<ReadWork>) -> SharedQueue {
-    Arc::new(Mutex::new(queue))
-}
-
-/// Runs until nobody can ask any more.
-pub(crate) fn run(node: &Node, queue: &SharedQueue) {
-    loop {
-        let next = queue.lock().unwrap_or_else(PoisonError::into_inner).blocking_recv();
-        let Some(work) = next else {
-            return;
-        };
+/// Runs until the queue is closed.
+pub(crate) fn run(node: &Node, queue: &ReadQueue<ReadWork>) {
+    while let Some(work) = queue.pop() {
         if let Some((work, response)) = answer(node, work) {
-            work.reply.send(&counted(&work.request, response));
+            work.reply.send_directly(&counted(&work.request, response));
         }
     }
 }

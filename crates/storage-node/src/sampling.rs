@@ -11,7 +11,7 @@ use crate::disk_space::DiskSpace;
 use crate::metrics;
 use crate::network::Served;
 use crate::node::{LINKS_MAX, Node};
-use crate::{reads, turns};
+use crate::turns;
 
 /// States of segments, as the metrics call them.
 const HEALTHS: [&str; 6] = ["complete", "catching_up", "copying", "stranded", "mending", "damaged"];
@@ -25,11 +25,7 @@ pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scra
         &[],
         queued(turns::QUEUE_MAX, served.work.capacity()),
     );
-    scrape.set(
-        &metrics::READ_QUEUE,
-        &[],
-        queued(reads::QUEUE_MAX, served.reads.capacity()),
-    );
+    scrape.set(&metrics::READ_QUEUE, &[], served.reads.count() as u64);
     scrape.set(&metrics::JOURNAL_STOPPED, &[], u64::from(node.stopped().is_some()));
     scrape.set(&metrics::JOURNAL_BYTES_MAX, &[], node.journal_retained_bytes_max);
     scrape.set(&metrics::MEMORY_LIMIT_BYTES, &[], memory_bytes);

@@ -2,19 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use segment::{MendStep, PartId, Taken};
-use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use units::SegmentId;
 use wire_format::frame::{encode_response, posted_tag};
 use wire_format::message::{Request, Response};
 
-/// The answers of one connection.
-pub(crate) struct Answers {
-    pub(crate) queue: mpsc::Sender<[Bytes; 2]>,
-    /// Told when an answer could not be queued: a caller that waits for it would wait for ever.
-    pub(crate) stuck: Notify,
-}
+use crate::answers::Answers;
 
 /// Where the answer to one request goes.
 #[derive(Clone)]
@@ -35,10 +29,12 @@ impl ReplyTo {
     }
 
     pub(crate) fn send(&self, response: &Response) {
-        let answer = encode_response(self.number, response);
-        if let Err(mpsc::error::TrySendError::Full(_)) = self.answers.queue.try_send(answer) {
-            self.answers.stuck.notify_one();
-        }
+        self.answers.queue(encode_response(self.number, response));
+    }
+
+    /// The same from a thread that does not serve the connection, for an answer that somebody waits for.
+    pub(crate) fn send_directly(&self, response: &Response) {
+        self.answers.write(encode_response(self.number, response));
     }
 }
 
