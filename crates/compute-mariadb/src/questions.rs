@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use compute::pages::PageSource;
-use compute::socket::accept;
+use compute::socket::{QuietStream, accept};
 use innodb_log::PageId;
 use innodb_redo::FileId;
 use mariadb_messages::{Answer, Need, Question, split_frame};
@@ -52,7 +52,8 @@ pub(crate) async fn serve(listener: UnixListener, answerer: Answerer) {
 }
 
 impl Answerer {
-    async fn converse(&self, mut stream: UnixStream) -> io::Result<()> {
+    async fn converse(&self, stream: UnixStream) -> io::Result<()> {
+        let mut stream = QuietStream::new(stream)?;
         let unreadable = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let (mut heard, mut answer) = (BytesMut::with_capacity(256), Vec::new());
         while stream.read_buf(&mut heard).await? != 0 {

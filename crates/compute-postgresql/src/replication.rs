@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use compute::database::ReplayProgress;
+use compute::socket::QuietStream;
 use compute::system::now_us;
 use replication_protocol::{Client, Event, ProtocolError, request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -233,7 +234,7 @@ pub(crate) async fn knock(walsender: Walsender, step: Option<Drain>) {
 
 /// One connection.
 struct Connection {
-    stream: UnixStream,
+    stream: QuietStream,
     client: Client,
 }
 
@@ -242,7 +243,7 @@ impl Connection {
     async fn open(walsender: &Walsender, step: Option<Drain>) -> Result<Connection, ReplicationError> {
         let Walsender { socket, name, .. } = walsender;
         let mut connection = Connection {
-            stream: UnixStream::connect(socket).await?,
+            stream: QuietStream::new(UnixStream::connect(socket).await?)?,
             client: Client::new(),
         };
         let settings = [

@@ -27,7 +27,7 @@ use crate::catalog::Forks;
 use crate::metrics::{BACKENDS, BACKENDS_REFUSED, QUESTIONS, READ_AHEAD_HITS, READ_AHEAD_PAGES};
 use crate::pages::{PageSource, ReadPagesError};
 use crate::read_ahead::ReadAhead;
-use crate::socket::{accept, listen};
+use crate::socket::{QuietStream, accept, listen};
 use crate::topology::Topology;
 
 /// Room for what a backend sends before it waits: its question, and what it announces.
@@ -119,7 +119,8 @@ impl Broker {
         }
     }
 
-    async fn serve_backend(self: &Rc<Broker>, mut stream: UnixStream) -> io::Result<()> {
+    async fn serve_backend(self: &Rc<Broker>, stream: UnixStream) -> io::Result<()> {
+        let mut stream = QuietStream::new(stream)?;
         let mut hello = [0; 8];
         stream.read_exact(&mut hello).await?;
         let version = u32::from_le_bytes([hello[0], hello[1], hello[2], hello[3]]);
