@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use compute::InstanceError;
@@ -95,6 +96,8 @@ pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
     vec![Arc::new(redo::PostgreSql), Arc::new(innodb_redo::MariaDb)]
 }
 
+/// How long a server may take for its first word.
+const GREETING_LIMIT: Duration = Duration::from_secs(3);
 /// What to do without a connection to a server that does not answer.
 const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` starts the cluster";
 

@@ -3,7 +3,6 @@
 use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use compute::InstanceError;
@@ -14,7 +13,7 @@ use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFI
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Client, Engine, Files, NO_SERVER, Running, environment_text, private_file, variables};
+use super::{Client, Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, private_file, variables};
 use crate::files::{make_folder, write_unsynced};
 use crate::layout::{Cluster, Layout, Stage};
 
@@ -29,8 +28,6 @@ const SETTINGS: &str = "\
 /// What a copy of a database must not do a second time. It stands last in both files: `up` may replace the second.
 const WITHOUT_JOBS: &str =
     "\n[mariadbd]\n# This cluster is a copy of another one.\nevent_scheduler = OFF\nskip_slave_start = ON\n";
-/// How long the server may take for its first word.
-const GREETING_LIMIT: Duration = Duration::from_secs(3);
 
 pub(super) struct MariaDb;
 

@@ -1,14 +1,15 @@
 //! PostgreSQL, as commands and the agent see it.
 
+mod greeting;
 mod inheritance;
 mod programs;
 mod settings;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS, SettingsFiles};
 use tokio::sync::watch;
@@ -111,13 +112,7 @@ impl Engine for PostgreSql {
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
-        let output = Command::new(Layout::postgresql_bin().join("pg_isready"))
-            .args(["-q", "-h", "127.0.0.1", "-U", USUAL_NAME, "-d", USUAL_NAME, "-p"])
-            .arg(port.to_string())
-            .stdin(Stdio::null())
-            .output()
-            .context("start pg_isready")?;
-        Ok(output.status.success())
+        Ok(greeting::answers(port))
     }
 
     fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client> {
