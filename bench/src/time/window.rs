@@ -11,7 +11,7 @@ use crate::clients::transactions_a_second;
 use crate::spread::{distribution, in_turns};
 
 /// Many and short: the machine's speed changes within a minute.
-const ROUNDS: usize = 15;
+const ROUNDS: usize = 35;
 const ROUND_SECONDS: &str = "2";
 /// Moments of the window as of which the most changed page is read.
 const MOMENTS_COUNT: u32 = 10;
