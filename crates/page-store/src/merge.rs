@@ -15,6 +15,9 @@ use crate::table::{Table, VERSION_BYTES};
 
 /// The smallest size class of layers; each is four times the one before.
 const SIZE_CLASS_BYTES: u64 = 4 << 20;
+/// A layer is merged with smaller ones only once they have a quarter of its bytes together, or if it is so small anyway.
+const SIZE_RATIO_MAX: u64 = 4;
+const SMALL_LAYER_BYTES: u64 = 256 << 10;
 /// A merge holds as many bytes of one key as so many blocks have.
 const STRETCH_BLOCKS: usize = 64;
 /// Shared layers are merged when their size class has so many times the usual number.
@@ -60,8 +63,24 @@ pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers
         if same.len() < SHARED_PATIENCE * merge_layers {
             same.retain(|layer| !shared.contains(&layer.number));
         }
+        let bytes_max = largest_worth_merging(same.iter().map(|layer| layer.file_bytes).collect());
+        same.retain(|layer| layer.file_bytes <= bytes_max);
         (merge_layers <= same.len()).then_some(same)
     })
+}
+
+/// The smallest class has kilobytes beside megabytes: a fork writes out every table, and among many segments each has a small one. To
+/// merge them all would write the whole volume anew for a few seconds of log.
+fn largest_worth_merging(mut sizes: Vec<u64>) -> u64 {
+    sizes.sort_unstable();
+    let (mut smaller_bytes, mut largest) = (0, 0);
+    for bytes in sizes {
+        if bytes <= SMALL_LAYER_BYTES.max(SIZE_RATIO_MAX * smaller_bytes) {
+            largest = bytes;
+        }
+        smaller_bytes += bytes;
+    }
+    largest
 }
 
 /// The layers that searches have read so often that a merge costs less than they did: a page has its versions in one block afterwards,
@@ -333,5 +352,22 @@ impl Merging<'_, '_> {
                 versions
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::largest_worth_merging;
+
+    #[test]
+    fn a_large_layer_waits_until_the_smaller_ones_are_worth_its_merge() {
+        let largest =
+            |kibibytes: &[u64]| largest_worth_merging(kibibytes.iter().map(|size| size << 10).collect()) >> 10;
+        assert_eq!(largest(&[1, 256, 1, 1]), 256);
+        assert_eq!(largest(&[4, 11_000, 4, 5]), 5);
+        assert_eq!(largest(&[900, 11_000, 900, 900]), 900);
+        assert_eq!(largest(&[900, 11_000, 900, 950]), 11_000);
+        assert_eq!(largest(&[4, 3000, 4, 12_000]), 12_000, "beside one that is large, too");
+        assert_eq!(largest(&[9000; 4]), 9000);
     }
 }
