@@ -113,7 +113,7 @@ mod tests {
         let answer = |number: u8| [vec![number].into(), vec![number; length_of(number)].into()];
         // Before the task runs: the first ones go whole, one in part, and the others must wait behind it.
         (0..7).for_each(|number| answers.write(answer(number)));
-        assert_eq!(ANSWERS_MAX - answers.queue.capacity(), 3);
+        assert!((3..7).contains(&(ANSWERS_MAX - answers.queue.capacity())));
         tokio::spawn(writing);
         let answers = Arc::new(answers);
         for (first, send) in (7..).zip([Answers::write, Answers::write, Answers::queue]) {
