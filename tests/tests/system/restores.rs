@@ -121,7 +121,10 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
     restored.wait_for("everything to be here", SOON, |cluster| Ok(ways(cluster)?.is_empty()))?;
     assert_eq!(files(&leases)?, [] as [PathBuf; 0]);
     original.wait_for("the old objects to go", SOON, |_| Ok(!object.exists()))?;
-    ensure!(!original.borealis(&["backup"])?.contains("old objects stay"));
+    // The worker tells of a step when that is over, and one step removes many objects.
+    original.wait_for("the backup to keep no old objects", SOON, |cluster| {
+        Ok(!cluster.borealis(&["backup"])?.contains("old objects stay"))
+    })?;
 
     original.borealis(&["backup", "off"])?;
     std::fs::set_permissions(&leases, Permissions::from_mode(0o500))?;
