@@ -11,9 +11,14 @@
 mod engines;
 pub mod mender;
 pub mod reads;
+mod rest;
 mod segments;
 mod turn;
 
 pub use engines::Engines;
+pub use rest::ALARMS_AT_ONCE_MAX;
 pub use segments::{NotMended, Segments, StoreNotice};
 pub use turn::{Question, Turn};
+
+#[cfg(test)]
+mod tests;

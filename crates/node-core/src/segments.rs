@@ -1,21 +1,27 @@
 //! The segments of a node, and what becomes of them in a turn.
 
-use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::time::Duration;
 
 use page_store::{Horizon, JournalEntry, PageStore, RecoveredBatch, RecoveredSegment};
 use segment::{CopySlots, Effect, Forgets, Link, MendStep, PartId, Segment, SegmentState, StateError, Taken};
-use units::{Position, SegmentId};
+use units::{Position, SegmentId, VolumeId};
 use wire_format::message::{Refusal, Request, Response};
 
 use crate::engines::Engines;
+use crate::rest::Rest;
 use crate::turn::Turn;
 
-/// All segments of a node, by their names.
+/// All segments of a node, by their names. Whatever changes one wakes it, and ticks look only at those that are awake.
 #[derive(Clone, Default, Debug)]
 pub struct Segments {
     all: BTreeMap<SegmentId, Segment>,
+    by_volume: BTreeMap<VolumeId, BTreeSet<SegmentId>>,
+    rest: Rest,
+    /// What was to be forgotten, and whether the node was crowded, when the resting segments had nothing to forget.
+    rests_under: Option<(Forgets, bool)>,
     slots: CopySlots,
     engines: Engines,
 }
@@ -56,12 +62,6 @@ impl Deref for Segments {
     }
 }
 
-impl DerefMut for Segments {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        &mut self.all
-    }
-}
-
 fn link(batch: RecoveredBatch) -> Link {
     Link {
         end: batch.end,
@@ -87,9 +87,42 @@ impl Segments {
         Ok(segments)
     }
 
+    /// Adds a segment, or replaces the one of that name.
+    pub fn insert(&mut self, id: SegmentId, segment: Segment) {
+        self.by_volume.entry(segment.volume()).or_default().insert(id);
+        self.all.insert(id, segment);
+        self.rest.wake(id);
+    }
+
+    fn remove(&mut self, id: SegmentId) {
+        self.rest.remove(id);
+        if let Some(segment) = self.all.remove(&id)
+            && let Entry::Occupied(mut of_volume) = self.by_volume.entry(segment.volume())
+        {
+            of_volume.get_mut().remove(&id);
+            if of_volume.get().is_empty() {
+                of_volume.remove();
+            }
+        }
+    }
+
+    /// The segments of one volume. The instance of every cluster asks for its own each second.
+    pub fn of_volume(&self, volume: VolumeId) -> impl Iterator<Item = &Segment> {
+        self.by_volume
+            .get(&volume)
+            .into_iter()
+            .flatten()
+            .map(|id| &self.all[id])
+    }
+
+    /// A segment that is to be changed.
+    pub fn get_mut(&mut self, id: &SegmentId) -> Option<&mut Segment> {
+        self.all.get_mut(id).inspect(|_| self.rest.wake(*id))
+    }
+
     /// A segment that is here, and not on its way out.
     fn staying<R>(&mut self, turn: &Turn<R>, id: SegmentId) -> Option<&mut Segment> {
-        self.all.get_mut(&id).filter(|_| !turn.removed.contains(&id))
+        self.get_mut(&id).filter(|_| !turn.removed.contains(&id))
     }
 
     /// Decides a request that is for a segment and no read.
@@ -101,7 +134,7 @@ impl Segments {
             (None, Request::CreateSegment { engine, .. }) if !turn.removed.contains(&id) => {
                 let known = self.engines.find(engine).map_err(|what| Refusal::Malformed { what });
                 match known.and_then(|_| Segment::create(request, &mut effects)) {
-                    Ok(segment) => drop(self.all.insert(id, segment)),
+                    Ok(segment) => self.insert(id, segment),
                     Err(refusal) => effects.push(Effect::Answer(Response::Refused(refusal))),
                 }
             }
@@ -167,7 +200,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Time passes. If the segments are to forget what is due, the store has to hear how far each is; `crowded`: there is too much to
+    /// Time passes. If the segments are to forget what is due, the store has to hear how far each is that has changed; `crowded`: there is too much to
     /// remember.
     pub fn tick<R>(
         &mut self,
@@ -176,12 +209,16 @@ impl Segments {
         forgets: Option<Forgets>,
         crowded: bool,
     ) -> Vec<StoreNotice> {
-        self.slots.assign(now, &mut self.all);
-        let mut notices = Vec::new();
-        for (id, segment) in &mut self.all {
-            if turn.removed.contains(id) {
-                continue;
-            }
+        if let Some(due) = forgets
+            && self.rests_under.replace((due, crowded)) != Some((due, crowded))
+        {
+            self.rest.wake_all();
+        }
+        self.rest.wake_due(now);
+        self.slots.assign(now, &mut self.all, self.rest.awake());
+        let (mut notices, mut resting) = (Vec::new(), Vec::new());
+        for id in self.rest.awake().difference(&turn.removed.clone()) {
+            let segment = self.all.get_mut(id).expect("only a segment that is here is awake");
             let mut effects = Vec::new();
             segment.tick(now, &mut effects);
             if let Some(due) = forgets {
@@ -199,19 +236,37 @@ impl Segments {
                     },
                     journal_unneeded_through: segment.journal_unneeded_through(),
                 });
+                // The store has heard all of it, and another such tick would tell the same.
+                resting.extend(
+                    segment
+                        .rests_until()
+                        .filter(|_| effects.is_empty())
+                        .map(|until| (*id, until)),
+                );
             }
             turn.take(*id, effects, None);
         }
+        for (id, until) in resting {
+            self.rest.put_to_rest(id, until);
+        }
+        self.check();
         notices
+    }
+
+    fn check(&self) {
+        if cfg!(test) || units::checks::are_thorough() {
+            let segments = self.all.iter().map(|(id, segment)| (*id, segment.rests_until()));
+            self.rest.check(segments);
+        }
     }
 
     /// The journal has synced the turn. Segments without a part in it are not looked at: a node has thousands.
     pub fn synced<R>(&mut self, turn: &Turn<R>) {
         for id in &turn.removed {
-            self.all.remove(id);
+            self.remove(*id);
         }
         for JournalEntry::State { segment, .. } | JournalEntry::Batch { segment, .. } in &turn.entries {
-            if let Some(segment) = self.all.get_mut(segment) {
+            if let Some(segment) = self.get_mut(segment) {
                 segment.synced();
             }
         }
@@ -233,10 +288,10 @@ impl Segments {
         for (id, batches) in touched {
             let Some(state) = store.last_state(id) else {
                 // It was to be created in this turn.
-                self.all.remove(&id);
+                self.remove(id);
                 continue;
             };
-            let Some(segment) = self.all.get_mut(&id) else {
+            let Some(segment) = self.get_mut(&id) else {
                 continue;
             };
             match SegmentState::decode(state) {

@@ -43,7 +43,8 @@ impl<'a> Folder<'a> {
     }
 
     /// The versions of `key` that have to stay, in order. `versions` are those at hand: other layers may hold more.
-    pub(crate) fn fold(&mut self, key: &Key, mut versions: Vec<Version>) -> Vec<Version> {
+    /// `ends_merge`: they are the last ones of the key in a merge.
+    pub(crate) fn fold(&mut self, key: &Key, mut versions: Vec<Version>, ends_merge: bool) -> Vec<Version> {
         order(&mut versions);
         let path = &self.horizon.path;
         let reign = path.epoch();
@@ -86,7 +87,7 @@ impl<'a> Folder<'a> {
             Key::Page(_) | Key::Unreadable => {}
         }
         if let Key::Page(page) = key {
-            self.add_images(*page, &mut versions);
+            self.add_images(*page, &mut versions, ends_merge);
         }
         versions
     }
@@ -116,7 +117,10 @@ impl<'a> Folder<'a> {
     }
 
     /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies.
-    fn add_images(&self, page: PageKey, versions: &mut Vec<Version>) {
+    ///
+    /// Most reads are of the present, so a merge leaves no longer a chain at the end than it would without a window. Not so for a
+    /// page that changes all the time, with a long chain in one table or many versions: it is in the cache, and would get an image each time.
+    fn add_images(&self, page: PageKey, versions: &mut Vec<Version>, ends_merge: bool) {
         let path = &self.horizon.path;
         let (after, through) = (self.horizon.fold_point(), self.horizon.gapless_point());
         let (deltas_max, bytes_max) = (
@@ -125,12 +129,17 @@ impl<'a> Folder<'a> {
         );
         let (mut due, mut deltas, mut bytes) = (Vec::new(), 0, 0);
         let is_final = |version: &&Version| version.position.lsn <= through && path.sees(version.position);
-        for version in versions.iter().take_while(is_final) {
+        let mut finals = versions.iter().take_while(is_final).peekable();
+        while let Some(version) = finals.next() {
             (deltas, bytes) = (deltas + 1, bytes + version.bytes());
+            let is_long = match finals.peek() {
+                None if ends_merge && versions.len() < deltas_max => self.is_long_chain(deltas, bytes),
+                _ => deltas_max <= deltas || bytes_max <= bytes,
+            };
             if version.is_base() {
                 due.pop_if(|last| *last == version.position);
                 (deltas, bytes) = (0, 0);
-            } else if after < version.position.lsn && (deltas_max <= deltas || bytes_max <= bytes) {
+            } else if after < version.position.lsn && is_long {
                 due.push(version.position);
                 (deltas, bytes) = (0, 0);
             }
@@ -151,6 +160,10 @@ impl<'a> Folder<'a> {
         }
     }
 
+    fn is_long_chain(&self, deltas_count: usize, bytes: usize) -> bool {
+        self.config.chain_deltas_max < deltas_count || self.config.chain_bytes_max < bytes
+    }
+
     /// Makes one image of a long chain of deltas.
     fn fold_chain(&self, page: PageKey, versions: &mut Vec<Version>, old: usize) {
         let chain = &versions[..old];
@@ -158,7 +171,7 @@ impl<'a> Folder<'a> {
             .iter()
             .filter(|version| matches!(version.value, Value::Delta { .. }));
         let (count, bytes) = deltas.fold((0, 0), |(count, bytes), delta| (count + 1, bytes + delta.bytes()));
-        if count == 0 || (count <= self.config.chain_deltas_max && bytes <= self.config.chain_bytes_max) {
+        if !self.is_long_chain(count, bytes) {
             return;
         }
         let Some(newest) = chain.last().map(|version| version.position) else {

@@ -80,7 +80,7 @@ pub use opening::Opened;
 pub use recovery::RecoveredSegment;
 pub use scrub::Scrubbed;
 pub use store::{FlushedHeader, PageStore, StoreStatus};
-pub use upkeep::Progress;
+pub use upkeep::{Amid, Progress};
 
 #[cfg(test)]
 mod tests;

@@ -79,8 +79,8 @@ impl JournalMend {
 impl PageStore {
     /// Files of the journal that were found rotten since the start.
     pub fn rotten_journal_files(&self) -> Vec<u64> {
-        let segments = self.all_segments();
-        let mut rotten: Vec<u64> = segments.iter().flat_map(|one| one.damage().journal_files).collect();
+        let segments = self.damaged().into_iter().filter_map(|id| self.segment(id).ok());
+        let mut rotten: Vec<u64> = segments.flat_map(|one| one.damage().journal_files).collect();
         rotten.sort_unstable();
         rotten.dedup();
         rotten

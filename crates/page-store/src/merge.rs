@@ -33,7 +33,7 @@ pub(crate) fn write_table(
     for (key, versions) in &table.versions {
         let mut versions = versions.clone();
         match &mut folder {
-            Some(folder) => versions = folder.fold(key, versions),
+            Some(folder) => versions = folder.fold(key, versions, false),
             None => order(&mut versions),
         }
         push_all(&mut writer, key, &versions)?;
@@ -53,6 +53,9 @@ fn push_all(writer: &mut LayerWriter, key: &Key, versions: &[Version]) -> Result
 /// end: it would keep the others from being merged, too. To merge a layer that other segments name makes a copy of it, so `shared` ones
 /// wait until there are many.
 pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers: usize) -> Option<Vec<Arc<Layer>>> {
+    if layers.len() < merge_layers {
+        return None;
+    }
     let class = |layer: &Layer| (layer.file_bytes / SIZE_CLASS_BYTES).max(1).ilog(4);
     let sound = || layers.iter().filter(|layer| layer.is_whole());
     let mut classes: Vec<u32> = sound().map(|layer| class(layer)).collect();
@@ -279,7 +282,7 @@ impl Merging<'_, '_> {
             }
             let mut versions = Vec::new();
             self.sources[at].take(&key, &mut versions, |_| true)?;
-            let folded = self.fold(&key, versions.clone());
+            let folded = self.fold(&key, versions.clone(), true);
             is_same_block &= folded == versions;
             kept.push((key, folded));
             (self.pace)();
@@ -303,7 +306,7 @@ impl Merging<'_, '_> {
         };
         loop {
             let (versions, goes_on) = self.take_stretch(&key)?;
-            let versions = self.fold(&key, versions);
+            let versions = self.fold(&key, versions, !goes_on);
             push_all(&mut self.writer, &key, &versions)?;
             (self.pace)();
             if !goes_on {
@@ -344,9 +347,9 @@ impl Merging<'_, '_> {
         }
     }
 
-    fn fold(&mut self, key: &Key, mut versions: Vec<Version>) -> Vec<Version> {
+    fn fold(&mut self, key: &Key, mut versions: Vec<Version>, are_last: bool) -> Vec<Version> {
         match &mut self.folder {
-            Some(folder) => folder.fold(key, versions),
+            Some(folder) => folder.fold(key, versions, are_last),
             None => {
                 order(&mut versions);
                 versions

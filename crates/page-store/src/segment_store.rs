@@ -307,7 +307,7 @@ impl SegmentStore {
 
     /// Up to where nobody wants batches from the journal, once they are in layers; `None`: that is not known yet.
     pub(crate) fn unneeded_through(&self) -> Option<Lsn> {
-        let recycled = self.horizon()?.recycle_through.lsn;
+        let recycled = self.with_horizon(|horizon| Some(horizon?.recycle_through.lsn))?;
         Some(recycled.max(Lsn::from_raw(self.unneeded_lsn.load(Ordering::Relaxed))))
     }
 

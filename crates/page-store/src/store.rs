@@ -57,8 +57,6 @@ pub struct FlushedHeader {
 pub struct StoreStatus {
     /// Bytes in the journal's files.
     pub journal_bytes: u64,
-    /// Where the synced journal ends. It rises by every byte that comes in.
-    pub journal_offset: u64,
     /// Bytes that memory tables hold.
     pub table_bytes: u64,
     /// Bytes of cached blocks and pages.
@@ -374,8 +372,9 @@ impl PageStore {
 
     /// The segments that have lost something, found at the start or since: they have no vote and make no pages.
     pub fn damaged(&self) -> Vec<SegmentId> {
-        let segments = self.all_segments().into_iter();
-        segments.filter(|one| one.is_damaged()).map(|one| one.id).collect()
+        let segments = self.segments.read().unwrap_or_else(PoisonError::into_inner);
+        let damaged = segments.values().filter(|one| one.is_damaged());
+        damaged.map(|one| one.id).collect()
     }
 
     /// Whether a segment has lost something.
@@ -421,9 +420,9 @@ impl PageStore {
         self.journal_files.lock().bytes()
     }
 
-    /// Bytes that memory tables hold.
-    pub fn memory_table_bytes(&self) -> u64 {
-        self.table_bytes(&self.all_segments()) as u64
+    /// Where the synced journal ends. It rises by every byte that comes in.
+    pub fn journal_offset(&self) -> u64 {
+        self.handed_over.load(Ordering::Acquire)
     }
 
     /// Bytes of the layers that a segment names.
@@ -456,7 +455,6 @@ impl PageStore {
         let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
-            journal_offset: self.handed_over.load(Ordering::Acquire),
             table_bytes: self.table_bytes(&segments) as u64,
             cache_bytes: (self.blocks.bytes() + self.indexes.bytes() + self.pages.bytes()) as u64,
             layer_file_bytes: files.values().sum(),

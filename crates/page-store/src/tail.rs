@@ -101,15 +101,11 @@ impl PageStore {
 
     /// Removes layers of a tail of which nothing is wanted.
     pub(crate) fn discard_layers(&self, segment: &SegmentStore) -> Result<bool, ReadError> {
-        let Some(horizon) = segment.horizon() else {
-            return Ok(false);
-        };
         let layers = segment.layers();
-        let gone: Vec<Arc<Layer>> = layers
-            .iter()
-            .filter(|layer| horizon.needs_no_layer(layer))
-            .cloned()
-            .collect();
+        let gone: Vec<Arc<Layer>> = segment.with_horizon(|horizon| {
+            let is_unneeded = |layer: &&Arc<Layer>| horizon.is_some_and(|horizon| horizon.needs_no_layer(layer));
+            layers.iter().filter(is_unneeded).cloned().collect()
+        });
         if gone.is_empty() {
             return Ok(false);
         }

@@ -45,19 +45,24 @@ pub enum Progress {
     JournalPrepared,
 }
 
+/// What else a node is busy with. Merges wait for more layers then.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Amid {
+    /// A load or an index build. With twice as many layers a short burst ends before the merge, and a long one rewrites each byte less
+    /// often.
+    Burst,
+    /// A clone, backtrack or restore, which somebody waits for. Each leaves small layers in many segments, and they are due together.
+    Fork,
+}
+
 impl PageStore {
     /// One step of background work: at most one table or one merge. `pace` is called often while it lasts, and may sleep.
     pub fn maintain(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
-        self.upkeep_step(self.config.merge_layers, pace)
+        self.maintain_amid(None, pace)
     }
 
-    /// The same amid a load or an index build. A merge then waits for twice as many layers, so a short burst ends before it
-    /// and a long one rewrites each byte less often.
-    pub fn maintain_amid_burst(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
-        self.upkeep_step(2 * self.config.merge_layers, pace)
-    }
-
-    fn upkeep_step(&self, merge_layers: usize, pace: &dyn Fn()) -> Result<Progress, ReadError> {
+    /// The same while the node may have something more urgent.
+    pub fn maintain_amid(&self, amid: Option<Amid>, pace: &dyn Fn()) -> Result<Progress, ReadError> {
         // However long a step takes, the journal must not run out of files meanwhile.
         let steps = Cell::new(0u32);
         let pace = &|| {
@@ -102,7 +107,7 @@ impl PageStore {
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
-            match self.merge_layers(segment, &shared, merge_layers, pace) {
+            match self.merge_layers(segment, &shared, amid, pace) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
@@ -189,14 +194,14 @@ impl PageStore {
     fn remove_layers(&self) -> Result<bool, ReadError> {
         let mut manifest = self.manifest.lock();
         let known: BTreeSet<SegmentId> = self.all_segments().iter().map(|segment| segment.id).collect();
-        let mut next = manifest.clone();
-        next.segments.retain(|segment, _| known.contains(segment));
         // Only once the journal says durably that they are removed.
-        if next.segments.len() == manifest.segments.len()
+        if manifest.segments.keys().all(|segment| known.contains(segment))
             || self.handed_over.load(Ordering::Acquire) < self.journal.lock().end
         {
             return Ok(false);
         }
+        let mut next = manifest.clone();
+        next.segments.retain(|segment, _| known.contains(segment));
         next.save(&*self.disk)
             .map_err(|error| ReadError::io("manifest", &error))?;
         let old = std::mem::replace(&mut *manifest, next);
@@ -287,18 +292,20 @@ impl PageStore {
         &self,
         segment: &SegmentStore,
         shared: &BTreeSet<u64>,
-        layers_min: usize,
+        amid: Option<Amid>,
         pace: &dyn Fn(),
     ) -> Result<bool, ReadError> {
-        let Some(horizon) = self.indexed_horizon(segment) else {
-            return Ok(false);
+        let patience = match amid {
+            None => 1,
+            Some(Amid::Burst) => 2,
+            Some(Amid::Fork) => 4,
         };
         let layers = segment.layers();
-        let chosen = merge::choose(&layers, shared, layers_min)
-            .or_else(|| merge::expired(&layers, shared, &horizon))
-            .or_else(|| merge::much_searched(&layers, shared));
+        let chosen = merge::choose(&layers, shared, patience * self.config.merge_layers)
+            .or_else(|| segment.with_horizon(|horizon| merge::expired(&layers, shared, horizon?)))
+            .or_else(|| merge::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
         drop(layers);
-        let Some(chosen) = chosen else {
+        let Some((chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?))) else {
             return Ok(false);
         };
         let writer = self.layer_writer();
@@ -356,6 +363,7 @@ impl PageStore {
 
     /// The oldest file of the journal, if it could go and nobody needs it.
     fn unneeded_file(&self, segments: &[Arc<SegmentStore>]) -> Option<u64> {
+        self.journal_files.lock().oldest()?;
         let released = released(segments);
         let manifest = self.manifest.lock();
         let files = self.journal_files.lock();

@@ -4,7 +4,7 @@
 //! - No more than [`SLOTS`] segments have a slot.
 //! - A segment whose peers give it nothing keeps its slot from the others for no longer than [`PATIENCE`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use units::SegmentId;
@@ -34,9 +34,9 @@ struct Slot {
 }
 
 impl CopySlots {
-    /// Gives slots to segments that want layers, and tells every segment whether it has one. A segment that never had any comes first,
-    /// then the one that lost its own longest ago.
-    pub fn assign(&mut self, now: Duration, segments: &mut BTreeMap<SegmentId, Segment>) {
+    /// Gives slots to segments that want layers, and tells each that is `awake` whether it has one; the others want none. A segment that
+    /// never had any comes first, then the one that lost its own longest ago.
+    pub fn assign(&mut self, now: Duration, segments: &mut BTreeMap<SegmentId, Segment>, awake: &BTreeSet<SegmentId>) {
         let wants = |id: &SegmentId| segments.get(id).is_some_and(Segment::wants_layers);
         self.held.retain(|id, _| wants(id));
         self.lost.retain(|id, _| wants(id));
@@ -49,7 +49,7 @@ impl CopySlots {
                 *held = slot(id);
             }
         }
-        let mut waiting: Vec<SegmentId> = segments.keys().copied().filter(wants).collect();
+        let mut waiting: Vec<SegmentId> = awake.iter().copied().filter(wants).collect();
         waiting.retain(|id| !self.held.contains_key(id));
         waiting.sort_by_key(|id| self.lost.get(id).copied());
         for id in waiting {
@@ -61,8 +61,10 @@ impl CopySlots {
             self.lost.remove(&id);
             self.held.insert(id, slot(&id));
         }
-        for (id, segment) in segments {
-            segment.permit_layers(self.held.contains_key(id));
+        for id in awake {
+            if let Some(segment) = segments.get_mut(id) {
+                segment.permit_layers(self.held.contains_key(id));
+            }
         }
         self.check();
     }

@@ -45,8 +45,8 @@ struct State {
     changes: u64,
     /// By archive: why the last piece of it could not be had.
     errors: BTreeMap<u64, String>,
-    /// When a read last began to wait, or a restore last gave an outline.
-    urgent_at: Option<Instant>,
+    /// When a read last began to wait.
+    awaited_at: Option<Instant>,
 }
 
 impl Fetching {
@@ -80,19 +80,16 @@ impl Fetching {
         if WAITING_MAX <= self.state().waiting.len() {
             return Some(work);
         }
-        self.note_urgent();
-        self.change(|state| state.waiting.push((work, Instant::now())));
+        self.change(|state| {
+            state.awaited_at = Some(Instant::now());
+            state.waiting.push((work, Instant::now()));
+        });
         None
     }
 
-    /// Somebody waits for what the fetching of other pieces would slow down.
-    pub(crate) fn note_urgent(&self) {
-        self.state().urgent_at = Some(Instant::now());
-    }
-
-    /// Whether that was so within this time.
-    pub(crate) fn was_urgent_within(&self, time: Duration) -> bool {
-        self.state().urgent_at.is_some_and(|at| at.elapsed() < time)
+    /// Whether a read began to wait within this time.
+    pub(crate) fn was_awaited_within(&self, time: Duration) -> bool {
+        self.state().awaited_at.is_some_and(|at| at.elapsed() < time)
     }
 
     /// What a read is answered with that waits no longer for a piece of this archive.

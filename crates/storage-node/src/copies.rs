@@ -43,8 +43,8 @@ pub(crate) fn rest(node: &Node, bytes: u64) {
 pub(crate) fn give(node: &Node, mut queue: mpsc::Receiver<ReadWork>) {
     upkeep::yield_to_others();
     while let Some(work) = queue.blocking_recv() {
-        if let Request::OutlineSegment { .. } = work.request {
-            node.fetching.note_urgent();
+        if let Request::OutlineSegment { .. } | Request::FillSegment { .. } = work.request {
+            node.note_fork();
         }
         let Some((work, response)) = reads::answer(node, work) else {
             continue;

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use page_store::Fetch;
 use tokio::sync::watch;
@@ -21,10 +21,12 @@ use crate::{copies, reads, upkeep};
 /// Threads for the pieces that reads wait for, and for all others.
 const AWAITED_THREADS: u64 = 8;
 const BACKGROUND_THREADS: u64 = 4;
-/// The latter rest for so long after a read or a restore has waited: they share the store, the disk and the processors with it.
+/// The latter rest for so long after a read has waited, and while a fork is made: they share the store, the disk and the processors.
 const GIVING_WAY: Duration = Duration::from_secs(1);
 /// One of them goes on at this pace nevertheless: reads without end keep no restore from ending.
 const GIVING_WAY_BYTES_PER_SECOND: f64 = 4e6;
+/// But not in the first seconds, which belong to the restore's first query.
+const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The pause after a piece that could not be had.
@@ -92,9 +94,10 @@ fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
 /// It yields to all other threads, and rests while log comes in, as repair does.
 fn fetch_rest(node: &Node, is_wanted: &AtomicBool, is_steady: bool) {
     upkeep::yield_to_others();
+    let began = Instant::now();
     while is_wanted.load(Ordering::Relaxed) {
-        let gives_way = node.fetching.was_urgent_within(GIVING_WAY);
-        if gives_way && !is_steady {
+        let gives_way = node.is_forking() || node.fetching.was_awaited_within(GIVING_WAY);
+        if gives_way && !(is_steady && STEADY_AFTER <= began.elapsed()) {
             thread::sleep(LOOK_PAUSE);
             continue;
         }

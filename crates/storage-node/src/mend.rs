@@ -59,11 +59,12 @@ async fn ask(
     let stream = connection
         .take()
         .and_then(|(node, stream)| (node == peer.node).then_some(stream));
-    let answered = tokio::time::timeout(ANSWER_LIMIT, peers::ask(caller, stream, &peer, request)).await;
-    let (stream, response) = answered
+    let answered = tokio::time::timeout(ANSWER_LIMIT, peers::ask(caller, stream, &peer, &[request])).await;
+    let (stream, mut responses) = answered
         .map_err(|_| "no answer in time".to_owned())?
         .map_err(|error| error.to_string())?;
     *connection = Some((peer.node, stream));
+    let response = responses.remove(0);
     MEND_BYTES.add(match &response {
         Response::Versions(versions) => versions.content.len() as u64,
         Response::Batches(batches) => batches.iter().map(|batch| batch.bytes().len() as u64).sum(),

@@ -223,9 +223,7 @@ async fn answer_all(
                     true
                 }
                 Request::VolumeStatus { volume } => {
-                    reply.send(&Response::Status(
-                        served.node.status_of(|segment| segment.volume() == volume),
-                    ));
+                    reply.send(&Response::Status(served.node.status_of(Some(volume))));
                     true
                 }
                 Request::Scrub => {

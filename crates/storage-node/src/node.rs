@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use node_core::{Engines, Segments};
 use page_store::{Opened, PageStore};
-use segment::{Effect, Segment};
+use segment::Segment;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use units::SegmentId;
+use units::{SegmentId, VolumeId};
 use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, SegmentStatus};
 
 use crate::StorageConfig;
@@ -21,11 +21,15 @@ pub(crate) const LINKS_MAX: usize = 150_000;
 
 /// Log that came so long ago still counts as a busy foreground.
 const BUSY_FOR: Duration = Duration::from_millis(200);
+/// For so long after a fork was given layers, it is begun and its server starts.
+const FORKING_FOR: Duration = Duration::from_secs(3);
 
 pub(crate) struct Node {
     pub(crate) store: PageStore,
     segments: Mutex<Segments>,
     pub(crate) pages_read: AtomicU64,
+    /// Bytes that memory tables held when the background thread last looked: a look goes through all segments.
+    pub(crate) table_bytes: AtomicU64,
     /// Why it takes no more log.
     stopped: Mutex<Option<String>>,
     pub(crate) journal_retained_bytes_max: u64,
@@ -36,6 +40,8 @@ pub(crate) struct Node {
     waiting_log_bytes: u32,
     /// When log last came in, in milliseconds since the start; zero: never.
     log_came_ms: AtomicU64,
+    /// The same for the layers of a fork.
+    fork_came_ms: AtomicU64,
     started: Instant,
     /// Passes over everything at rest.
     pub(crate) scrub: Passes,
@@ -60,12 +66,14 @@ impl Node {
             store: opened.store,
             segments: Mutex::new(segments),
             pages_read: AtomicU64::new(0),
+            table_bytes: AtomicU64::new(0),
             stopped: Mutex::default(),
             journal_retained_bytes_max: config.journal_retained_bytes_max,
             repair_bytes_per_second_busy: config.repair_bytes_per_second_busy,
             waiting_log: Arc::new(Semaphore::new(waiting_log_bytes as usize)),
             waiting_log_bytes,
             log_came_ms: AtomicU64::new(0),
+            fork_came_ms: AtomicU64::new(0),
             started: Instant::now(),
             scrub: Passes::default(),
             fetching: Fetching::new(archives),
@@ -110,26 +118,38 @@ impl Node {
 
     /// Log came in just now.
     pub(crate) fn note_log(&self) {
-        let now = self.now().as_millis() as u64;
-        self.log_came_ms.store(now.max(1), Ordering::Relaxed);
+        self.note(&self.log_came_ms);
     }
 
     /// Whether log came in lately.
     pub(crate) fn is_busy(&self) -> bool {
-        let came = self.log_came_ms.load(Ordering::Relaxed);
-        came != 0 && self.now() < Duration::from_millis(came) + BUSY_FOR
+        self.was_within(&self.log_came_ms, BUSY_FOR)
+    }
+
+    /// A fork is given layers just now: those of its source, or of an archive.
+    pub(crate) fn note_fork(&self) {
+        self.note(&self.fork_came_ms);
+    }
+
+    /// Whether somebody is likely to wait for a clone, backtrack or restore.
+    pub(crate) fn is_forking(&self) -> bool {
+        self.was_within(&self.fork_came_ms, FORKING_FOR)
+    }
+
+    fn note(&self, came_ms: &AtomicU64) {
+        came_ms.store((self.now().as_millis() as u64).max(1), Ordering::Relaxed);
+    }
+
+    fn was_within(&self, came_ms: &AtomicU64, time: Duration) -> bool {
+        let came = came_ms.load(Ordering::Relaxed);
+        came != 0 && self.now() < Duration::from_millis(came) + time
     }
 
     /// How far a segment is, for a peer.
     pub(crate) fn standing(&self, segment: SegmentId) -> Response {
-        let mut effects = Vec::new();
-        match self.segments().get_mut(&segment) {
-            Some(one) => one.request(&Request::TellStanding { segment }, &mut effects),
-            None => effects.push(Effect::Answer(Response::Refused(Refusal::UnknownSegment { segment }))),
-        }
-        match effects.pop() {
-            Some(Effect::Answer(response)) => response,
-            other => unreachable!("a question for a standing is answered, not {other:?}"),
+        match self.segments().get(&segment) {
+            Some(one) => Response::Standing(one.standing()),
+            None => Response::Refused(Refusal::UnknownSegment { segment }),
         }
     }
 
@@ -151,12 +171,12 @@ impl Node {
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        self.status_of(|_| true)
+        self.status_of(None)
     }
 
-    /// With the segments that are `wanted`.
-    pub(crate) fn status_of(&self, wanted: impl Fn(&Segment) -> bool) -> NodeStatus {
-        let (journal_bytes, memory_table_bytes) = (self.store.journal_bytes(), self.store.memory_table_bytes());
+    /// With the segments of one volume, or with all.
+    pub(crate) fn status_of(&self, volume: Option<VolumeId>) -> NodeStatus {
+        let journal_bytes = self.store.journal_bytes();
         let segments = self.segments();
         let one = |segment: &Segment| {
             let horizon = segment.horizon();
@@ -184,9 +204,12 @@ impl Node {
             }
         };
         NodeStatus {
-            segments: segments.values().filter(|segment| wanted(segment)).map(one).collect(),
+            segments: match volume {
+                Some(volume) => segments.of_volume(volume).map(one).collect(),
+                None => segments.values().map(one).collect(),
+            },
             journal_bytes,
-            memory_table_bytes,
+            memory_table_bytes: self.table_bytes.load(Ordering::Relaxed),
             pages_read: self.pages_read.load(Ordering::Relaxed),
             stopped: self.stopped(),
             scrub: self.scrub_status(),

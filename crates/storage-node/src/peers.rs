@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use node_core::Question;
-use node_link::{Caller, handshake};
+use node_core::{ALARMS_AT_ONCE_MAX, Question};
+use node_link::{Caller, Outbox, handshake};
 use segment::Taken;
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use wire_format::Member;
@@ -18,7 +17,7 @@ use crate::metrics::{CATCH_UP_QUESTIONS, CATCH_UP_UNANSWERED};
 use crate::work::Work;
 
 /// Questions waiting to be asked, of all peers and of each.
-pub(crate) const QUEUE_MAX: usize = 64;
+pub(crate) const QUEUE_MAX: usize = 2 * ALARMS_AT_ONCE_MAX;
 /// How long a peer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(4);
 /// How long it may take for versions: they are many, and the peer that gives them yields to everybody else.
@@ -82,43 +81,45 @@ pub(crate) async fn run(caller: Caller, mut questions: mpsc::Receiver<Question>,
     }
 }
 
-/// Asks one peer one question after the other; the connection is kept as long as it works.
+/// Asks one peer one question after the other, but all those for standings at once: the resting segments of a volume have them at the
+/// same time. The connection is kept as long as it works.
 async fn ask_all(caller: Caller, mut questions: mpsc::Receiver<Question>, answers: Answers) {
-    let mut connection = None;
-    while let Some(question) = questions.recv().await {
-        CATCH_UP_QUESTIONS.increment();
-        let limit = question.part.map_or(ANSWER_LIMIT, |_| VERSIONS_LIMIT);
-        let asked = ask(&caller, connection.take(), &question.peer, &question.request);
-        let response = match tokio::time::timeout(limit, asked).await {
-            Ok(Ok((stream, response))) => {
+    let is_for_standing = |question: &Question| matches!(question.request, Request::TellStanding { .. });
+    let (mut connection, mut waiting) = (None, Vec::new());
+    while !waiting.is_empty() || 0 < questions.recv_many(&mut waiting, QUEUE_MAX).await {
+        let count = waiting.iter().take_while(|question| is_for_standing(question)).count();
+        let asked: Vec<Question> = waiting.drain(..count.max(1)).collect();
+        CATCH_UP_QUESTIONS.add(asked.len() as u64);
+        let (peer, limit) = (&asked[0].peer, asked[0].part.map_or(ANSWER_LIMIT, |_| VERSIONS_LIMIT));
+        let requests: Vec<&Request> = asked.iter().map(|question| &question.request).collect();
+        let mut responses = match tokio::time::timeout(limit, ask(&caller, connection.take(), peer, &requests)).await {
+            Ok(Ok((stream, responses))) => {
                 connection = Some(stream);
-                Some(response)
+                responses.into_iter()
             }
-            Ok(Err(error)) => {
-                tracing::debug!(peer = %question.peer.node, %error, "peer.ask");
-                None
-            }
-            Err(_) => {
-                tracing::debug!(peer = %question.peer.node, "peer.ask: no answer in time");
-                None
+            unanswered => {
+                let why = unanswered.ok().and_then(Result::err);
+                let error = why.map_or("no answer in time".to_owned(), |error| error.to_string());
+                tracing::debug!(peer = %peer.node, error, "peer.ask");
+                CATCH_UP_UNANSWERED.add(asked.len() as u64);
+                Vec::new().into_iter()
             }
         };
-        if response.is_none() {
-            CATCH_UP_UNANSWERED.increment();
-        }
-        if !answers.hand_on(question, response).await {
-            return;
+        for question in asked {
+            if !answers.hand_on(question, responses.next()).await {
+                return;
+            }
         }
     }
 }
 
-/// Asks one question, and gives the connection back that it was asked on.
+/// Asks short questions in one write. Answers with the connection that they were asked on, and a response for each, in their order.
 pub(crate) async fn ask(
     caller: &Caller,
     kept: Option<TcpStream>,
     peer: &Member,
-    request: &Request,
-) -> std::io::Result<(TcpStream, Response)> {
+    requests: &[&Request],
+) -> std::io::Result<(TcpStream, Vec<Response>)> {
     let mut stream = match kept {
         Some(stream) => stream,
         None => {
@@ -129,14 +130,18 @@ pub(crate) async fn ask(
             stream
         }
     };
-    for part in handshake::request_frame(1, request) {
-        stream.write_all(&part).await?;
-    }
-    let mut buffer = BytesMut::new();
-    loop {
-        if let Some((_, response)) = handshake::take_response(&mut buffer)? {
-            return Ok((stream, response));
+    let mut outbox = Outbox::default();
+    let frames = (1..)
+        .zip(requests)
+        .flat_map(|(number, request)| handshake::request_frame(number, request));
+    frames.for_each(|part| outbox.push(part));
+    outbox.write_to(&mut stream).await?;
+    let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
+    while responses.len() < requests.len() {
+        match handshake::take_response(&mut buffer)? {
+            Some((number, response)) => drop(responses.insert(number, response)),
+            None => handshake::read_more(&mut stream, &mut buffer).await?,
         }
-        handshake::read_more(&mut stream, &mut buffer).await?;
     }
+    Ok((stream, responses.into_values().collect()))
 }

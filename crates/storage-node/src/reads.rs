@@ -37,6 +37,7 @@ pub(crate) fn run(node: &Node, queue: &ReadQueue<ReadWork>) {
 pub(crate) fn share(node: &Node, mut queue: mpsc::Receiver<ReadWork>) {
     let mut waiting = Vec::new();
     while 0 < queue.blocking_recv_many(&mut waiting, SHARES_AT_ONCE_MAX) {
+        node.note_fork();
         let (mut shares, mut permitted) = (Vec::new(), Vec::new());
         for work in waiting.drain(..) {
             match permit(node, &work.request) {

@@ -19,12 +19,8 @@ const HEALTHS: [&str; 6] = ["complete", "catching_up", "copying", "stranded", "m
 /// How the node is just now.
 pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scrape: &mut Scrape) {
     let node = &*served.node;
-    let queued = |max: usize, free: usize| max.saturating_sub(free) as u64;
-    scrape.set(
-        &metrics::JOURNAL_QUEUE,
-        &[],
-        queued(turns::QUEUE_MAX, served.work.capacity()),
-    );
+    let queued_count = turns::QUEUE_MAX.saturating_sub(served.work.capacity());
+    scrape.set(&metrics::JOURNAL_QUEUE, &[], queued_count as u64);
     scrape.set(&metrics::READ_QUEUE, &[], served.reads.count() as u64);
     scrape.set(&metrics::JOURNAL_STOPPED, &[], u64::from(node.stopped().is_some()));
     scrape.set(&metrics::JOURNAL_BYTES_MAX, &[], node.journal_retained_bytes_max);

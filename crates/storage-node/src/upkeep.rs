@@ -1,9 +1,10 @@
 //! The background thread: tables become layers, layers are merged, the journal is recycled.
 
 use std::cell::Cell;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use page_store::Progress;
+use page_store::{Amid, Progress};
 use tokio::sync::watch;
 
 use crate::load::LOAD;
@@ -11,6 +12,8 @@ use crate::metrics::UPKEEP_FAILED;
 use crate::node::Node;
 
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// While nothing is journaled, work comes only of reads and of horizons, and can wait so long. A look goes through all segments.
+const QUIET_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after work that failed: a full disk does not get emptier by trying.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// Keys merged between two short rests, so that a merge never takes a core for itself.
@@ -46,23 +49,27 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
             std::thread::sleep(REST);
         }
     };
-    let (mut looked_at, mut offset) = (Instant::now(), node.store.status().journal_offset);
+    let (mut looked_at, mut offset) = (Instant::now(), node.store.journal_offset());
     let mut is_burst = false;
+    let mut weighed_at = None::<Instant>;
     while !*stop.borrow() {
-        let status = node.store.status();
-        LOAD.hold(status.journal_bytes + status.layer_file_bytes);
-        if BURST_LOOK <= looked_at.elapsed() {
-            let bytes = status.journal_offset.saturating_sub(offset);
-            is_burst = BURST_BYTES_PER_SECOND * looked_at.elapsed().as_secs_f64() < bytes as f64;
-            (looked_at, offset) = (Instant::now(), status.journal_offset);
+        if weighed_at.is_none_or(|at| QUIET_PAUSE <= at.elapsed()) {
+            let status = node.store.status();
+            LOAD.hold(status.journal_bytes + status.layer_file_bytes);
+            node.table_bytes.store(status.table_bytes, Ordering::Relaxed);
+            weighed_at = Some(Instant::now());
         }
-        let step = match is_burst {
-            true => node.store.maintain_amid_burst(&pace),
-            false => node.store.maintain(&pace),
-        };
+        let journal_offset = node.store.journal_offset();
+        if BURST_LOOK <= looked_at.elapsed() {
+            let bytes = journal_offset.saturating_sub(offset);
+            is_burst = BURST_BYTES_PER_SECOND * looked_at.elapsed().as_secs_f64() < bytes as f64;
+            (looked_at, offset) = (Instant::now(), journal_offset);
+        }
+        let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
+        let step = node.store.maintain_amid(amid, &pace);
         node.note_damage();
         match step {
-            Ok(Progress::Idle) => std::thread::sleep(IDLE_PAUSE),
+            Ok(Progress::Idle) => wait_for_work(node, journal_offset, stop),
             Ok(progress) => tracing::debug!(?progress, "store.maintain"),
             Err(error) => {
                 UPKEEP_FAILED.increment();
@@ -70,5 +77,17 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
                 std::thread::sleep(FAILURE_PAUSE);
             }
         }
+    }
+}
+
+/// Nothing was to be done when the journal ended at `offset`.
+fn wait_for_work(node: &Node, offset: u64, stop: &watch::Receiver<bool>) {
+    let began = Instant::now();
+    loop {
+        std::thread::sleep(IDLE_PAUSE);
+        if offset != node.store.journal_offset() || QUIET_PAUSE <= began.elapsed() || *stop.borrow() {
+            return;
+        }
+        node.note_damage();
     }
 }

@@ -6,9 +6,9 @@ use units::Position;
 
 use super::toy::*;
 use super::world::*;
-use crate::Progress;
 use crate::key::Key;
 use crate::layer::{BlockCache, Layer};
+use crate::{Amid, Progress};
 
 /// Changes of each page, more than a chain may have.
 const CHANGES: u8 = 6;
@@ -156,12 +156,52 @@ fn amid_a_burst_a_merge_waits_for_twice_as_many_layers() {
     for (part, layers_count) in (0..).zip([1, 2, 3, 4, 5, 1, 2, 3]) {
         load(&mut world, part, CHANGES_LEFT);
         world.announce(0, true);
-        while world.store.maintain_amid_burst(&|| ()).expect("a good disk") != Progress::Idle {}
+        while world
+            .store
+            .maintain_amid(Some(Amid::Burst), &|| ())
+            .expect("a good disk")
+            != Progress::Idle
+        {}
         assert_eq!(world.store.status().layers_count, layers_count);
     }
     world.upkeep();
     assert_eq!(world.store.status().layers_count, 1);
     versions(&world, 0..8);
+}
+
+#[test]
+fn amid_a_fork_a_merge_waits_for_four_times_as_many_layers() {
+    let mut world = World::new();
+    for (part, layers_count) in (0..).zip((1..12).chain([1])) {
+        load(&mut world, part, CHANGES_LEFT);
+        world.announce(0, true);
+        while world
+            .store
+            .maintain_amid(Some(Amid::Fork), &|| ())
+            .expect("a good disk")
+            != Progress::Idle
+        {}
+        assert_eq!(world.store.status().layers_count, layers_count);
+    }
+    versions(&world, 0..12);
+}
+
+#[test]
+fn within_a_window_a_merge_ends_a_long_chain_with_an_image_and_a_short_one_not() {
+    let mut world = World::new();
+    for _ in 0..config().merge_layers {
+        for _ in 0..CHANGES_LEFT {
+            world.append(&[vec![1, 20]], 0);
+        }
+        world.append(&[vec![2, 20]], 0);
+        world.sync();
+        world.announce(u64::MAX, true);
+        world.store.write_tables().expect("a good disk");
+    }
+    assert_eq!(versions(&world, 0..1)[1..3], [6, 3]);
+    world.upkeep();
+    assert_eq!(versions(&world, 0..1)[1..3], [7, 3]);
+    world.check();
 }
 
 #[test]

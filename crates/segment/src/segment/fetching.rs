@@ -15,11 +15,21 @@ impl Segment {
         self.catch_up.is_stranded()
     }
 
+    fn is_behind(&self) -> bool {
+        self.complete.lsn < self.durable_here().lsn
+            || self.chain.beyond(self.complete, &self.state.path)
+            || self.lacks_what_it_left_out()
+    }
+
+    /// Before this time a tick does nothing, unless something else has changed the segment since the last one. `None`: it has work.
+    pub fn rests_until(&self) -> Option<Duration> {
+        let has_work = !self.vouches || self.state.copying || self.wants_layers() || self.is_behind();
+        self.gossip.next_question().filter(|_| !has_work)
+    }
+
     /// Time passes: `now` on any clock that only goes forward. Asks a peer if something is missing.
     pub fn tick(&mut self, now: Duration, effects: &mut Vec<Effect>) {
-        let behind = self.complete.lsn < self.durable_here().lsn
-            || self.chain.beyond(self.complete, &self.state.path)
-            || self.lacks_what_it_left_out();
+        let behind = self.is_behind();
         if self.vouches {
             self.listen(now, effects);
         }

@@ -29,6 +29,11 @@ pub(crate) struct Gossip {
 }
 
 impl Gossip {
+    /// When a peer is asked next; `None`: the next tick decides that.
+    pub(crate) fn next_question(&self) -> Option<Duration> {
+        self.not_before.filter(|_| !self.heard)
+    }
+
     /// Whether so many peers were asked in vain since the start, each in turn.
     pub(crate) fn has_asked_all(&self, peers_count: usize) -> bool {
         peers_count < self.turn
@@ -65,7 +70,7 @@ impl Segment {
     }
 
     /// How far it is, and what it was told.
-    pub(crate) fn standing(&self) -> Standing {
+    pub fn standing(&self) -> Standing {
         Standing {
             segment: self.state.segment,
             path: self.state.path.clone(),

@@ -26,7 +26,8 @@ impl Node {
     fn tick(&mut self, now: u64) -> BTreeMap<SegmentId, Vec<(PartId, VersionCursor)>> {
         let segments = self.copies.iter().map(|(id, copy)| (*id, copy.segment.clone()));
         let mut segments: BTreeMap<SegmentId, Segment> = segments.collect();
-        self.slots.assign(millis(now), &mut segments);
+        let awake = segments.keys().copied().collect();
+        self.slots.assign(millis(now), &mut segments, &awake);
         let mut asking = BTreeMap::new();
         for (id, segment) in segments {
             let copy = self.copies.get_mut(&id).expect("it is here");
