@@ -32,7 +32,7 @@ pub(crate) fn write<'a>(
         skeleton,
         locations,
         inheritance.unlogged_lsn,
-        MemorySettings::of_host(),
+        MemorySettings::of(config),
     )
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn write_for_reader<'a>(
         skeleton,
         locations,
         None,
-        MemorySettings::of_host().shared_by(readers.len()),
+        MemorySettings::of(config).shared_by(readers.len()),
     )
 }
 

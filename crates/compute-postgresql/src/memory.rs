@@ -5,10 +5,14 @@
 
 use compute::memory::Room;
 
+use crate::config::InstanceConfig;
+
 const MIB: u64 = 1 << 20;
 /// PostgreSQL's own default.
 const BUFFERS_BYTES_MIN: u64 = 128 * MIB;
 const BUFFERS_BYTES_MAX: u64 = 8192 * MIB;
+/// So many further clusters have the buffers of the first one together: unlike the cache, buffers are never given back to the host.
+const FURTHER_CLUSTERS_COUNT: usize = 8;
 const CACHE_BYTES_MIN: u64 = 64 * MIB;
 
 /// Settings that users may change like any other.
@@ -24,6 +28,12 @@ impl MemorySettings {
         MemorySettings::for_bytes(Room::spare_bytes())
     }
 
+    /// For the writer of an instance's cluster.
+    pub(crate) fn of(config: &InstanceConfig) -> MemorySettings {
+        let sharers_count = config.cluster_key.as_ref().map_or(1, |_| FURTHER_CLUSTERS_COUNT);
+        MemorySettings::of_host().shared_by(sharers_count)
+    }
+
     fn for_bytes(free: u64) -> MemorySettings {
         MemorySettings {
             buffers_bytes: (free / 16).clamp(BUFFERS_BYTES_MIN, BUFFERS_BYTES_MAX),
@@ -31,10 +41,10 @@ impl MemorySettings {
         }
     }
 
-    /// For one of so many readers on the writer's host: together they have about the writer's buffers. The page cache
-    /// keeps its size for a promotion, and is used in part until then.
-    pub(crate) fn shared_by(self, readers_count: usize) -> MemorySettings {
-        let count = readers_count.max(1) as u64;
+    /// For one of so many servers that have about these buffers together. The page cache keeps its size: it gives back what the host
+    /// needs, and a reader uses a part of it until it is promoted.
+    pub(crate) fn shared_by(self, servers_count: usize) -> MemorySettings {
+        let count = servers_count.max(1) as u64;
         MemorySettings {
             buffers_bytes: (self.buffers_bytes / count).max(BUFFERS_BYTES_MIN),
             ..self
