@@ -200,8 +200,8 @@ impl Segments {
         Ok(())
     }
 
-    /// Time passes. If the segments are to forget what is due, the store has to hear how far each is that has changed; `crowded`: there is too much to
-    /// remember.
+    /// Time passes. If the segments are to forget what is due, the store has to hear how far each is that has changed; `crowded`:
+    /// there is too much to remember.
     pub fn tick<R>(
         &mut self,
         turn: &mut Turn<R>,
@@ -236,13 +236,10 @@ impl Segments {
                     },
                     journal_unneeded_through: segment.journal_unneeded_through(),
                 });
-                // The store has heard all of it, and another such tick would tell the same.
-                resting.extend(
-                    segment
-                        .rests_until()
-                        .filter(|_| effects.is_empty())
-                        .map(|until| (*id, until)),
-                );
+                if effects.is_empty() {
+                    // The store hears all of it, and another such tick would tell the same.
+                    resting.extend(segment.rests_until().map(|until| (*id, until)));
+                }
             }
             turn.take(*id, effects, None);
         }

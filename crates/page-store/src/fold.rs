@@ -43,8 +43,8 @@ impl<'a> Folder<'a> {
     }
 
     /// The versions of `key` that have to stay, in order. `versions` are those at hand: other layers may hold more.
-    /// `ends_merge`: they are the last ones of the key in a merge.
-    pub(crate) fn fold(&mut self, key: &Key, mut versions: Vec<Version>, ends_merge: bool) -> Vec<Version> {
+    /// `is_joined`: a merge has brought them together from several layers, and has no later ones.
+    pub(crate) fn fold(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
         order(&mut versions);
         let path = &self.horizon.path;
         let reign = path.epoch();
@@ -87,7 +87,7 @@ impl<'a> Folder<'a> {
             Key::Page(_) | Key::Unreadable => {}
         }
         if let Key::Page(page) = key {
-            self.add_images(*page, &mut versions, ends_merge);
+            self.add_images(*page, &mut versions, is_joined);
         }
         versions
     }
@@ -118,9 +118,9 @@ impl<'a> Folder<'a> {
 
     /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies.
     ///
-    /// Most reads are of the present, so a merge leaves no longer a chain at the end than it would without a window. Not so for a
-    /// page that changes all the time, with a long chain in one table or many versions: it is in the cache, and would get an image each time.
-    fn add_images(&self, page: PageKey, versions: &mut Vec<Version>, ends_merge: bool) {
+    /// Most reads are of the present: a merge that joins a page's versions leaves no longer a chain at their end than without a window.
+    /// Not so for a page with many versions, which is in the cache, and would get an image from every merge.
+    fn add_images(&self, page: PageKey, versions: &mut Vec<Version>, is_joined: bool) {
         let path = &self.horizon.path;
         let (after, through) = (self.horizon.fold_point(), self.horizon.gapless_point());
         let (deltas_max, bytes_max) = (
@@ -133,7 +133,7 @@ impl<'a> Folder<'a> {
         while let Some(version) = finals.next() {
             (deltas, bytes) = (deltas + 1, bytes + version.bytes());
             let is_long = match finals.peek() {
-                None if ends_merge && versions.len() < deltas_max => self.is_long_chain(deltas, bytes),
+                None if is_joined && versions.len() < deltas_max => self.is_long_chain(deltas, bytes),
                 _ => deltas_max <= deltas || bytes_max <= bytes,
             };
             if version.is_base() {

@@ -282,7 +282,7 @@ impl Merging<'_, '_> {
             }
             let mut versions = Vec::new();
             self.sources[at].take(&key, &mut versions, |_| true)?;
-            let folded = self.fold(&key, versions.clone(), true);
+            let folded = self.fold(&key, versions.clone(), false);
             is_same_block &= folded == versions;
             kept.push((key, folded));
             (self.pace)();
@@ -304,9 +304,13 @@ impl Merging<'_, '_> {
         let Some(key) = self.sources[at].key().cloned() else {
             return Ok(());
         };
+        let mut sources_count = 0;
+        for source in &mut self.sources {
+            sources_count += usize::from(source.position_of(&key)?.is_some());
+        }
         loop {
             let (versions, goes_on) = self.take_stretch(&key)?;
-            let versions = self.fold(&key, versions, !goes_on);
+            let versions = self.fold(&key, versions, 1 < sources_count && !goes_on);
             push_all(&mut self.writer, &key, &versions)?;
             (self.pace)();
             if !goes_on {
@@ -347,9 +351,9 @@ impl Merging<'_, '_> {
         }
     }
 
-    fn fold(&mut self, key: &Key, mut versions: Vec<Version>, are_last: bool) -> Vec<Version> {
+    fn fold(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
         match &mut self.folder {
-            Some(folder) => folder.fold(key, versions, are_last),
+            Some(folder) => folder.fold(key, versions, is_joined),
             None => {
                 order(&mut versions);
                 versions
