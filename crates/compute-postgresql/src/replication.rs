@@ -2,6 +2,8 @@
 //!
 //! Anybody may end it (`pg_terminate_backend`): then the next one goes on where it was, since the slot keeps the log. Commits wait
 //! meanwhile.
+//!
+//! Invariant: PostgreSQL is never told of more log than was received. The slot keeps only what comes after that.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -39,6 +41,8 @@ const CANNOT_CONNECT_NOW: &str = "57P03";
 const UNDEFINED_OBJECT: &str = "42704";
 /// SQLSTATE `duplicate_object`.
 const DUPLICATE_OBJECT: &str = "42710";
+/// The classes of SQLSTATEs with which a walsender says that it cannot read the log: `system_error` and `internal_error`.
+const UNREADABLE_CLASSES: [&str; 2] = ["58", "XX"];
 
 /// Why the stream is not there.
 #[derive(Debug, thiserror::Error)]
@@ -58,6 +62,12 @@ impl ReplicationError {
             ReplicationError::Protocol(ProtocolError::Server { code, .. }) => Some(code),
             _ => None,
         }
+    }
+
+    /// Whether the next stream would end at the same place.
+    fn is_lasting(&self) -> bool {
+        let class = self.code().and_then(|code| code.get(..2));
+        class.is_some_and(|class| UNREADABLE_CLASSES.contains(&class))
     }
 }
 
@@ -105,7 +115,8 @@ impl Replication {
     }
 
     /// The next event; cancel-safe. After [`Event::StreamEnded`] the next stream goes on where this one was. An error: PostgreSQL
-    /// refuses it for good. It waits for ever for a PostgreSQL that does not listen yet: the caller watches whether it lives.
+    /// refuses it for good, or has lost its log. It waits for ever for a PostgreSQL that does not listen yet: the caller watches whether
+    /// it lives.
     pub(crate) async fn next(&mut self) -> Result<Event, ReplicationError> {
         let event = match &mut self.link {
             Link::Connecting(connecting) => {
@@ -129,6 +140,8 @@ impl Replication {
 
     /// Reports how far everything is durable, if it is time to. If the stream has ended, its next event says so.
     pub(crate) async fn report(&mut self, durable: Lsn, mut readers: ReplayProgress) {
+        // A switch of WAL files makes the file's end durable before its padding has come.
+        let durable = durable.min(self.received);
         readers.replayed = readers.replayed.min(durable);
         let is_known = self.reported.is_some_and(|(reported, told, at)| {
             durable <= reported && told == readers && at.elapsed() < REPORT_PAUSE_MAX
@@ -181,6 +194,8 @@ impl Replication {
                 self.reported = None;
                 self.link = if self.is_last {
                     Link::Over
+                } else if why.is_lasting() {
+                    Link::Connecting(Box::pin(std::future::ready(Err(why))))
                 } else {
                     let connecting = connect(self.walsender.clone(), self.received, Attempt::Again);
                     Link::Connecting(Box::pin(connecting))

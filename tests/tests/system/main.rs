@@ -30,6 +30,7 @@ mod kept_clients;
 mod leaving;
 mod log_export;
 mod log_files;
+mod log_stream;
 mod logins;
 mod losses;
 mod lost_clients;
