@@ -106,7 +106,7 @@ pub struct NodeStatus {
     pub segments: Vec<SegmentStatus>,
     /// Bytes in its journal.
     pub journal_bytes: u64,
-    /// Bytes its memory tables hold.
+    /// Bytes that its memory tables held at its last look, a second or a merge ago.
     pub memory_table_bytes: u64,
     /// Pages served since the start.
     pub pages_read: u64,

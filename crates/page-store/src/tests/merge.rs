@@ -6,9 +6,9 @@ use units::Position;
 
 use super::toy::*;
 use super::world::*;
+use crate::Amid;
 use crate::key::Key;
 use crate::layer::{BlockCache, Layer};
-use crate::{Amid, Progress};
 
 /// Changes of each page, more than a chain may have.
 const CHANGES: u8 = 6;
@@ -151,39 +151,23 @@ fn settled_blocks_stay_until_a_truncation_takes_them() {
 }
 
 #[test]
-fn amid_a_burst_a_merge_waits_for_twice_as_many_layers() {
-    let mut world = World::new();
-    for (part, layers_count) in (0..).zip([1, 2, 3, 4, 5, 1, 2, 3]) {
-        load(&mut world, part, CHANGES_LEFT);
-        world.announce(0, true);
-        while world
-            .store
-            .maintain_amid(Some(Amid::Burst), &|| ())
-            .expect("a good disk")
-            != Progress::Idle
-        {}
-        assert_eq!(world.store.status().layers_count, layers_count);
+fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
+    for (amid, merged_at) in [(Amid::Burst, 6), (Amid::Fork, 12)] {
+        let (mut world, layers_counts) = (World::new(), (1..merged_at).chain(1..=3));
+        for (part, layers_count) in (0..).zip(layers_counts.clone()) {
+            load(&mut world, part, CHANGES_LEFT);
+            world.announce(0, true);
+            world.upkeep_amid(Some(amid));
+            assert_eq!(world.store.status().layers_count, layers_count);
+        }
+        world.upkeep();
+        assert_eq!(
+            world.store.status().layers_count,
+            1,
+            "and no longer than {amid:?} lasts"
+        );
+        versions(&world, 0..layers_counts.count() as u8);
     }
-    world.upkeep();
-    assert_eq!(world.store.status().layers_count, 1);
-    versions(&world, 0..8);
-}
-
-#[test]
-fn amid_a_fork_a_merge_waits_for_four_times_as_many_layers() {
-    let mut world = World::new();
-    for (part, layers_count) in (0..).zip((1..12).chain([1])) {
-        load(&mut world, part, CHANGES_LEFT);
-        world.announce(0, true);
-        while world
-            .store
-            .maintain_amid(Some(Amid::Fork), &|| ())
-            .expect("a good disk")
-            != Progress::Idle
-        {}
-        assert_eq!(world.store.status().layers_count, layers_count);
-    }
-    versions(&world, 0..12);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use wire_format::log::{LogAsked, LoggedFlush};
 use wire_format::{CatalogKey, EncodedBatch, Item};
 
 use super::toy::*;
-use crate::{Horizon, JournalEntry, Opened, PageStore, Progress};
+use crate::{Amid, Horizon, JournalEntry, Opened, PageStore, Progress};
 
 /// Everything ever synced, and what ought to be read back.
 #[derive(Clone, Default)]
@@ -154,7 +154,11 @@ impl World {
 
     /// All that there is to do in the background.
     pub(super) fn upkeep(&self) {
-        while self.store.maintain(&|| ()).expect("a good disk") != Progress::Idle {}
+        self.upkeep_amid(None);
+    }
+
+    pub(super) fn upkeep_amid(&self, amid: Option<Amid>) {
+        while self.store.maintain_amid(amid, &|| ()).expect("a good disk") != Progress::Idle {}
         if self.store.damaged().is_empty() {
             let scrubbed = self.store.scrub(&|_| true).expect("a good disk");
             assert_eq!(scrubbed.damaged, 0, "what is sound is not taken for rot");

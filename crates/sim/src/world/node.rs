@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use node_core::reads::is_read;
 use node_core::{Segments, Turn};
-use page_store::AppendError;
+use page_store::{Amid, AppendError};
 use segment::{MendStep, PartId, Segment};
 use units::{Position, SegmentId};
 use wire_format::message::{Request, Response, VersionCursor};
@@ -400,7 +400,8 @@ impl World {
         }
         let disk = &self.nodes[at].disk;
         let changes_before = disk.changes();
-        let done = disk.store().maintain(&|| ());
+        let amid = [None, Some(Amid::Burst), None, Some(Amid::Fork)][(self.now().as_secs() as usize + at) % 4];
+        let done = disk.store().maintain_amid(amid, &|| ());
         let worked = changes_before < disk.changes();
         disk.fail_syncs(false);
         if disk.stopped() {
