@@ -139,6 +139,9 @@ pub(crate) async fn ask(
     let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
     while responses.len() < requests.len() {
         match handshake::take_response(&mut buffer)? {
+            Some((number, _)) if !(1..=requests.len() as u64).contains(&number) => {
+                return Err(std::io::Error::other("an answer to no question"));
+            }
             Some((number, response)) => drop(responses.insert(number, response)),
             None => handshake::read_more(&mut stream, &mut buffer).await?,
         }
