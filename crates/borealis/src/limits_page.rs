@@ -125,7 +125,7 @@ const INSTANCE: &[Setting] = &[
     (
         "limits.hedge_ms",
         "one copy's time for a page",
-        "a second copy is asked as well",
+        "a second copy is asked as well; a second later if the first waits for a backup",
     ),
     ("limits.hold_lease_ms", "silence of a reader", "it opens anew"),
     ("limits.hold_bytes_max", "log that a reader lacks", "it opens anew"),

@@ -23,6 +23,8 @@ pub(crate) enum Node {
     Hangs,
     /// That it does not have the segment.
     Refuses,
+    /// So many times that it waits for a backup, then with a zeroed page.
+    Fetches(Cell<u32>),
     /// With these forks, of ten blocks each, one in each answer.
     HasForks(Vec<ForkKey>),
 }
@@ -32,6 +34,12 @@ impl Node {
         match (self, request) {
             (Node::Hangs, _) => None,
             (Node::Refuses, _) => Some(Response::Refused(Refusal::UnknownSegment { segment: SEGMENT })),
+            (Node::Fetches(refusals), _) => Some(match refusals.replace(refusals.get().saturating_sub(1)) {
+                0 => Response::Pages(vec![Page::zeroed().into()]),
+                _ => Response::Refused(Refusal::NotFetched {
+                    what: "s3://b".to_owned(),
+                }),
+            }),
             (
                 Node::Tells(asked),
                 Request::ReadPages {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use node_link::NodeLink;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind};
 use wire_format::{Member, Refusal, Request, Response, SentPage};
 
@@ -342,8 +342,13 @@ impl PageSource {
                 None if asked.is_empty() => return Err(Failure::Other(said)),
                 None => {}
             }
-            let limit = round.deadline.min(Instant::now() + pause);
-            match timeout_at(limit, asked.answer()).await {
+            let limit = |pause| round.deadline.min(Instant::now() + pause);
+            let mut answer = timeout_at(limit(pause), asked.answer()).await;
+            // The next copy would wait for the same backup, and fetch the same bytes once more.
+            if answer.is_err() && pause < round.patience && round.not_fetched.borrow().is_some() {
+                answer = timeout_at(limit(round.patience), asked.answer()).await;
+            }
+            match answer {
                 Ok((copy, Err(Failure::Other(what)))) => said = format!("{}: {what}", copy.node),
                 Ok((_, answer)) => return answer,
                 Err(_) => {
@@ -373,6 +378,7 @@ impl PageSource {
         connected
     }
 
+    /// A copy that waits for a backup says so soon. It is asked again until it has the pages.
     async fn ask(&self, copy: Rc<ReadCopy>, round: &Round<'_>) -> Result<Vec<SentPage>, Failure> {
         let count = round.count;
         let request = Request::ReadPages {
@@ -383,16 +389,21 @@ impl PageSource {
             first: round.first,
             count,
         };
-        match copy.link.call(request).await {
+        let response = loop {
+            let again = Instant::now() + RETRY_PAUSE;
+            match copy.link.call(request.clone()).await {
+                Ok(Response::Refused(Refusal::NotFetched { what })) => round.not_fetched.replace(Some(what)),
+                response => break response,
+            };
+            sleep_until(again).await;
+        };
+        match response {
             Ok(Response::Pages(pages)) if pages.len() == count as usize => Ok(pages),
             Ok(Response::Refused(Refusal::StaleEpoch { promised, .. })) => Err(Failure::Fenced(promised)),
             Ok(Response::Refused(Refusal::Redo { what })) => Err(Failure::Wrong(what)),
             Ok(Response::Refused(refusal)) => {
                 if let (Refusal::BelowFloor { floor, .. }, Some(replay)) = (&refusal, &self.replay) {
                     replay.hear_floor(floor.lsn);
-                }
-                if let Refusal::NotFetched { what } = &refusal {
-                    round.not_fetched.replace(Some(what.clone()));
                 }
                 Err(Failure::Other(refusal.to_string()))
             }

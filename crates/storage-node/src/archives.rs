@@ -69,9 +69,9 @@ impl Fetching {
         self.changed.notify_all();
     }
 
-    /// Waits for a change that `seen` does not count yet, or for the time of the next look.
-    pub(crate) fn wait(&self, seen: &mut u64) {
-        let waited = (self.changed).wait_timeout_while(self.state(), LOOK_PAUSE, |state| state.changes == *seen);
+    /// Waits for a change that `seen` does not count yet, `limit` at most.
+    pub(crate) fn wait(&self, seen: &mut u64, limit: Duration) {
+        let waited = (self.changed).wait_timeout_while(self.state(), limit, |state| state.changes == *seen);
         *seen = waited.unwrap_or_else(PoisonError::into_inner).0.changes;
     }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use page_store::Fetch;
 use tokio::sync::watch;
+use wire_format::Request;
 
 use crate::archives::LOOK_PAUSE;
 use crate::metrics::{FETCH_FAILED, FETCHED_BYTES};
@@ -29,6 +30,8 @@ const GIVING_WAY_BYTES_PER_SECOND: f64 = 4e6;
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
+/// The same for pages, within an instance's `hedge_ms`: it takes a longer silence for a reason to have another copy fetch the piece, too.
+const PAGES_WAITING_LIMIT: Duration = Duration::from_millis(40);
 /// The pause after a piece that could not be had.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -46,7 +49,15 @@ pub(crate) fn run(node: &Arc<Node>, stop: &watch::Receiver<bool>) -> io::Result<
             }
             (_, same) => running = same,
         }
-        node.fetching.wait(&mut seen);
+        let is_awaited = node.fetching.was_awaited_within(PAGES_WAITING_LIMIT);
+        (node.fetching).wait(
+            &mut seen,
+            if is_awaited {
+                PAGES_WAITING_LIMIT / 2
+            } else {
+                LOOK_PAUSE
+            },
+        );
         answer_waiting(node);
     }
     if let Some(is_wanted) = running {
@@ -71,9 +82,13 @@ fn start(node: &Arc<Node>) -> io::Result<Arc<AtomicBool>> {
 
 fn answer_waiting(node: &Node) {
     node.fetching.retain_waiting(|work, since| {
+        let limit = match work.request {
+            Request::ReadPages { .. } => PAGES_WAITING_LIMIT,
+            _ => WAITING_LIMIT,
+        };
         let response = match reads::try_answer(node, &work.request) {
             Ok(response) => response,
-            Err(archive) if WAITING_LIMIT <= since.elapsed() => node.fetching.refusal(archive),
+            Err(archive) if limit <= since.elapsed() => node.fetching.refusal(archive),
             Err(_) => return true,
         };
         work.reply.send(&reads::counted(&work.request, response));
@@ -86,7 +101,7 @@ fn fetch_awaited(node: &Node, is_wanted: &AtomicBool) {
     while is_wanted.load(Ordering::Relaxed) {
         match node.store.awaited_fetch() {
             Some(piece) => fetch(node, piece, Ok(())),
-            None => node.fetching.wait(&mut seen),
+            None => node.fetching.wait(&mut seen, LOOK_PAUSE),
         }
     }
 }

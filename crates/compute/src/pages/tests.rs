@@ -81,6 +81,23 @@ fn a_copy_that_hangs_is_asked_last_in_the_end() {
 }
 
 #[test]
+fn a_copy_that_fetches_is_waited_for_but_not_for_ever() {
+    for (refusals, asks_second) in [(10, false), (u32::MAX, true)] {
+        on_one_thread(async {
+            let (tell, asked) = tokio::sync::mpsc::unbounded_channel();
+            let copies = [
+                copy("storage-1", Node::Fetches(Cell::new(refusals))).await,
+                copy("storage-2", Node::Tells(tell)).await,
+            ];
+            let (mut source, _keep) = source(&copies, Duration::from_secs(20));
+            source.hedge = 5 * RETRY_PAUSE;
+            source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
+            assert_eq!(!asked.is_empty(), asks_second);
+        });
+    }
+}
+
+#[test]
 fn where_nobody_answers_a_read_ends_with_its_limit() {
     on_one_thread(async {
         let copies = [
