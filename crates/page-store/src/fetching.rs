@@ -27,6 +27,11 @@ impl Fetch {
         self.piece.origin
     }
 
+    /// The number of its layer.
+    pub fn layer(&self) -> u64 {
+        self.layer.number
+    }
+
     /// How long it is.
     pub fn bytes(&self) -> u64 {
         self.piece.bytes
@@ -72,6 +77,11 @@ impl PageStore {
             self.fetched_arrivals.fetch_max(arrivals, Ordering::Relaxed);
         }
         is_any
+    }
+
+    /// Whether something of the layer of this number is still to be fetched: it is neither whole, nor rotten, nor removed.
+    pub fn is_unfetched(&self, layer: u64) -> bool {
+        self.sparse_layers().iter().any(|sparse| sparse.number == layer)
     }
 
     /// Bytes of a segment's layers that are still to be fetched.

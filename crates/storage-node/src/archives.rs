@@ -43,8 +43,8 @@ struct State {
     waiting: Vec<(ReadWork, Instant)>,
     /// Counts the reads that began to wait, and the pieces that came.
     changes: u64,
-    /// By archive: why the last piece of it could not be had.
-    errors: BTreeMap<u64, String>,
+    /// By archive: the layer of the last piece of it, and why that could not be had.
+    errors: BTreeMap<u64, (u64, String)>,
     /// When a read last began to wait.
     awaited_at: Option<Instant>,
 }
@@ -94,7 +94,7 @@ impl Fetching {
 
     /// What a read is answered with that waits no longer for a piece of this archive.
     pub(crate) fn refusal(&self, archive: u64) -> Response {
-        let error = self.state().errors.get(&archive).cloned();
+        let error = self.state().errors.get(&archive).map(|(_, error)| error.clone());
         let what = error.unwrap_or_else(|| format!("{} has not given it yet", self.archives.name(archive)));
         let what = format!("it is not fetched from the backup: {what}");
         Response::Refused(Refusal::NotFetched { what })
@@ -113,20 +113,20 @@ impl Fetching {
     }
 
     /// A piece of it could not be had. The log has the first of such errors in a row.
-    pub(crate) fn note_error(&self, archive: u64, error: &str) {
-        if self.state().errors.insert(archive, error.to_owned()).is_none() {
+    pub(crate) fn note_error(&self, archive: u64, layer: u64, error: &str) {
+        if self.state().errors.insert(archive, (layer, error.to_owned())).is_none() {
             tracing::warn!(error, "archive.fetch: it is tried again");
         }
     }
 
-    /// Nothing is to be fetched any more.
-    pub(crate) fn forget_errors(&self) {
-        self.state().errors.clear();
+    /// Keeps the errors of layers that are still to be fetched. No piece will come to end those of a cluster that was removed.
+    pub(crate) fn retain_errors(&self, is_unfetched: impl Fn(u64) -> bool) {
+        self.state().errors.retain(|_, (layer, _)| is_unfetched(*layer));
     }
 
     /// Why some archive gives nothing just now.
     pub(crate) fn error(&self) -> Option<String> {
-        self.state().errors.values().next().cloned()
+        self.state().errors.values().next().map(|(_, error)| error.clone())
     }
 }
 

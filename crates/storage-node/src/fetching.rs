@@ -44,11 +44,11 @@ pub(crate) fn run(node: &Arc<Node>, stop: &watch::Receiver<bool>) -> io::Result<
             (true, None) => running = Some(start(node)?),
             (false, Some(is_wanted)) => {
                 is_wanted.store(false, Ordering::Relaxed);
-                node.fetching.forget_errors();
                 tracing::info!("archive.fetch: everything is here");
             }
             (_, same) => running = same,
         }
+        node.fetching.retain_errors(|layer| node.store.is_unfetched(layer));
         let is_awaited = node.fetching.was_awaited_within(PAGES_WAITING_LIMIT);
         (node.fetching).wait(
             &mut seen,
@@ -136,9 +136,10 @@ fn fetch(node: &Node, mut piece: Fetch, room: Result<(), String>) {
     let archive = piece.origin().archive;
     match bring(node, &mut piece, room) {
         Ok(()) => node.fetching.note_piece(archive),
+        Err(_) if !node.store.is_unfetched(piece.layer()) => {}
         Err(error) => {
             FETCH_FAILED.increment();
-            node.fetching.note_error(archive, &error);
+            node.fetching.note_error(archive, piece.layer(), &error);
             thread::sleep(FAILURE_PAUSE);
         }
     }

@@ -214,6 +214,7 @@ fn a_piece_that_comes_after_its_segment_has_gone_leaves_no_file() {
     let mut fetch = store.next_fetch().expect("something is unfetched");
     // The index is read while the file is there.
     assert_eq!(store.find_fetched(&mut fetch), Ok(false));
+    assert!(store.is_unfetched(fetch.layer()));
     let removal = crate::JournalEntry::State {
         segment: SEGMENT,
         bytes: Default::default(),
@@ -223,6 +224,7 @@ fn a_piece_that_comes_after_its_segment_has_gone_leaves_no_file() {
         .and_then(|()| store.sync())
         .expect("a good disk");
     while store.maintain(&|| ()).expect("nothing fails") != Progress::Idle {}
+    assert!(!store.is_unfetched(fetch.layer()));
     let bytes = restore.bytes_of(&fetch);
     assert_ne!(store.take_fetched(&mut fetch, bytes), Ok(false));
     drop(fetch);
