@@ -12,7 +12,7 @@ use crate::spread::{distribution, in_turns};
 
 const CLONES_COUNT: usize = 20;
 const PROBE_PAUSE: Duration = Duration::from_millis(20);
-const BACKTRACKS_COUNT: usize = 5;
+const BACKTRACKS_COUNT: usize = 11;
 /// Clones that are there at once, and those of them that run.
 const KEPT_COUNT: usize = 50;
 const IN_USE_COUNT: usize = 5;
