@@ -43,6 +43,8 @@ use world::World;
 pub const WITH_FORKS: u64 = 1 << 41;
 /// The history of a seed with this bit is one of an archive.
 pub const OF_ARCHIVE: u64 = 1 << 42;
+/// In the history of a seed with this bit the volume has a retention window, and is forked anywhere.
+pub const WITH_WINDOW: u64 = 1 << 43;
 
 /// A promise of `docs/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,9 +77,10 @@ impl std::error::Error for Failure {}
 
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
-    let usual = match (seed & OF_ARCHIVE, seed & WITH_FORKS) {
-        (0, 0) => Focus::Anything,
-        (0, _) => Focus::Forks,
+    let usual = match (seed & OF_ARCHIVE, seed & WITH_WINDOW, seed & WITH_FORKS) {
+        (0, 0, 0) => Focus::Anything,
+        (0, 0, _) => Focus::Forks,
+        (0, _, _) => Focus::Window,
         _ => Focus::Archive,
     };
     let focus = broken.map_or(usual, Broken::focus);

@@ -34,7 +34,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
 const TICKS_PER_SECOND: f64 = 100.0;
 /// Fresh seeds begin at a number of nanoseconds, cut to so many bits: short enough to read out.
 const SEED_BITS: u32 = 40;
-/// One of so many fresh histories has forks, and one is of an archive.
+/// One of so many fresh histories has forks, one is of an archive, and one has a retention window.
 const KINDS_EVERY: u64 = 8;
 
 #[derive(Default)]
@@ -96,6 +96,7 @@ struct Total {
     mended: u64,
     grown: u64,
     heirs: u64,
+    past_pages: u64,
     restores: u64,
     tally: Tally,
     failures: BTreeMap<u64, sim::Failure>,
@@ -118,6 +119,7 @@ impl Total {
                 self.mended += report.mended;
                 self.grown += report.grown;
                 self.heirs += report.heirs;
+                self.past_pages += report.past_pages;
                 self.restores += report.restores;
                 self.tally.add(&report.tally);
             }
@@ -147,7 +149,7 @@ impl Total {
             "{} timelines opened, {} flushes acknowledged, {} pages read, {} openings stopped at an old metadata store, \
              {} times a copy took from the layers of others, {} copies replaced and {} replacements taken back, {} mended \
              in place, {} groups given new copies by an opening, {} groups added under load, {} copies of forks found exact, \
-             {} restores from archives",
+             {} pages of earlier reigns read within windows, {} restores from archives",
             self.timelines,
             self.flushes,
             self.pages,
@@ -159,6 +161,7 @@ impl Total {
             self.rebuilt,
             self.grown,
             self.heirs,
+            self.past_pages,
             self.restores
         );
         let faults: Vec<String> = Fault::ALL
@@ -207,6 +210,7 @@ fn run(options: &Options) -> ExitCode {
                 let kind = match (options.from, seed % KINDS_EVERY) {
                     (None, 0) => sim::WITH_FORKS,
                     (None, 1) => sim::OF_ARCHIVE,
+                    (None, 2) => sim::WITH_WINDOW,
                     _ => 0,
                 };
                 let seed = first.wrapping_add(seed) | kind;

@@ -15,6 +15,7 @@ pub(crate) enum Focus {
     Replacements,
     Rot,
     Forks,
+    Window,
     Archive,
 }
 
@@ -56,6 +57,7 @@ macro_rules! mistakes {
                     | Broken::ForkOfLaggard
                     | Broken::SharedLayerRemoved
                     | Broken::TwoCountersOfEpochs => Focus::Forks,
+                    Broken::WindowEndsWithReign => Focus::Window,
                     Broken::FloorPassesArchive
                     | Broken::RemovedBeforeList
                     | Broken::LeaseIgnored
@@ -174,6 +176,8 @@ mistakes! {
     SharedLayerRemoved: ForksAreExact | PagesAreExact | PowerTakesNothing,
     /// A fork counts its epochs on from its cut, as its source does (hole 30).
     TwoCountersOfEpochs: ForksAreExact,
+    /// A reign raises the floor before it has read when the volume was durable up to where.
+    WindowEndsWithReign: WindowIsKept,
     /// The floor passes the archive, and the archiver does not hear of it.
     FloorPassesArchive: ArchivesAreExact,
     /// Objects are removed before the list that does without them is in the store.

@@ -24,6 +24,8 @@ pub enum Promise {
     PagesAreExact,
     /// A copy of a fork that has a vote shows exactly the history up to the cut, whatever becomes of its source.
     ForksAreExact,
+    /// No copy gives up what was durable within the retention window.
+    WindowIsKept,
     /// An archive gives exactly what users saw at a time, or says that it does not have that time.
     ArchivesAreExact,
     /// The store has every object that its newest list names.
@@ -75,6 +77,8 @@ pub struct Report {
     pub grown: u64,
     /// Full copies of forks that were found exact in the end.
     pub heirs: u64,
+    /// Pages that were read as of an earlier reign within a window, and found exact.
+    pub past_pages: u64,
     /// Restores that got everything out of an archive.
     pub restores: u64,
     /// The most gaps that an archive had at once.

@@ -99,7 +99,7 @@ impl Weather {
             }
         };
         let segments = match focus {
-            Focus::Anything | Focus::Forks if random.fork().chance(250) => SegmentKinds::FullAndTail,
+            Focus::Anything | Focus::Forks | Focus::Window if random.fork().chance(250) => SegmentKinds::FullAndTail,
             _ => SegmentKinds::Full,
         };
         let spares = match focus {

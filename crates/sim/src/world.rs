@@ -11,6 +11,7 @@ mod mending;
 mod network;
 mod node;
 mod shipping;
+mod window;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +75,7 @@ pub(crate) struct World {
     pub(crate) metadata: Metadata,
     pub(crate) checker: Checker,
     pub(crate) forks: Vec<forking::Forked>,
+    pub(crate) window: Option<window::Window>,
     /// Segments whose disks came back empty.
     pub(crate) wiped: BTreeSet<SegmentId>,
     /// What the writers know of the nodes.
@@ -257,6 +259,7 @@ impl World {
             mended: self.mended,
             grown: self.grown,
             heirs,
+            past_pages: self.window.map_or(0, |window| window.pages_count),
             tally: self.tally,
             history: self.history,
             ..Report::default()

@@ -44,6 +44,13 @@ fn a_fork_shows_its_cut_whatever_becomes_of_its_source() {
 }
 
 #[test]
+fn a_window_keeps_every_moment_from_reign_to_reign() {
+    let run = |seed| sim::run(sim::WITH_WINDOW | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+    let pages: u64 = (0..100).map(|seed| run(seed).past_pages).sum();
+    assert!(1000 < pages, "only {pages} pages of earlier reigns were read");
+}
+
+#[test]
 fn an_archive_gives_what_users_saw_whatever_its_store_does() {
     let run = |seed| sim::run(sim::OF_ARCHIVE | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
     let reports: Vec<sim::Report> = (0..100).map(run).collect();

@@ -24,6 +24,7 @@ use crate::toy::{FLUSH_BYTES, Toy};
 use crate::weather::Weather;
 use crate::world::event::Event;
 use crate::world::node::Node;
+use crate::world::window::Window;
 use crate::world::writer::{Stage, Writer};
 
 impl World {
@@ -32,6 +33,7 @@ impl World {
         let mut random = Random::new(seed);
         let weather = Weather::any(&mut random, focus);
         let nodes = if weather.spares { NODES + SPARES } else { NODES };
+        let window = (focus == Focus::Window).then(|| Window::any(&mut random));
         let descriptor = creation::descriptor(VolumeId::from_bytes([7; 16]), Toy.id(), Vec::new());
         let mut world = World {
             weather,
@@ -57,6 +59,7 @@ impl World {
             ),
             checker: Checker::default(),
             forks: Vec::new(),
+            window,
             wiped: BTreeSet::new(),
             fleet: Fleet::default(),
             replaced: 0,
@@ -91,7 +94,7 @@ impl World {
         world.add_first_writer(descriptor);
         world.schedule(FAULTS_FROM, Event::Fault);
         world.schedule(FAULTS_FROM, Event::Supervise);
-        if focus == Focus::Forks {
+        if matches!(focus, Focus::Forks | Focus::Window) {
             world.schedule(FAULTS_FROM, Event::ForkTick);
         }
         world
@@ -153,6 +156,7 @@ impl World {
             descriptor.groups.len(),
             Lsn::ZERO,
         ));
+        first.keeper = self.keeper(&[], Lsn::ZERO);
         first.holding = Some(self.new_holding(creation::IMPORT_EPOCH, descriptor));
         self.add_writer(first);
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position, SegmentId};
 use wire_format::SentPage;
-use wire_format::message::{Request, Response};
+use wire_format::message::{Refusal, Request, Response};
 
 use crate::Broken;
 use crate::checker::Violation;
@@ -29,12 +29,12 @@ const READ_POINTS_MAX: usize = 4;
 
 /// A question to one copy.
 #[derive(Clone, Copy, Debug)]
-struct Question {
-    group: GroupId,
-    block: u32,
-    needed: Lsn,
-    read_point: Lsn,
-    ahead: bool,
+pub(crate) struct Question {
+    pub(crate) group: GroupId,
+    pub(crate) block: u32,
+    pub(crate) needed: Lsn,
+    pub(crate) read_point: Lsn,
+    pub(crate) ahead: bool,
 }
 
 /// A page that was read ahead.
@@ -112,6 +112,7 @@ impl World {
             return Ok(());
         };
         let (path, durable) = (shipper.path().clone(), shipper.durable());
+        self.read_past(at, &path, durable)?;
         let Some((block, _)) = self.some_block(at, durable) else {
             return Ok(());
         };
@@ -223,6 +224,7 @@ impl World {
         let record = holding.holder.descriptor();
         let layout = Layout::read(entries, record.geometry(), record.groups.len(), branch);
         writer.layout = Some(layout);
+        self.writers[at].keeper = self.keeper(entries, branch);
         Ok(())
     }
 
@@ -244,7 +246,7 @@ impl World {
         client.durable.iter().rev().nth(back).copied().unwrap_or(durable)
     }
 
-    fn ask_for_page(&mut self, at: WriterId, path: &Path, question: Question) -> Result<(), Violation> {
+    pub(crate) fn ask_for_page(&mut self, at: WriterId, path: &Path, question: Question) -> Result<(), Violation> {
         let client = &self.writers[at].client;
         if QUESTIONS_MAX <= client.under_way.len() {
             return Ok(());
@@ -280,6 +282,9 @@ impl World {
         let Some(question) = client.under_way.remove(&number) else {
             return Ok(());
         };
+        if let (Some(window), Response::Refused(Refusal::BelowFloor { floor, .. })) = (&self.window, response) {
+            window.check_floor(self.now, floor.lsn)?;
+        }
         let Response::Pages(pages) = response else {
             // Refused: another copy would be asked.
             return Ok(());
@@ -294,6 +299,9 @@ impl World {
             self.checker.shown(Position::new(path.epoch(), question.read_point));
         }
         self.checker.page_shown(&path, question.block, between, page)?;
+        if let Some(window) = &mut self.window {
+            window.pages_count += u64::from(question.read_point < path.start().lsn);
+        }
         if !question.ahead {
             return Ok(());
         }

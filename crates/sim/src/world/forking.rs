@@ -25,7 +25,7 @@ const FORKS_MAX: usize = 6;
 const STEP_LIMIT: Duration = Duration::from_millis(300);
 /// Above every epoch of the volume, as if the one counter had given them later.
 const FIRST_EPOCH: u64 = 1 << 20;
-/// Flushes from the end backwards among which a cut is chosen: some are folded away.
+/// Flushes from the end backwards among which a cut is chosen, unless there is a window: some are folded away.
 const CUTS: usize = 12;
 /// The first pages, at which it is seen whether a fork shows anything above its cut.
 const BLOCKS: u32 = 8;
@@ -95,7 +95,8 @@ impl World {
         let path = source.path().expect("a recorded volume has a path");
         let is_cut = |at: &Position| path.sees(*at) && self.checker.boundary(*at) == Some(at.lsn);
         let cuts: Vec<Position> = self.checker.all_acknowledged().filter(is_cut).collect();
-        let back = self.random.below(CUTS as u64) as usize;
+        let reach = self.window.as_ref().map_or(CUTS, |_| cuts.len().max(CUTS));
+        let back = self.random.below(reach as u64) as usize;
         let Some(cut) = cuts.iter().rev().nth(back) else { return };
         let number = self.forks.len() as u8;
         let epoch = match self.broken {

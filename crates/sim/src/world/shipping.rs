@@ -115,7 +115,16 @@ impl World {
             route.retain(|(group, _)| *group == GroupId::LEAD);
         }
         entries.push(record.entry());
+        entries.extend(writer.keeper.as_mut().and_then(|keeper| keeper.entry(end)));
         (Logged { record, entries }, route)
+    }
+
+    /// A writer learns that everything up to here is durable.
+    pub(crate) fn durable_advanced(&mut self, at: WriterId, durable: Position) {
+        self.writers[at].client.durable_advanced(durable.lsn);
+        if let Some(window) = &mut self.window {
+            window.note_durable(self.now, durable);
+        }
     }
 
     pub(crate) fn perform_shipping(&mut self, at: WriterId, effects: Vec<ShipperEffect>) -> Result<(), Violation> {
@@ -139,7 +148,7 @@ impl World {
                 ShipperEffect::DurableAdvanced(durable) => {
                     let disks: Vec<_> = self.nodes.iter().map(|node| &node.disk).collect();
                     self.checker.acknowledged(at, self.writers[at].epoch, durable, &disks)?;
-                    self.writers[at].client.durable_advanced(durable);
+                    self.durable_advanced(at, Position::new(self.writers[at].epoch, durable));
                 }
                 ShipperEffect::Fenced { .. } => self.writers[at].stage = Stage::Over,
                 ShipperEffect::Trouble { .. } => {}

@@ -18,6 +18,7 @@ use crate::toy::FLUSH_BYTES;
 use crate::world::client::Client;
 use crate::world::event::Event;
 use crate::world::holding::Holding;
+use crate::world::window::Keeper;
 use crate::world::{World, shipping};
 use crate::{Broken, broken};
 
@@ -96,6 +97,8 @@ pub(crate) struct Writer {
     pub(crate) client: Client,
     /// The catalog, once it is read.
     pub(crate) layout: Option<Layout>,
+    /// Its part in the window, from then on.
+    pub(crate) keeper: Option<Keeper>,
     /// What it does for groups without a write quorum, while it opens the volume.
     pub(crate) rescue: Option<Box<Rescue>>,
     /// What it does with the descriptor, while it writes.
@@ -119,6 +122,7 @@ impl Writer {
             long: None,
             client: Client::default(),
             layout: None,
+            keeper: None,
             rescue: None,
             holding: None,
             metadata_life: 0,
@@ -177,9 +181,16 @@ impl World {
                         }
                     }
                     News::Tick => {
+                        let kept = match &mut writer.keeper {
+                            Some(keeper) => keeper.floor(now, shipper.durable()),
+                            None if self.window.is_none() || self.broken == Some(Broken::WindowEndsWithReign) => {
+                                Lsn::MAX
+                            }
+                            None => Lsn::ZERO,
+                        };
                         shipper.raise_floor(match self.broken {
                             Some(Broken::BelowTheFloor) => shipper.durable(),
-                            _ => writer.client.floor(now),
+                            _ => writer.client.floor(now).min(kept),
                         });
                         shipper.tick(now, &mut effects);
                     }
@@ -403,7 +414,7 @@ impl World {
         writer.holding = Some(holding);
         writer.stage = Stage::Writing(Box::new(shipper));
         (writer.last, writer.boundary) = (last, branch);
-        writer.client.durable_advanced(branch);
+        self.durable_advanced(at, last);
         // The connections stay; each connected node hears of the reign.
         let segments = self.connected_to(at);
         self.tell(at, News::Connected { segments })
