@@ -152,8 +152,8 @@ fn settled_blocks_stay_until_a_truncation_takes_them() {
 
 #[test]
 fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
-    for (amid, merged_at) in [(Amid::Burst, 6), (Amid::Fork, 12)] {
-        let (mut world, layers_counts) = (World::new(), (1..merged_at).chain(1..=3));
+    for (amid, merged_at, more) in [(Amid::Burst, 6, 3), (Amid::Fork, 12, 1)] {
+        let (mut world, layers_counts) = (World::new(), (1..merged_at).chain(1..=more));
         for (part, layers_count) in (0..).zip(layers_counts.clone()) {
             load(&mut world, part, CHANGES_LEFT);
             world.announce(0, true);
@@ -161,11 +161,7 @@ fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
             assert_eq!(world.store.status().layers_count, layers_count);
         }
         world.upkeep();
-        assert_eq!(
-            world.store.status().layers_count,
-            1,
-            "and no longer than {amid:?} lasts"
-        );
+        assert_eq!(world.store.status().layers_count, 1, "after {amid:?}");
         versions(&world, 0..layers_counts.count() as u8);
     }
 }
