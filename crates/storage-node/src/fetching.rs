@@ -30,7 +30,7 @@ const GIVING_WAY_BYTES_PER_SECOND: f64 = 4e6;
 const STEADY_AFTER: Duration = Duration::from_secs(10);
 /// How long a read waits before its asker hears what it waits for. The piece is fetched all the same.
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
-/// The same for pages, within an instance's `hedge_ms`: it takes a longer silence for a reason to have another copy fetch the piece, too.
+/// The same for pages, within an instance's `hedge_ms`: after a longer silence it would have another copy fetch the piece, too.
 const PAGES_WAITING_LIMIT: Duration = Duration::from_millis(40);
 /// The pause after a piece that could not be had.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
@@ -49,15 +49,11 @@ pub(crate) fn run(node: &Arc<Node>, stop: &watch::Receiver<bool>) -> io::Result<
             (_, same) => running = same,
         }
         node.fetching.retain_errors(|layer| node.store.is_unfetched(layer));
-        let is_awaited = node.fetching.was_awaited_within(PAGES_WAITING_LIMIT);
-        (node.fetching).wait(
-            &mut seen,
-            if is_awaited {
-                PAGES_WAITING_LIMIT / 2
-            } else {
-                LOOK_PAUSE
-            },
-        );
+        let pause = match node.fetching.was_awaited_within(LOOK_PAUSE) {
+            true => PAGES_WAITING_LIMIT / 2,
+            false => LOOK_PAUSE,
+        };
+        node.fetching.wait(&mut seen, pause);
         answer_waiting(node);
     }
     if let Some(is_wanted) = running {

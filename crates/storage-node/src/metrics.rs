@@ -85,7 +85,7 @@ telemetry::metrics! {
     pub(crate) READS: CounterBy<5> = CounterBy::new("storage_reads_total", &["kind"], [
         "pages", "catalog", "flush_header", "log", "other"
     ]);
-    /// Reads that were refused; another copy is asked then.
+    /// Reads that were refused; another copy is asked then, or one that waits for a backup again.
     pub(crate) READS_REFUSED: CounterBy<7> = CounterBy::new("storage_reads_refused_total", &["reason"], [
         "stale_epoch", "not_complete", "below_floor", "log_collected", "damaged", "redo", "other"
     ]);

@@ -148,3 +148,56 @@ pub(crate) async fn ask(
     }
     Ok((stream, responses.into_values().collect()))
 }
+
+#[cfg(test)]
+mod tests {
+    use node_link::{Addresses, Credentials, Secret};
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::TcpListener;
+    use units::{ClusterId, SegmentId, SegmentKind, Zone};
+    use wire_format::Refusal;
+    use wire_format::frame::encode_response;
+
+    use super::*;
+
+    fn answer(number: u64) -> Response {
+        let what = number.to_string();
+        Response::Refused(Refusal::Malformed { what })
+    }
+
+    /// Asks two questions of a peer that answers with these numbers.
+    async fn asked(numbers: [u64; 2]) -> std::io::Result<Vec<Response>> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let asking = TcpStream::connect(listener.local_addr()?).await?;
+        let (mut answering, _) = listener.accept().await?;
+        for number in numbers {
+            for part in encode_response(number, &answer(number)) {
+                answering.write_all(&part).await?;
+            }
+        }
+        let caller = Caller {
+            credentials: Credentials {
+                cluster: ClusterId::from_bytes([1; 16]),
+                secret: Secret::from_bytes([2; 32]),
+                name: "storage-1".to_owned(),
+            },
+            addresses: Addresses::default(),
+        };
+        let peer = Member {
+            segment: SegmentId::from_bytes([3; 16]),
+            node: "storage-2".to_owned(),
+            address: String::new(),
+            zone: Zone::ALL[0],
+            kind: SegmentKind::Full,
+        };
+        let request = Request::TellStanding { segment: peer.segment };
+        Ok(ask(&caller, Some(asking), &peer, &[&request; 2]).await?.1)
+    }
+
+    #[tokio::test]
+    async fn each_question_gets_its_own_answer_or_none_does() {
+        assert_eq!(asked([2, 1]).await.expect("both are answered"), [answer(1), answer(2)]);
+        let error = asked([1, 3]).await.expect_err("the second is not");
+        assert_eq!(error.to_string(), "an answer to no question");
+    }
+}
