@@ -273,12 +273,12 @@ impl World {
         }
     }
 
-    /// Who makes a fork is cut off from a node when the writers are.
+    /// Who makes a fork is cut off from a node when the writers are. It asks on a connection to the process that runs now.
     pub(crate) fn ask_for_fork(&mut self, node: usize, from: ReplyTo, request: Request) {
         if let Some(at) = self.arrival(End::AnyWriter, End::Node(node), node) {
-            let sent = self.next_number();
+            let (sent, boot) = (self.next_number(), self.nodes[node].boot);
             let arrival = Arrival::Request { from, request, sent };
-            self.schedule(at, Event::Arrive { node, arrival });
+            self.schedule(at, Event::ArriveAtBoot { node, boot, arrival });
         }
     }
 
