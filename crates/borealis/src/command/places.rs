@@ -8,6 +8,7 @@ use compute::pin::Pin;
 use control_plane::message::Leaving;
 use jiff::{SignedDuration, Timestamp};
 use node_link::Caller;
+use tokio::task::spawn_local;
 use units::Lsn;
 use volume::VolumeDescriptor;
 
@@ -101,20 +102,35 @@ impl Places {
         self.moments(history).await?.last().await.map_err(explain)
     }
 
-    /// Whether the history that began with `birth` has log of its own from before a time: the clock may have been set back since.
-    /// One that does not answer keeps no older one from being found.
-    async fn has_written_by(&self, history: &History, birth: Leaving, at_us: u64) -> bool {
-        let born = Lsn::from_raw(birth.to);
-        let moments = Moments::of(&history.descriptor, history.end, &self.caller).await;
-        match async { moments?.since(born).last_by(at_us).await }.await {
-            Ok(flush) => born < flush.end.lsn,
-            Err(MomentError::TooEarly(_)) => false,
-            Err(error) => {
-                let since = shown(of_micros(birth.at_us));
-                eprintln!("warning: the history that began at {since} is not searched: {error}");
-                false
+    /// The history that the cluster had at a time, unless a later one has log of its own from before it: the clock may have been set
+    /// back since. One that does not answer keeps no older one from being found.
+    async fn history_at(&self, at_us: u64) -> &History {
+        let newest_first = std::iter::once(&self.present).chain(self.left.iter().rev());
+        let births = self.left.iter().rev().map_while(|before| before.leaving);
+        let later = newest_first.zip(births.take_while(|birth| at_us < birth.at_us));
+        // All are asked at once, so that a time behind many backtracks is found hardly later than a near one.
+        let asked = Vec::from_iter(later.map(|(history, birth)| {
+            let (descriptor, end, caller) = (history.descriptor.clone(), history.end, self.caller.clone());
+            let born = Lsn::from_raw(birth.to);
+            let has_written = spawn_local(async move {
+                let moments = Moments::of(&descriptor, end, &caller).await?;
+                Ok(born < moments.since(born).last_by(at_us).await?.end.lsn)
+            });
+            (birth, has_written)
+        }));
+        let mut history = &self.present;
+        for ((birth, has_written), before) in asked.into_iter().zip(self.left.iter().rev()) {
+            match has_written.await.expect("it does not panic") {
+                Ok(true) => break,
+                Ok(false) | Err(MomentError::TooEarly(_)) => {}
+                Err(error) => {
+                    let since = shown(of_micros(birth.at_us));
+                    eprintln!("warning: the history that began at {since} is not searched: {error}");
+                }
             }
+            history = before;
         }
+        history
     }
 
     /// A time is looked for in the volume that the cluster had then, an LSN in the present one.
@@ -133,15 +149,7 @@ impl Places {
             bail!("{} is before the window: {kept}\nhint:  {LONGER}", shown(at));
         }
         let at_us = at.as_microsecond().unsigned_abs();
-        let mut history = &self.present;
-        for before in self.left.iter().rev() {
-            match before.leaving {
-                Some(leaving) if at_us < leaving.at_us && !self.has_written_by(history, leaving, at_us).await => {
-                    history = before
-                }
-                _ => break,
-            }
-        }
+        let history = self.history_at(at_us).await;
         let now_us = Timestamp::now().as_microsecond().unsigned_abs();
         let end_us = history.leaving.map_or(now_us, |leaving| leaving.at_us);
         let found = self.moments(history).await?.of_time(at_us, end_us).await;
