@@ -22,6 +22,12 @@ pub(crate) struct Block {
 
 const CHECKED: &str = "every version of the block was checked before";
 
+/// The memory that a block of this length gets. With few sizes, what one block gives back fits the next; with any size, the allocator
+/// searches long lists of remnants for each block that is read.
+pub(crate) fn buffer_bytes(length: usize) -> usize {
+    length.next_multiple_of(4096)
+}
+
 impl Block {
     /// A block from its bytes; an error if they do not hold versions in the order of their keys.
     pub(crate) fn read(bytes: Bytes) -> Result<Block, CodecError> {
@@ -47,7 +53,7 @@ impl Block {
 
     /// Bytes of memory it takes, about.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes.len() + size_of_val(&*self.keys)
+        buffer_bytes(self.bytes.len()) + size_of_val(&*self.keys)
     }
 
     /// Where its first version stands.

@@ -17,7 +17,7 @@ use wire_format::Element;
 use wire_format::codec::Reader;
 use wire_format::versions::Extent;
 
-use crate::block::{Block, Entries, entries};
+use crate::block::{Block, Entries, buffer_bytes, entries};
 use crate::cache::Cache;
 use crate::error::ReadError;
 use crate::key::{Key, Version};
@@ -160,7 +160,7 @@ impl Layer {
     /// The bytes of a block, from the file.
     fn unpack(&self, entry: &BlockEntry) -> Result<Bytes, ReadError> {
         self.require_fetched(entry.offset..entry.end())?;
-        let mut packed = vec![0; entry.bytes as usize];
+        let mut packed = buffer(entry.bytes as usize);
         read_at(&*self.disk, &file_name(self.number), entry.offset, &mut packed)?;
         if !entry.is_of(&packed) {
             return Err(self.corrupt("a block has another checksum"));
@@ -376,11 +376,21 @@ fn unpacked_bytes(packed: &[u8]) -> Option<usize> {
 
 /// The bytes that were packed.
 pub(crate) fn unpack(packed: &[u8]) -> Result<Bytes, String> {
-    if unpacked_bytes(packed).is_none_or(|length| BLOCK_BYTES_MAX < length || EXPANSION_MAX * packed.len() < length) {
+    let is_possible = |length: &usize| *length <= BLOCK_BYTES_MAX.min(EXPANSION_MAX * packed.len());
+    let Some(length) = unpacked_bytes(packed).filter(is_possible) else {
         return Err("a block has an impossible length".to_owned());
-    }
-    let bytes = lz4_flex::decompress_size_prepended(packed);
-    Ok(Bytes::from(bytes.map_err(|error| error.to_string())?))
+    };
+    let mut bytes = buffer(length);
+    let length = lz4_flex::decompress_into(&packed[size_of::<u32>()..], &mut bytes);
+    bytes.truncate(length.map_err(|error| error.to_string())?);
+    Ok(bytes.into())
+}
+
+/// Zeros for a block to be read into.
+fn buffer(length: usize) -> Vec<u8> {
+    let mut zeros = vec![0; buffer_bytes(length)];
+    zeros.truncate(length);
+    zeros
 }
 
 /// The block that these bytes make in a layer.

@@ -47,6 +47,8 @@ impl Search<'_> {
         if self.after < version.position && self.view.is_none_or(|view| view.sees(version.position)) {
             if self.depth == Depth::Base && version.is_base() {
                 self.after = version.position;
+                // Within a window a page has hundreds of versions before its newest image.
+                self.found.retain(|found| version.position <= found.position);
             }
             self.found.push(version.clone());
         }
