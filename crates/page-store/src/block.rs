@@ -22,10 +22,10 @@ pub(crate) struct Block {
 
 const CHECKED: &str = "every version of the block was checked before";
 
-/// The memory that a block of this length gets. With few sizes, what one block gives back fits the next; with any size, the allocator
-/// searches long lists of remnants for each block that is read.
+/// The memory that a block of this length gets: one of four sizes between two powers of two. So what one block gives back fits the
+/// next, and the allocator need not search long lists of remnants for each block that is read.
 pub(crate) fn buffer_bytes(length: usize) -> usize {
-    length.next_multiple_of(4096)
+    length.next_multiple_of(length.next_power_of_two().div_ceil(8))
 }
 
 impl Block {
