@@ -223,16 +223,19 @@ impl World {
         self.schedule(at, Event::Arrive { node, arrival });
     }
 
-    /// A writer has something made or removed: on a connection of its own to the process that runs now.
+    /// A writer has something made or removed.
     pub(crate) fn call(&mut self, writer: WriterId, segment: SegmentId, request: Request) {
         let node = self.node_of(segment);
-        if !self.nodes[node].up {
-            return;
+        if self.nodes[node].up {
+            self.ask_process(End::Writer(writer), node, ReplyTo::Caller { writer, segment }, request);
         }
-        let Some(at) = self.arrival(End::Writer(writer), End::Node(node), node) else {
+    }
+
+    /// Asks on a connection of its own to the process that runs now: no later one gets the request.
+    fn ask_process(&mut self, asker: End, node: usize, from: ReplyTo, request: Request) {
+        let Some(at) = self.arrival(asker, End::Node(node), node) else {
             return;
         };
-        let from = ReplyTo::Caller { writer, segment };
         let sent = self.next_number();
         let arrival = Arrival::Request { from, request, sent };
         let boot = self.nodes[node].boot;
@@ -273,13 +276,9 @@ impl World {
         }
     }
 
-    /// Who makes a fork is cut off from a node when the writers are. It asks on a connection to the process that runs now.
+    /// Who makes a fork is cut off from a node when the writers are.
     pub(crate) fn ask_for_fork(&mut self, node: usize, from: ReplyTo, request: Request) {
-        if let Some(at) = self.arrival(End::AnyWriter, End::Node(node), node) {
-            let (sent, boot) = (self.next_number(), self.nodes[node].boot);
-            let arrival = Arrival::Request { from, request, sent };
-            self.schedule(at, Event::ArriveAtBoot { node, boot, arrival });
-        }
+        self.ask_process(End::AnyWriter, node, from, request);
     }
 
     /// A node answers.
