@@ -1,7 +1,6 @@
 //! The page cache's memory: this process keeps it from reign to reign, so that it outlives PostgreSQL, and notes in it what the log
 //! changes.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -26,8 +25,8 @@ pub(crate) struct Cache {
     history: Option<History<File>>,
     /// Something could not be noted: no reign goes on with that memory, whichever process kept it.
     is_spoilt: bool,
-    /// Pages that the flush at hand changes, each with the end of the last record that does.
-    changed: HashMap<PageKey, Lsn>,
+    /// Pages that the flush at hand changes, each with the end of a record that does.
+    changed: Vec<(PageKey, Lsn)>,
     checkpoint: Lsn,
     /// Ways of each set that PostgreSQL may use; fewer than all while memory is short.
     ways: usize,
@@ -40,7 +39,7 @@ impl Default for Cache {
         Cache {
             history: None,
             is_spoilt: false,
-            changed: HashMap::new(),
+            changed: Vec::new(),
             checkpoint: Lsn::ZERO,
             ways: WAYS,
             ways_max: WAYS,
@@ -156,18 +155,18 @@ impl Cache {
             if let Touch::Page { key, .. } = touch
                 && !key.fork.relation.is_status_array()
             {
-                self.changed.insert(*key, end);
+                self.changed.pop_if(|(last, _)| last == key);
+                self.changed.push((*key, end));
             }
         }
     }
 
     /// Writes down what was noted: before the log that does it leaves. The last checkpoint in it began at `redo`.
     pub(crate) fn write(&mut self, redo: Lsn) {
+        let changed = self.changed.drain(..);
         let Some(history) = &mut self.history else { return };
         let mut write = || -> io::Result<()> {
-            for (key, end) in self.changed.drain() {
-                history.changed(&key, end)?;
-            }
+            history.changed(changed.as_slice())?;
             if self.checkpoint != redo {
                 history.checkpoint(redo)?;
                 self.checkpoint = redo;

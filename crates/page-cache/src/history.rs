@@ -2,7 +2,10 @@
 //!
 //! A table indexed by a hash of the name: names that share a slot only make each other's pages look stale. What the log cuts or drops
 //! needs no note: such blocks are behind their fork's end, and the backend that makes a fork longer removes what is here of the new part.
+//!
+//! Invariant: within a reign no slot goes back.
 
+use std::cmp::Reverse;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,6 +19,10 @@ use crate::memory::Memory;
 
 fn word_bytes(words: &[u64]) -> Vec<u8> {
     words.iter().flat_map(|word| word.to_le_bytes()).collect()
+}
+
+fn slot_of(key: &PageKey) -> usize {
+    key.hashed() as usize % CHANGES
 }
 
 /// The instance process's hand in the cache.
@@ -76,11 +83,19 @@ impl<M: Memory> History<M> {
         Ok(takes_over)
     }
 
-    /// A record that ends at `end` changes the page.
-    pub fn changed(&mut self, key: &PageKey, end: Lsn) -> io::Result<()> {
-        let slot = key.hashed() as usize % CHANGES;
-        self.memory
-            .write_at((CHANGES_AT + slot * 8) as u64, &end.raw().to_le_bytes())
+    /// Records with these ends change these pages. They come in any order, but behind all that were noted before.
+    pub fn changed(&mut self, changes: &[(PageKey, Lsn)]) -> io::Result<()> {
+        let mut notes = Vec::from_iter(changes.iter().map(|(key, end)| (slot_of(key), Reverse(*end))));
+        // Of pages that share a slot the last change counts.
+        notes.sort_unstable();
+        notes.dedup_by_key(|(slot, _)| *slot);
+        let mut ends = Vec::new();
+        for run in notes.chunk_by(|(slot, _), (next, _)| slot + 1 == *next) {
+            ends.clear();
+            ends.extend(run.iter().flat_map(|(_, Reverse(end))| end.raw().to_le_bytes()));
+            self.memory.write_at((CHANGES_AT + run[0].0 * 8) as u64, &ends)?;
+        }
+        Ok(())
     }
 
     /// Something that the log changes could not be noted: the next reign takes nothing over from this memory.
@@ -146,7 +161,43 @@ impl<'a> Noted<'a> {
 
     /// Whether a page that was stored in the life before is still right.
     pub(crate) fn still_holds(self, before: Before, key: &PageKey, facts: Facts) -> bool {
-        let changed = self.0[key.hashed() as usize % CHANGES].load(Ordering::Relaxed);
+        let changed = self.0[slot_of(key)].load(Ordering::Relaxed);
         facts.through <= before.end && (changed <= before.redo.raw() || changed <= facts.complete.raw())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::File;
+
+    use units::RelationKey;
+
+    use super::*;
+
+    #[test]
+    fn a_slot_has_the_last_change_of_the_pages_that_share_it() -> io::Result<()> {
+        let relation = RelationKey {
+            tablespace: 1663,
+            database: 5,
+            relation: 16384,
+        };
+        let page = |block| relation.fork(0).page(block);
+        let twin = (8..).map(page).find(|key| slot_of(key) == slot_of(&page(3)));
+        let mut changes = Vec::from_iter((0..8).map(|block| (page(block), Lsn::from_raw(100 + u64::from(block)))));
+        let expected = changes.clone();
+        changes.extend([twin.expect("there are more pages than slots"), page(5)].map(|key| (key, Lsn::from_raw(50))));
+        let path = std::env::temp_dir().join(format!("borealis-history-{}", std::process::id()));
+        for _ in 0..changes.len() {
+            let mut history = History::new(File::create_new(&path)?);
+            std::fs::remove_file(&path)?;
+            changes.rotate_left(1);
+            history.changed(&changes)?;
+            for (key, end) in &expected {
+                let mut noted = [0; 8];
+                (history.memory).read_at((CHANGES_AT + slot_of(key) * 8) as u64, &mut noted)?;
+                assert_eq!(u64::from_le_bytes(noted), end.raw(), "{key}");
+            }
+        }
+        Ok(())
     }
 }

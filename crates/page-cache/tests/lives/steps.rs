@@ -16,8 +16,8 @@ impl Server<'_> {
         for (at, record) in self.log.iter().filter(|(at, _)| self.sent < *at && *at <= end) {
             let at = Lsn::from_raw(*at);
             let noted = match record {
-                Record::Change { key, .. } => self.history.changed(key, at),
-                Record::Sequence { .. } => self.history.changed(&SEQUENCE, at),
+                Record::Change { key, .. } => self.history.changed(&[(*key, at)]),
+                Record::Sequence { .. } => self.history.changed(&[(SEQUENCE, at)]),
                 Record::Cut { .. } | Record::Drop { .. } => Ok(()),
                 Record::Checkpoint { redo } => self.history.checkpoint(Lsn::from_raw(*redo)),
             };
