@@ -152,6 +152,9 @@ const BATCH_RECORDS: u8 = 9;
 /// last of a record's catalog entries stands for those before it: they are together wherever they lie, and in their order.
 pub(crate) fn order(versions: &mut Vec<Version>) {
     let place = |version: &Version| (version.position, matches!(version.value, Value::Image(_)));
+    if versions.is_sorted_by(|one, next| place(one) < place(next)) {
+        return;
+    }
     versions.sort_by_key(place);
     versions.dedup_by(|later, kept| {
         let same = place(later) == place(kept);

@@ -161,12 +161,11 @@ impl Source {
     }
 
     fn go_on(&mut self) -> Result<(), ReadError> {
-        let block = self.scan.block().cloned();
+        self.begins_block = self.scan.is_between_blocks();
         self.settled = self.scan.settled_block()?;
         if self.settled.is_none() {
             self.next = self.scan.next()?;
         }
-        self.begins_block = !is_same(block.as_ref(), self.scan.block());
         Ok(())
     }
 

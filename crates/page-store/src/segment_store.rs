@@ -244,9 +244,7 @@ impl SegmentStore {
         let late = versions.iter().any(|(_, version)| version.position <= indexed.newest);
         indexed.newest = indexed.newest.max(newest.unwrap_or_default());
         let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
-        for (key, version) in versions {
-            tables.active.insert(key, version);
-        }
+        tables.active.extend(versions);
         // After they are there, and before anyone can see them.
         if marks {
             self.marks.note_more();

@@ -17,8 +17,16 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn insert(&mut self, key: Key, version: Version) {
-        self.bytes += VERSION_BYTES + version.bytes();
-        self.versions.entry(key).or_default().push(version);
+    pub(crate) fn extend(&mut self, versions: Vec<(Key, Version)>) {
+        let mut versions = versions.into_iter().peekable();
+        while let Some((key, _)) = versions.peek() {
+            let key = key.clone();
+            // Records that follow each other often change the same page: one search serves them all.
+            let of_key = self.versions.entry(key.clone()).or_default();
+            while let Some((_, version)) = versions.next_if(|(next, _)| *next == key) {
+                self.bytes += VERSION_BYTES + version.bytes();
+                of_key.push(version);
+            }
+        }
     }
 }

@@ -225,6 +225,11 @@ impl Writer {
         }
     }
 
+    /// Begins anew in the same memory.
+    pub fn clear(&mut self) {
+        self.bytes.clear();
+    }
+
     pub fn finish(self) -> Bytes {
         self.bytes.freeze()
     }

@@ -97,6 +97,11 @@ impl Scan {
         Ok(())
     }
 
+    /// Whether the next version is the first one of a block.
+    pub(crate) fn is_between_blocks(&self) -> bool {
+        self.entries.as_ref().is_none_or(Entries::are_over)
+    }
+
     /// The next block, if no version of it was given yet and it is settled.
     pub(crate) fn settled_block(&mut self) -> Result<Option<Arc<ScannedBlock>>, ReadError> {
         match &self.entries {

@@ -130,6 +130,8 @@ pub(crate) struct LayerWriter {
     block: Writer,
     block_first_key: Option<Key>,
     last_key: Option<Key>,
+    /// That of the last version in the block.
+    encoded_key: Writer,
     /// Blocks that were not looked into may have keys up to here.
     last_key_max: Option<Key>,
     extent: Extent,
@@ -174,6 +176,7 @@ impl LayerWriter {
             block: Writer::with_capacity(2 * config.block_bytes),
             block_first_key: None,
             last_key: None,
+            encoded_key: Writer::default(),
             last_key_max: None,
             extent: Extent::default(),
             blocks: Vec::new(),
@@ -189,20 +192,19 @@ impl LayerWriter {
     }
 
     pub(crate) fn push(&mut self, key: &Key, version: &Version) -> std_io::Result<()> {
-        assert!(
-            self.last_key.as_ref().is_none_or(|last| last <= key),
-            "keys of a layer rise"
-        );
-        // Where keys end as long as that is near: a block that ends with a key can go over to another layer as it is.
         let is_new = self.last_key.as_ref() != Some(key);
+        assert!(!is_new || self.last_key.as_ref() < Some(key), "keys of a layer rise");
+        // Where keys end as long as that is near: a block that ends with a key can go over to another layer as it is.
         let bytes_max = if is_new { self.block_bytes } else { 2 * self.block_bytes };
         if bytes_max <= self.block.written().len() {
             self.close_block(!is_new)?;
         }
-        if self.block_first_key.is_none() {
-            self.block_first_key = Some(key.clone());
+        if is_new || self.block_first_key.is_none() {
+            self.block_first_key.get_or_insert_with(|| key.clone());
+            self.encoded_key.clear();
+            key.write(&mut self.encoded_key);
         }
-        key.write(&mut self.block);
+        self.block.raw(self.encoded_key.written());
         version.write(&mut self.block);
         self.settling.add(key, version, is_new);
         if is_new {
