@@ -39,7 +39,8 @@ pub fn lsn(page: &PageBytes) -> Lsn {
 
 /// Whether nothing was ever written to it.
 pub fn is_zeroed(page: &PageBytes) -> bool {
-    page.iter().all(|byte| *byte == 0)
+    static ZEROS: PageBytes = [0; size_of::<PageBytes>()];
+    *page == ZEROS
 }
 
 /// Whether it claims that everybody sees all its rows.
