@@ -3,14 +3,14 @@
 //! Invariant: a count is told only when the flush that has the last of its changes is durable.
 
 use std::collections::VecDeque;
-use std::io;
 
 use bytes::{Buf, BytesMut};
 use compute::metrics::LOG_RECEIVED_BYTES;
-use compute::socket::accept;
+use compute::socket::{QuietStream, accept};
 use mariadb_messages::{Change, Unreadable, VERSION, split_frame};
+use rustix::io::Errno;
 use tokio::io::AsyncReadExt;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::watch;
 use units::Lsn;
 use volume::FlushParts;
@@ -33,7 +33,7 @@ pub(crate) enum ChangeError {
 
 pub(crate) struct Changes {
     listener: UnixListener,
-    stream: Option<UnixStream>,
+    stream: Option<QuietStream>,
     has_ended: bool,
     /// Not looked at yet.
     heard: BytesMut,
@@ -86,18 +86,18 @@ impl Changes {
     /// Waits until there may be something to do. `false`: the connection has ended just now. Cancel-safe.
     pub(crate) async fn hear(&mut self) -> bool {
         let Some(stream) = &mut self.stream else {
-            self.stream = Some(accept(&self.listener).await);
-            return true;
+            // The library ends its server if the connection is closed.
+            let accepted = QuietStream::new(accept(&self.listener).await);
+            self.stream = accepted
+                .inspect_err(|error| tracing::error!(%error, "library.accept"))
+                .ok();
+            return self.stream.is_some();
         };
         if self.has_ended {
             return std::future::pending().await;
         }
         self.heard.reserve(READ_BYTES);
-        let (mut reading, writing) = stream.split();
-        tokio::select! {
-            read = reading.read_buf(&mut self.heard) => self.has_ended = !matches!(read, Ok(1..)),
-            _ = writing.writable(), if !self.unsent.is_empty() => {}
-        }
+        self.has_ended = !matches!(stream.read_buf(&mut self.heard).await, Ok(1..));
         !self.has_ended
     }
 
@@ -150,7 +150,8 @@ impl Changes {
         Ok(count)
     }
 
-    /// Releases the syncs that wait for no more than `durable`. The library reads only while a thread waits, so this never does.
+    /// Releases the syncs that wait for no more than `durable`. The library reads only while a thread waits, so this never does:
+    /// what finds no room goes with a later report, a tick later at most.
     pub(crate) fn report(&mut self, durable: Lsn) {
         let Some(stream) = &self.stream else { return };
         loop {
@@ -161,9 +162,9 @@ impl Changes {
                 };
                 self.unsent.extend(count.to_le_bytes());
             }
-            match stream.try_write(&self.unsent) {
+            match rustix::io::write(stream, &self.unsent) {
                 Ok(sent) => drop(self.unsent.drain(..sent)),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                Err(Errno::AGAIN | Errno::INTR) => return,
                 // The server is gone, and `hear` says so.
                 Err(_) => return self.unsent.clear(),
             }

@@ -1,7 +1,7 @@
 //! Unix sockets of the instance process.
 
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -65,6 +65,12 @@ impl QuietStream {
         // The ends of a pipe ask no more of a file than `read` and `write`, and each is watched for its own direction.
         let socket = Receiver::from_owned_fd_unchecked(stream.into_std()?.into())?;
         Ok(QuietStream { socket, waiting: None })
+    }
+}
+
+impl AsFd for QuietStream {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use mariadb_messages::{Answer, Change, DATA, Need, Question, Setup, VERSION, socket, split_frame};
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::{Errno, Result};
 
 use crate::calls::{end, errno_of};
@@ -207,7 +208,9 @@ fn exchange<'a>(mut stream: &UnixStream, question: Question<'_>, memory: &'a mut
 /// At least one byte.
 fn read(mut stream: &UnixStream, into: &mut [u8]) -> io::Result<usize> {
     loop {
-        match stream.read(into) {
+        // A thread that waits in `read` is also woken whenever the other side takes a message.
+        let waited = poll(&mut [PollFd::new(stream, PollFlags::IN)], None).map_err(io::Error::from);
+        match waited.and_then(|_| stream.read(into)) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             read => return read,
