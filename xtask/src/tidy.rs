@@ -67,6 +67,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire-format",
             "io",
             "node-link",
+            "supervision",
             "telemetry",
         ],
     ),
@@ -146,6 +147,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "page-cache",
             "slate",
             "file-passing",
+            "supervision",
         ],
     ),
     // It lives in a program under the GPL 2, so it links only crates that may be taken under the MIT licence.

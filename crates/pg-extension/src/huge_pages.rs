@@ -18,6 +18,7 @@ use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use pgrx::pg_sys;
+use supervision::is_every_processor_taken;
 
 use crate::memory_access::{HUGE_PAGE_BYTES, map_shared};
 use crate::{cache_memory, client_places, promotion, self_check};
@@ -150,19 +151,6 @@ fn is_used(start: usize, round: u32) -> bool {
     };
     let sample = page_cache::mix(&[round]) as usize % SMALL_PAGES;
     used(start + sample * SMALL_PAGE_BYTES, 1) == 1 && USED_PAGES_MIN <= used(start, SMALL_PAGES)
-}
-
-/// Whether as many other threads want to run just now as there are processors.
-fn is_every_processor_taken() -> bool {
-    let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let running = load
-        .split([' ', '/'])
-        .nth(3)
-        .and_then(|count| count.parse::<usize>().ok());
-    let processors = std::thread::available_parallelism().ok();
-    running
-        .zip(processors)
-        .is_none_or(|(running, processors)| processors.get() < running)
 }
 
 /// Such a one would only take the processor from its writer.

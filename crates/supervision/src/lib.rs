@@ -8,12 +8,14 @@ mod home;
 mod leftovers;
 mod listener;
 mod process;
+mod processors;
 mod restart;
 
 pub use home::Home;
 pub use leftovers::{kill_until_gone, working_for, working_in};
 pub use listener::Listener;
 pub use process::{Process, descendants};
+pub use processors::is_every_processor_taken;
 pub use restart::{PAUSE_MAX, PAUSE_MIN, RestartRule};
 
 /// The environment that sets up a daemon's memory allocator, glibc's. A daemon's memory has a limit, and each arena keeps what it
