@@ -25,8 +25,13 @@ use crate::read::Reading;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
-/// Steps of a long piece of work between two looks at whether a table is due, or a journal file wanted.
-const STEPS_PER_CHECK: u32 = 1024;
+/// Steps of a long piece of work between two looks at whether a table is due, or a journal file wanted. Few in tests, whose
+/// merges are short.
+const STEPS_PER_CHECK: u32 = if cfg!(test) { 50 } else { 1024 };
+/// How often a merge gives way at one such look: it goes on however busy the host stays.
+pub(crate) const WAYS_GIVEN_MAX: usize = 8;
+/// Merges no longer give way once a segment has so many times the layers that one of them waits for.
+pub(crate) const MERGES_BEHIND_MAX: usize = 6;
 
 /// What one step of background work did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,21 +63,24 @@ pub enum Amid {
 impl PageStore {
     /// One step of background work: at most one table or one merge. `pace` is called often while it lasts, and may sleep.
     pub fn maintain(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
-        self.maintain_amid(None, pace)
+        self.maintain_amid(None, pace, &|| false)
     }
 
-    /// The same while the node may have something more urgent.
-    pub fn maintain_amid(&self, amid: Option<Amid>, pace: &dyn Fn()) -> Result<Progress, ReadError> {
+    /// The same while the node may have something more urgent. A merge that can wait calls `give_way` now and then, which sleeps for a
+    /// moment if other work wants the processor, and says whether it did.
+    pub fn maintain_amid(
+        &self,
+        amid: Option<Amid>,
+        pace: &dyn Fn(),
+        give_way: &dyn Fn() -> bool,
+    ) -> Result<Progress, ReadError> {
         // However long a step takes, the journal must not run out of files meanwhile.
         let steps = Cell::new(0u32);
         let pace = &|| {
             pace();
             steps.set(steps.get().wrapping_add(1));
-            if steps.get().is_multiple_of(STEPS_PER_CHECK)
-                && let Err(error) = self.reserve.prepare(pace)
-            {
-                // The step after this one says so, too.
-                tracing::debug!(%error, "journal.prepare");
+            if steps.get().is_multiple_of(STEPS_PER_CHECK) {
+                self.prepare_journal(pace);
             }
         };
         // What fails must not keep the rest from being done: on a disk without room for a layer a journal file that goes makes
@@ -107,13 +115,20 @@ impl PageStore {
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
-            match self.merge_layers(segment, &shared, amid, pace) {
+            match self.merge_layers(segment, &shared, amid, pace, give_way) {
                 Ok(true) => return Ok(Progress::LayersMerged),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
         }
         failed.map_or(Ok(Progress::Idle), Err)
+    }
+
+    fn prepare_journal(&self, pace: &dyn Fn()) {
+        if let Err(error) = self.reserve.prepare(pace) {
+            // The step after this one says so, too.
+            tracing::debug!(%error, "journal.prepare");
+        }
     }
 
     pub(crate) fn table_bytes(&self, segments: &[Arc<SegmentStore>]) -> usize {
@@ -294,6 +309,7 @@ impl PageStore {
         shared: &BTreeSet<u64>,
         amid: Option<Amid>,
         pace: &dyn Fn(),
+        give_way: &dyn Fn() -> bool,
     ) -> Result<bool, ReadError> {
         let patience = match amid {
             None => 1,
@@ -309,19 +325,12 @@ impl PageStore {
             return Ok(false);
         };
         let writer = self.layer_writer();
-        // A long merge must keep neither tables from being written out nor journal files that nobody needs.
         let keys = Cell::new(0u32);
         let pace = || {
             pace();
             keys.set(keys.get().wrapping_add(1));
-            if !keys.get().is_multiple_of(STEPS_PER_CHECK) {
-                return;
-            }
-            if let Err(error) = self.write_due_table(pace) {
-                tracing::warn!(%error, "store.merge: a table that is due cannot be written");
-            }
-            if let Err(error) = self.recycle_all() {
-                tracing::warn!(%error, "store.merge: a file of the journal stays");
+            if keys.get().is_multiple_of(STEPS_PER_CHECK) {
+                self.interrupt_merge(pace, give_way);
             }
         };
         let mut folder = (!segment.is_damaged()).then(|| self.folder(segment, &horizon));
@@ -334,6 +343,26 @@ impl PageStore {
         let old = chosen.iter().map(|layer| &**layer);
         self.counters.merged(old, merged.as_deref(), passed_on);
         Ok(true)
+    }
+
+    /// A long merge must keep neither tables from being written out nor journal files that nobody needs, also while it gives way.
+    fn interrupt_merge(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
+        // The mending of a journal waits for the merge's end.
+        let can_wait = |segment: &Arc<SegmentStore>| {
+            !segment.is_damaged() && segment.layers().len() < MERGES_BEHIND_MAX * self.config.merge_layers
+        };
+        for _ in 0..WAYS_GIVEN_MAX {
+            if let Err(error) = self.write_due_table(pace) {
+                tracing::warn!(%error, "store.merge: a table that is due cannot be written");
+            }
+            if let Err(error) = self.recycle_all() {
+                tracing::warn!(%error, "store.merge: a file of the journal stays");
+            }
+            if !(self.all_segments().iter().all(can_wait) && give_way()) {
+                return;
+            }
+            self.prepare_journal(&|| ());
+        }
     }
 
     /// Gives up every file of the journal that nobody needs.

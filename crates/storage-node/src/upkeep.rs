@@ -22,6 +22,8 @@ const REST: Duration = Duration::from_millis(1);
 /// How much this thread yields to the others (nice level): an acknowledgement that waits for a core waits behind no merge
 /// of its node. It keeps a tenth of a busy core.
 const NICE: i32 = 10;
+/// How long a merge gives way before it looks again.
+const WAY: Duration = Duration::from_millis(25);
 /// How often a resting thread looks whether log still comes in.
 pub(crate) const BUSY_LOOK: Duration = Duration::from_millis(50);
 
@@ -36,6 +38,16 @@ pub(crate) fn yield_to_others() {
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
         tracing::warn!(%error, "store.maintain: as urgent as everything else");
     }
+}
+
+/// Sleeps for a moment if other threads wait for a processor, and says whether it did. Linux weighs a nice level only against threads
+/// of the same session or cgroup, and a database's are in others.
+fn give_way() -> bool {
+    let is_wanted = supervision::is_every_processor_taken();
+    if is_wanted {
+        std::thread::sleep(WAY);
+    }
+    is_wanted
 }
 
 /// Runs until the node stops.
@@ -66,7 +78,7 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
             (looked_at, offset) = (Instant::now(), journal_offset);
         }
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
-        let step = node.store.maintain_amid(amid, &pace);
+        let step = node.store.maintain_amid(amid, &pace, &|| !*stop.borrow() && give_way());
         node.note_damage();
         match step {
             Ok(Progress::Idle) => wait_for_work(node, journal_offset, stop),

@@ -1,14 +1,16 @@
 //! Merges of layers that have little in common: blocks go over as they are, and are folded as soon as they can be.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use units::Position;
 
 use super::toy::*;
 use super::world::*;
-use crate::Amid;
 use crate::key::Key;
 use crate::layer::{BlockCache, Layer};
+use crate::upkeep::{MERGES_BEHIND_MAX, WAYS_GIVEN_MAX};
+use crate::{Amid, Progress};
 
 /// Changes of each page, more than a chain may have.
 const CHANGES: u8 = 6;
@@ -163,6 +165,28 @@ fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
         world.upkeep();
         assert_eq!(world.store.status().layers_count, 1, "after {amid:?}");
         versions(&world, 0..layers_counts.count() as u8);
+    }
+}
+
+#[test]
+fn a_merge_gives_way_for_a_while_and_not_once_layers_pile_up() {
+    let few = config().merge_layers;
+    let cases = [
+        (few, false, 1),
+        (few, true, WAYS_GIVEN_MAX),
+        (MERGES_BEHIND_MAX * few, true, 0),
+    ];
+    for (layers_count, is_wanted, expected) in cases {
+        let (mut world, asked_count) = (World::new(), Cell::new(0));
+        (0..layers_count).for_each(|layer| load(&mut world, (layer % few) as u8, CHANGES));
+        world.announce(0, true);
+        let give_way = || {
+            asked_count.set(asked_count.get() + 1);
+            is_wanted
+        };
+        while world.store.maintain_amid(None, &|| (), &give_way).expect("a good disk") != Progress::Idle {}
+        assert_eq!((asked_count.get(), world.store.status().layers_count), (expected, 1));
+        versions(&world, 0..few as u8);
     }
 }
 

@@ -158,7 +158,7 @@ impl World {
     }
 
     pub(super) fn upkeep_amid(&self, amid: Option<Amid>) {
-        while self.store.maintain_amid(amid, &|| ()).expect("a good disk") != Progress::Idle {}
+        while self.store.maintain_amid(amid, &|| (), &|| false).expect("a good disk") != Progress::Idle {}
         if self.store.damaged().is_empty() {
             let scrubbed = self.store.scrub(&|_| true).expect("a good disk");
             assert_eq!(scrubbed.damaged, 0, "what is sound is not taken for rot");

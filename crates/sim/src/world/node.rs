@@ -401,7 +401,7 @@ impl World {
         let disk = &self.nodes[at].disk;
         let changes_before = disk.changes();
         let amid = [None, Some(Amid::Burst), None, Some(Amid::Fork)][(self.now().as_secs() as usize + at) % 4];
-        let done = disk.store().maintain_amid(amid, &|| ());
+        let done = disk.store().maintain_amid(amid, &|| (), &|| amid.is_some());
         let worked = changes_before < disk.changes();
         disk.fail_syncs(false);
         if disk.stopped() {
