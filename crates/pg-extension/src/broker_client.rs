@@ -116,7 +116,7 @@ impl Connection {
         key: PageKey,
         header: AnswerHeader,
         page: &mut PageBytes,
-        early: &mut impl FnMut(PageKey, &PageBytes, Lsn),
+        early: &mut impl FnMut(PageKey, &mut PageBytes, Lsn),
     ) -> Result<u32, AskError> {
         let pages = header.value as usize;
         let head_bytes = PagesHead::bytes_of(pages.min(ANSWER_PAGES_MAX));
@@ -132,7 +132,7 @@ impl Connection {
         let mut other: PageBytes = [0; PAGE_BYTES];
         for block in &head.blocks[1..] {
             read_exact(&mut self.stream, &mut other)?;
-            early(key.fork.page(*block), &other, head.complete);
+            early(key.fork.page(*block), &mut other, head.complete);
             if key.block.checked_add(in_a_row) == Some(*block) {
                 in_a_row += 1;
             }
@@ -300,7 +300,7 @@ pub fn read_page(
     needed: Lsn,
     soon: Soon,
     page: &mut PageBytes,
-    mut early: impl FnMut(PageKey, &PageBytes, Lsn),
+    mut early: impl FnMut(PageKey, &mut PageBytes, Lsn),
 ) -> u32 {
     if IS_WITHOUT_PAGES.get() {
         errors::raise(

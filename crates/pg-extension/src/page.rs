@@ -15,6 +15,8 @@ const PD_ALL_VISIBLE: u16 = 0x0004;
 const SEQUENCE_MAGIC: u32 = 0x1717;
 const CYCLE_ID_MAX: u16 = 0xFF7F;
 const PAGE_HEADER_BYTES: usize = 24;
+/// `pd_prune_xid`, the last field of the header.
+const PRUNE_HINT_AT: usize = 20;
 const TUPLE_HEADER_BYTES: usize = 23;
 const LINE_POINTER_NORMAL: u32 = 1;
 const COMBO_COMMAND: u16 = 0x0020;
@@ -46,6 +48,14 @@ pub fn is_zeroed(page: &PageBytes) -> bool {
 /// Whether it claims that everybody sees all its rows.
 pub fn is_all_visible(page: &PageBytes) -> bool {
     u16_at(page, 10) & PD_ALL_VISIBLE != 0
+}
+
+/// Takes from a heap's page the hint that it has rows to prune, if everybody sees all of them. Redo leaves that hint (`heap_xlog_prune`),
+/// so a scan of a table that was vacuumed would prune each page in vain, and write it.
+pub fn clear_spent_prune_hint(page: &mut PageBytes) {
+    if is_heap(page) && is_all_visible(page) {
+        page[PRUNE_HINT_AT..PAGE_HEADER_BYTES].fill(0);
+    }
 }
 
 fn special_bytes(page: &PageBytes) -> usize {

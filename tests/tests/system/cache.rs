@@ -138,6 +138,25 @@ fn the_workers_of_a_parallel_scan_do_not_fetch_each_others_pages() -> Result<()>
 }
 
 #[test]
+fn a_scan_changes_no_page_of_a_vacuumed_table_and_still_prunes_others() -> Result<()> {
+    let cluster = Cluster::up("pruned", &["autovacuum=off", "shared_buffers=4MB"])?;
+    cluster.script(
+        "CREATE EXTENSION pageinspect;
+         CREATE TABLE vacuumed AS SELECT generate_series(1, 400000) AS n; DELETE FROM vacuumed WHERE n % 100 = 0; VACUUM vacuumed;
+         CREATE TABLE other AS SELECT generate_series(1, 1000) AS n; DELETE FROM other WHERE n <= 10;",
+    )?;
+    cluster.kill_writer()?;
+    cluster.sql("SELECT borealis_evict_all()")?;
+    let plan = cluster.sql("EXPLAIN (ANALYZE, BUFFERS) SELECT FROM vacuumed")?;
+    let scan = plan.split("Planning").next().unwrap_or_default();
+    ensure!(scan.contains("read=") && !scan.contains("dirtied="), "{plan}");
+    assert_eq!(cluster.sql("SELECT count(*) FROM other")?, "990");
+    let dead = "SELECT count(*) FROM heap_page_items(get_raw_page('other', 0)) WHERE lp_flags = 3";
+    assert_eq!(cluster.sql(dead)?, "10");
+    Ok(())
+}
+
+#[test]
 fn memory_in_use_moves_into_huge_pages_with_its_rows_unless_that_is_off() -> Result<()> {
     const WRITER_OF_BUFFERS: &str = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'";
     let cluster = Cluster::up("huge", &["shared_buffers=16MB", "borealis.cache_size=16MB"])?;

@@ -135,10 +135,12 @@ pub(crate) fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut
         has_room: cache::pages_max() != (0, 0),
     };
     let given = broker_client::read_page(*key, needed, soon, page, |key, page, complete| {
+        page::clear_spent_prune_hint(page);
         cache::keep_ahead(key, page, complete);
         count(&shared_memory::counters().pages_read_from_volume);
     });
     READAHEAD.with_borrow_mut(|readahead| readahead.given(*key, given));
+    page::clear_spent_prune_hint(page);
     cache::keep_read(*key, page, needed);
     count(&shared_memory::counters().pages_read_from_volume);
 }
