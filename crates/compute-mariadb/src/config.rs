@@ -15,6 +15,8 @@ pub struct Config {
     pub name: String,
     /// The cluster's directory.
     pub directory: PathBuf,
+    /// The cluster is a clone or a restore beside the first one of its directory.
+    pub is_further: bool,
     /// Where MariaDB listens: a loopback address,
     pub listen_address: String,
     /// and a port.

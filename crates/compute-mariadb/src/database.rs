@@ -75,7 +75,7 @@ impl MariaDb {
     fn command(&self, log: LogFile, settings: &Settings) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
-        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file())?;
+        make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.is_further))?;
         let setup = Setup {
             first_lsn: log.first_lsn(),
             log_file_bytes: log.file_bytes(),

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use compute::memory::Room;
+use compute::memory::{Room, sharers_count};
 
 use crate::programs::SETTINGS_READER;
 
@@ -196,8 +196,9 @@ impl Settings {
     }
 
     /// The file that MariaDB reads. Its paths are seen from the data directory.
-    pub(crate) fn file(&self) -> Vec<u8> {
-        let buffer_pool_mib = (Room::spare_bytes() / 4).max(BUFFER_POOL_BYTES_MIN) >> 20;
+    pub(crate) fn file(&self, is_further: bool) -> Vec<u8> {
+        let share_bytes = Room::spare_bytes() / 4 / sharers_count(is_further) as u64;
+        let buffer_pool_mib = share_bytes.max(BUFFER_POOL_BYTES_MIN) >> 20;
         let defaults = format!(
             "[mariadbd]\n\
              # No abbreviation stands for what Borealis owns.\n\

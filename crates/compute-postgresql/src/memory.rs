@@ -3,7 +3,7 @@
 //! A hit in shared buffers costs a tenth of one in the cache, but PostgreSQL looks at every buffer when it drops or cuts a table. So
 //! the buffers stay small beside the cache.
 
-use compute::memory::Room;
+use compute::memory::{Room, sharers_count};
 
 use crate::config::InstanceConfig;
 
@@ -11,8 +11,6 @@ const MIB: u64 = 1 << 20;
 /// PostgreSQL's own default.
 const BUFFERS_BYTES_MIN: u64 = 128 * MIB;
 const BUFFERS_BYTES_MAX: u64 = 8192 * MIB;
-/// So many further clusters have the buffers of the first one together: unlike the cache, buffers are never given back to the host.
-const FURTHER_CLUSTERS_COUNT: usize = 8;
 const CACHE_BYTES_MIN: u64 = 64 * MIB;
 
 /// Settings that users may change like any other.
@@ -30,8 +28,7 @@ impl MemorySettings {
 
     /// For the writer of an instance's cluster.
     pub(crate) fn of(config: &InstanceConfig) -> MemorySettings {
-        let sharers_count = config.cluster_key.as_ref().map_or(1, |_| FURTHER_CLUSTERS_COUNT);
-        MemorySettings::of_host().shared_by(sharers_count)
+        MemorySettings::of_host().shared_by(sharers_count(config.cluster_key.is_some()))
     }
 
     fn for_bytes(free: u64) -> MemorySettings {

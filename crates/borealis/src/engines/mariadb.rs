@@ -98,6 +98,7 @@ impl Engine for MariaDb {
         let config = Config {
             name: config.name,
             directory: config.directory,
+            is_further: config.cluster_key.is_some(),
             listen_address: config.listen_address,
             port: config.port,
             password_file: config.password_file,

@@ -86,3 +86,16 @@ fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn a_clone_has_an_eighth_of_the_buffer_pool() -> Result<()> {
+    const POOL_MIB: &str = "SELECT @@innodb_buffer_pool_size >> 20";
+    let cluster = up("m-pool", &[], &[])?;
+    cluster.borealis(&["clone", "small"])?;
+    let first: u64 = sql(&cluster, POOL_MIB)?.parse()?;
+    assert_eq!(
+        typed(&cluster, "small", POOL_MIB)?.parse::<u64>()?,
+        (first / 8).max(128)
+    );
+    Ok(())
+}
