@@ -63,8 +63,10 @@ const OWN_SERVER: [&str; 6] = [
     ".expect",
     "shutdown_server",
 ];
-/// A slower test on the stock server is left out; the cluster gets six times as long.
+/// A slower test on the stock server is left out.
 const STOCK_LIMIT: Duration = Duration::from_secs(10);
+/// The stock server syncs nothing, and some tests are thousands of statements of DDL.
+const CLUSTER_LIMIT: Duration = Duration::from_secs(300);
 
 /// What one suite has come to.
 #[derive(Default, Debug)]
@@ -173,7 +175,6 @@ impl Suites {
         let tested = self.prepare(&stock.address(), stock.folder().join("socket"))?;
         let [data, first] = ["data", "first"].map(|name| stock.folder().join(name));
         let copy = |from: &Path, to: &Path| run_program(Command::new("cp").arg("-a").args([from, to]));
-        stock.address().sql("FLUSH TABLES")?;
         stock
             .kill()
             .and_then(|()| copy(&data, &first))
@@ -204,7 +205,7 @@ impl Suites {
                     test.display()
                 );
             }
-            match tested.run(&test, 6 * STOCK_LIMIT)? {
+            match tested.run(&test, CLUSTER_LIMIT)? {
                 Ok(true) => server = Some((cluster, tested)),
                 _ if cluster.log("instance-1")?.contains("table.refuse") => {
                     outcome.compressed_count += 1;
@@ -264,7 +265,8 @@ impl Suites {
             .split_inclusive('\n')
             .filter(|line| !line.trim_start().starts_with("--"))
             .collect();
-        root.sql(&format!("{warnings}\nDELIMITER ;\nDO 0"))?;
+        // The server is killed next, and a test would hear of the repair of a table that was open.
+        root.sql(&format!("{warnings}\nDELIMITER ;\nFLUSH TABLES"))?;
         let scratch = new_directory("suite-files");
         for folder in [scratch.clone(), scratch.join("tmp"), scratch.join("log")] {
             fs::create_dir_all(&folder)?;
