@@ -13,6 +13,7 @@ use mariadb_tests::{Address, Stock, up};
 use system_tests::Cluster;
 
 use crate::machine::Machine;
+use crate::processor::wait_for_rest;
 use crate::report::{cell, table};
 use crate::spread::median;
 
@@ -142,13 +143,16 @@ fn speed(sizes: &Sizes) -> Result<String> {
     let peers: Vec<Vec<Stock>> = PEERS.iter().map(|(_, count)| peer(*count)).collect::<Result<_>>()?;
     let mut addresses = vec![Address::of(cluster.url())?];
     addresses.extend(peers.iter().map(|servers| servers[0].address()));
+    let folders = peers.iter().map(|servers| servers[0].folder());
+    let folders = Vec::from_iter([cluster.directory()].into_iter().chain(folders));
     let (mut loaded, mut seconds) = (Vec::new(), vec![Vec::new(); 2]);
     for _ in 0..sizes.rounds {
         loaded.clear();
-        for (address, seconds) in addresses.iter().zip(&mut seconds) {
+        for ((address, folder), seconds) in addresses.iter().zip(&folders).zip(&mut seconds) {
             let began = Instant::now();
             loaded.push(Sysbench::load(address, sizes.rows)?);
             seconds.push(began.elapsed().as_secs_f64());
+            wait_for_rest(folder);
         }
     }
     for address in &addresses[loaded.len()..] {
@@ -164,6 +168,7 @@ fn speed(sizes: &Sizes) -> Result<String> {
             rates[at].push(measured.rate);
             latencies[at].push(measured.latency_ms);
             settle(&peers[at.saturating_sub(1)..at])?;
+            wait_for_rest(folders[at]);
         }
         Ok([rates, latencies])
     };
@@ -195,7 +200,7 @@ fn speed(sizes: &Sizes) -> Result<String> {
     let mut text = format!(
         "sysbench on four tables of {} rows, each side with its own defaults. Median (least to most) of {} rounds of {} s; in bold how many \
          times as fast as the peer Borealis is. A semi-synchronous primary waits for one replica, however many it has, and not for its \
-         disk: less than Borealis promises. Replicas catch up between rounds.\n\n",
+         disk: less than Borealis promises. Between rounds replicas catch up, and each system ends its background work.\n\n",
         sizes.rows, sizes.rounds, sizes.seconds
     );
     table(&mut text, &head, &rows)?;

@@ -133,14 +133,14 @@ impl Plan {
             seconds_writing: 2,
             extents: vec![
                 extent("in the buffers", "small", 7, Caches::Buffers, &ALONE, 6),
-                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 20),
-                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 27),
+                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 24),
+                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 33),
             ],
-            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 35)),
+            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 42)),
             sent_transactions: 4_000,
             with_standbys: true,
             with_crash: true,
-            crashes_until: minutes(22),
+            crashes_until: minutes(26),
             after_crash: Duration::from_secs(10),
             report: Some("bench"),
         }

@@ -2,9 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 /// Clock ticks of `/proc/PID/stat` in a second; fixed on Linux for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
+/// A system counts as at rest when its processes use less of a processor than this …
+const REST_SHARE: f64 = 0.15;
+/// … over this time.
+const REST_INTERVAL: Duration = Duration::from_millis(200);
+/// A system that does not come to rest is measured against nonetheless; the report says how long it was waited for.
+const REST_LIMIT: Duration = Duration::from_secs(60);
 
 /// Seconds of processor time (user and system) by kind of process.
 pub type Seconds = BTreeMap<String, f64>;
@@ -93,4 +100,17 @@ fn kind(words: &[String]) -> String {
 pub fn difference(before: &Seconds, after: &Seconds) -> Seconds {
     let used = |(kind, seconds): (&String, &f64)| (kind.clone(), (seconds - before.get(kind).unwrap_or(&0.0)).max(0.0));
     after.iter().map(used).collect()
+}
+
+/// Waits until the processes of `directory` have done their background work, and answers how long that took.
+pub fn wait_for_rest(directory: &Path) -> Duration {
+    let started = Instant::now();
+    while started.elapsed() < REST_LIMIT {
+        let before = used(directory);
+        std::thread::sleep(REST_INTERVAL);
+        if difference(&before, &used(directory)).values().sum::<f64>() < REST_SHARE * REST_INTERVAL.as_secs_f64() {
+            break;
+        }
+    }
+    started.elapsed()
 }

@@ -1,20 +1,13 @@
 //! What was measured, by extent, figure and system.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 
 use crate::plan::Extent;
 use crate::processor::{self, Seconds};
 use crate::system::System;
-
-/// A system counts as at rest when its processes use less of a processor than this …
-const REST_SHARE: f64 = 0.15;
-/// … over this time.
-const REST_INTERVAL: Duration = Duration::from_millis(200);
-/// A system that does not come to rest is measured against nonetheless; the report says how long it was waited for.
-const REST_LIMIT: Duration = Duration::from_secs(20);
 
 /// Whether more of it is better.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -141,17 +134,9 @@ impl Results {
 
     /// Lets background work of the system finish, so that it does not fall on its neighbour.
     pub fn rest(&mut self, system: &System) -> Result<()> {
-        let started = Instant::now();
-        while started.elapsed() < REST_LIMIT {
-            let before = processor::used(system.directory());
-            std::thread::sleep(REST_INTERVAL);
-            let used = processor::difference(&before, &processor::used(system.directory()));
-            if used.values().sum::<f64>() < REST_SHARE * REST_INTERVAL.as_secs_f64() {
-                break;
-            }
-        }
+        let waited = processor::wait_for_rest(system.directory());
         let longest = self.longest_rest.entry(system.name()).or_default();
-        *longest = started.elapsed().max(*longest);
+        *longest = waited.max(*longest);
         system.tidy()
     }
 }

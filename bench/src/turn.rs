@@ -99,10 +99,12 @@ impl Turn<'_> {
             Part::Load if self.round == 0 && self.extent.caches != Caches::Empty => Ok(()),
             Part::Load if self.system.name() == STANDBYS => Ok(()),
             Part::Load => self.load(),
+            // Reads, too, leave work: storage nodes merge the layers that were read much.
             Part::Select => CLIENTS_READING
                 .iter()
-                .try_for_each(|clients| self.select(&format!("select-only, clients: {clients}"), "", *clients)),
-            Part::Scan => self.scan(),
+                .try_for_each(|clients| self.select(&format!("select-only, clients: {clients}"), "", *clients))
+                .and_then(|()| self.rest()),
+            Part::Scan => self.scan().and_then(|()| self.rest()),
             Part::Index => self.index(),
             Part::Update => self.update(),
             Part::TpcB => self.tpc_b(),
