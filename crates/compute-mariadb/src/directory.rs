@@ -4,7 +4,7 @@
 //! follows the log, while the local disk follows the system calls: for a moment a tablespace has two names.
 //!
 //! Invariants:
-//! - A local path names one entry.
+//! - A local path names one entry, and so does a path in the volume. A start can lay each out.
 //! - The volume has a tablespace from the making of its file on, and up to the record that deletes it. Its first pages come before that.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,8 @@ use mariadb_messages::is_path;
 
 /// InnoDB makes a tablespace with so many pages, and cannot open a shorter one.
 pub(crate) const FIRST_BLOCKS: u32 = 4;
+/// Of one part of a path (`NAME_MAX`).
+const NAME_BYTES_MAX: usize = 255;
 
 /// A file or a folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -193,8 +195,13 @@ impl Directory {
             FileChange::Delete => self.change(file, |entry| entry.kept = Kept::NoMore),
             FileChange::Rename(path) => {
                 let path = within(path)?.to_vec();
+                // InnoDB also logs a rename that will fail, or replace a file. There the volume waits for the system call.
+                let fits = path
+                    .split(|byte| *byte == b'/')
+                    .all(|name| name.len() <= NAME_BYTES_MAX);
+                let is_free = fits && self.find(&path).is_none();
                 self.change(file, |entry| {
-                    if entry.value().is_some() {
+                    if is_free && entry.value().is_some() {
                         entry.kept = Kept::As(path);
                     }
                 });
@@ -279,6 +286,28 @@ mod tests {
         directory.logged(7, FileChange::Delete).unwrap();
         assert!(stored(directory, catalog).is_empty());
         assert!(directory.logged(8, FileChange::Create(b"/srv/t.ibd")).is_err());
+    }
+
+    #[test]
+    fn a_tablespace_keeps_a_name_that_a_start_can_lay_out() {
+        let (directory, catalog) = (&mut Directory::default(), &mut BTreeMap::new());
+        directory.logged(7, FileChange::Create(b"./shop/t.ibd")).unwrap();
+        let [_, other] = [b"shop/t.ibd", b"shop/u.ibd"].map(|path| directory.made(path, false));
+        let [longest, too_long] = [255, 256].map(|length| format!("shop/{}", "n".repeat(length)));
+        for (wanted, meanwhile) in [
+            (&*longest, &*longest),
+            (&too_long, "shop/t.ibd"),
+            ("shop/u.ibd", "shop/t.ibd"),
+        ] {
+            let wanted = format!("./{wanted}");
+            directory.logged(7, FileChange::Rename(wanted.as_bytes())).unwrap();
+            assert_eq!(stored(directory, catalog), [meanwhile, "shop/u.ibd"]);
+            assert_eq!(directory.renamed(b"shop/t.ibd", b"shop/t.ibd"), None, "it has failed");
+            assert_eq!(stored(directory, catalog), ["shop/t.ibd", "shop/u.ibd"]);
+        }
+        directory.logged(7, FileChange::Rename(b"./shop/u.ibd")).unwrap();
+        assert_eq!(directory.renamed(b"shop/t.ibd", b"shop/u.ibd"), Some(other));
+        assert_eq!(stored(directory, catalog), ["shop/u.ibd"]);
     }
 
     #[test]

@@ -163,18 +163,20 @@ unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     };
     match &found {
         [Some((instance, from)), Some((_, to))] => {
-            let is_tablespace = match instance.prepare(from, Need::Name) {
-                Ok(answer) => matches!(answer, Answer::Tablespace(_)),
-                Err(errno) => return told(Err(errno), -1),
-            };
-            let renaming = || match checked(call()) {
-                // The volume has followed InnoDB's log already, and the next server finds it so.
-                Err(errno) if is_tablespace => {
-                    calls::end(format_args!("{} is not renamed: {errno}", from.escape_ascii()))
+            let renaming = || {
+                let is_tablespace = matches!(instance.prepare(from, Need::Name)?, Answer::Tablespace(_));
+                let prepared = instance.prepare(to, Need::Name);
+                let mut order = instance.order();
+                let renamed = prepared.and_then(|_| checked(call()));
+                match renamed {
+                    Ok(_) => order.tell_of_name(Change::Renamed { from, to }),
+                    // The volume may have followed InnoDB's log already, and InnoDB goes on with the old name.
+                    Err(_) if is_tablespace => order.tell_of_name(Change::Renamed { from, to: from }),
+                    Err(_) => {}
                 }
-                renamed => told(renamed, -1),
+                renamed
             };
-            changed(instance, to, Change::Renamed { from, to }, renaming)
+            told(renaming(), -1)
         }
         [None, None] => call(),
         _ => told(Err(Errno::XDEV), -1),

@@ -1,6 +1,7 @@
 //! What the volume gives back is what MariaDB wrote.
 
-use std::os::unix::fs::MetadataExt;
+use std::fs::{Permissions, set_permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use anyhow::Result;
 use mariadb_tests::sysbench::Sysbench;
@@ -122,5 +123,46 @@ fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
     assert_eq!(cluster.epoch()?, epoch);
     replace_writer(&cluster, &["kill", "writer"])?;
     assert_eq!(sql(&cluster, "SHOW TABLES FROM shop; SELECT n FROM shop.t")?, "t\n1");
+    Ok(())
+}
+
+#[test]
+fn a_name_that_the_disk_refuses_costs_neither_the_table_nor_the_server() -> Result<()> {
+    const COLUMNS: &str = "(n INT PRIMARY KEY) PARTITION BY HASH (n) (PARTITION p, PARTITION with_a_longer_name)";
+    let cluster = up("m-names", &[SMALLEST_POOL], &[])?;
+    sql(
+        &cluster,
+        &format!(
+            "CREATE DATABASE closed; CREATE DATABASE shop; USE shop;
+             CREATE TABLE t {COLUMNS}; INSERT INTO t SELECT seq FROM seq_1_to_100; CREATE TABLE u AS SELECT n FROM t"
+        ),
+    )?;
+    let (epoch, closed) = (
+        cluster.epoch()?,
+        cluster.directory().join("instances/instance-1/data/closed"),
+    );
+    set_permissions(&closed, Permissions::from_mode(0o500))?;
+    // In a file's name each takes five bytes: only that of the second partition is too long.
+    let long = ".".repeat(48);
+    for (statement, said) in [
+        (format!("RENAME TABLE shop.t TO shop.`{long}`"), "ERROR 1025"),
+        (format!("CREATE TABLE shop.`{long}` {COLUMNS}"), "ERROR 1005"),
+        ("RENAME TABLE shop.u TO closed.u".to_owned(), "ERROR 1025"),
+    ] {
+        let error = error_of(sql(&cluster, &statement));
+        assert!(error.contains(said), "{error}");
+    }
+    set_permissions(&closed, Permissions::from_mode(0o700))?;
+    sql(
+        &cluster,
+        "INSERT INTO shop.t VALUES (101), (102); INSERT INTO shop.u VALUES (101)",
+    )?;
+    assert_eq!(cluster.epoch()?, epoch);
+    replace_writer(&cluster, &["kill", "writer"])?;
+    let found = sql(
+        &cluster,
+        "USE shop; SHOW TABLES; SELECT COUNT(*) FROM t; SELECT COUNT(*) FROM u",
+    )?;
+    assert_eq!(found, "t\nu\n102\n101");
     Ok(())
 }
