@@ -97,7 +97,11 @@ fn pages_that_memory_has_no_place_for_are_on_disk_and_damage_is_noticed() -> Res
     let mut damaged = 0;
     for file in std::fs::read_dir(format!("/proc/{agent}/fd"))? {
         let path = file?.path();
-        let target = std::fs::read_link(&path)?;
+        let target = match std::fs::read_link(&path) {
+            // The agent has closed it meanwhile.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            target => target?,
+        };
         if target.starts_with(cluster.directory()) && target.to_string_lossy().ends_with("(deleted)") {
             let bytes = std::fs::metadata(&path)?.len();
             std::fs::write(&path, vec![7; bytes as usize])?;
