@@ -53,6 +53,8 @@ pub(crate) fn remove_all(folder: &Path) -> io::Result<()> {
 #[derive(Default)]
 struct Lack {
     has_name: bool,
+    /// Where its filling goes on after the disk was full.
+    filled_bytes: u64,
     /// Set once it has its bytes. Several threads may wait for them.
     filled: Rc<OnceCell<()>>,
 }
@@ -70,14 +72,15 @@ pub(crate) struct Local {
 impl Local {
     /// Puts what an earlier reign has left in the instance's `folder` out of the way, and makes what MariaDB starts on.
     pub(crate) fn begin(folder: &Path, directory: Rc<RefCell<Directory>>, log: LogFile) -> io::Result<Local> {
+        files::make(folder)?;
         let mut discarded = Discarded::of(folder)?;
         for path in FOLDERS.map(|name| folder.join(name)) {
             if path.try_exists()? {
                 discarded.add(&path)?;
             }
-            files::make(&path)?;
         }
         discarded.remove()?;
+        FOLDERS.iter().try_for_each(|name| files::make(&folder.join(name)))?;
         let (data, mut lacking) = (folder.join(DATA), BTreeMap::new());
         for (file, entry) in directory.borrow().entries() {
             match entry.is_folder {
@@ -176,7 +179,7 @@ impl Local {
     async fn fill(&self, file: FileId, source: &PageSource) -> io::Result<()> {
         let (path, length) = self.place(file).ok_or(ErrorKind::NotFound)?;
         let (local, page_bytes) = (File::options().write(true).open(path)?, PAGE_BYTES as u64);
-        let mut offset = 0;
+        let mut offset = self.lacking.borrow()[&file].filled_bytes;
         while offset < length {
             let count = (length - offset).div_ceil(page_bytes).min(PAGES_MAX.into()) as u32;
             let first = file.fork().page((offset / page_bytes) as u32);
@@ -184,6 +187,7 @@ impl Local {
                 local.write_all_at(&page[..(length - offset).min(page_bytes) as usize], offset)?;
                 offset += page_bytes;
             }
+            self.lacking.borrow_mut().entry(file).or_default().filled_bytes = offset;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 //! Invariants:
 //! - It lies in folders of the data directory itself: on the same disk, and with that directory wherever a user copies or moves
 //!   it. The next reign finds there what a process that was killed had not removed yet.
-//! - Where the disk is short, it is gone before anything new is written.
+//! - Where the disk is short, it is removed at once, and nothing is made first: it may be what has filled the disk.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -32,18 +32,25 @@ pub fn is_discarded(path: &str) -> bool {
 /// What one reign discards.
 pub struct Discarded {
     data: PathBuf,
-    folder: PathBuf,
+    /// `None`: the disk is short.
+    folder: Option<PathBuf>,
     count: usize,
 }
 
 impl Discarded {
     /// Nothing yet.
     pub fn of(data: &Path) -> Result<Discarded, DirectoryError> {
+        let disk = statvfs(data).map_err(|error| at(data)(error.into()))?;
+        Discarded::with_room(data, disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
+    fn with_room(data: &Path, room_bytes: u64) -> Result<Discarded, DirectoryError> {
         // No other reign's, also not one whose thread still removes it.
         let mut name = [0; 8];
         getrandom::fill(&mut name).map_err(|error| at(data)(io::Error::other(error)))?;
         let folder = data.join(format!("{PREFIX}{:016x}", u64::from_le_bytes(name)));
-        make(&folder)?;
+        // A disk with free bytes may lack inodes, or quota. What else is wrong with it shows when files are removed.
+        let folder = (ROOM_BYTES_MIN <= room_bytes && make(&folder).is_ok()).then_some(folder);
         Ok(Discarded {
             data: data.to_owned(),
             folder,
@@ -54,17 +61,17 @@ impl Discarded {
     /// Discards a file, or a folder with all that is in it.
     pub fn add(&mut self, path: &Path) -> Result<(), DirectoryError> {
         self.count += 1;
-        match fs::rename(path, self.folder.join(self.count.to_string())) {
+        match self
+            .folder
+            .as_ref()
+            .map(|folder| fs::rename(path, folder.join(self.count.to_string())))
+        {
+            None => remove_all(path, &|_| ()),
             // Folders that came with a container's image cannot be renamed. They are small.
-            Err(error) if error.kind() == ErrorKind::CrossesDevices => remove_all(path, &|_| ()).map_err(at(path)),
-            renamed => renamed.map_err(at(path)),
+            Some(Err(error)) if error.kind() == ErrorKind::CrossesDevices => remove_all(path, &|_| ()),
+            Some(renamed) => renamed,
         }
-    }
-
-    /// Removes it, and what is left of what was discarded before. Returns at once, unless the disk is short.
-    pub fn remove(self) -> Result<(), DirectoryError> {
-        let disk = statvfs(&self.data).map_err(|error| at(&self.data)(error.into()))?;
-        self.remove_with_room(disk.f_bavail.saturating_mul(disk.f_frsize))
+        .map_err(at(path))
     }
 
     /// Removes at once whatever reigns have discarded there.
@@ -72,10 +79,11 @@ impl Discarded {
         remove_folders(&discarded_folders(data)?, &|_| ())
     }
 
-    fn remove_with_room(self, room_bytes: u64) -> Result<(), DirectoryError> {
+    /// Removes it, and what is left of what was discarded before. Returns at once, unless the disk is short.
+    pub fn remove(self) -> Result<(), DirectoryError> {
         // Here, not in the thread: by the time that runs, the next reign may be filling a folder of its own.
         let folders = discarded_folders(&self.data)?;
-        if room_bytes < ROOM_BYTES_MIN {
+        if self.folder.is_none() {
             return remove_folders(&folders, &|_| ());
         }
         std::thread::spawn(move || {
@@ -170,8 +178,8 @@ mod tests {
             names
         }
 
-        fn discard(&self) -> Discarded {
-            let mut discarded = Discarded::of(&self.0).expect("a folder");
+        fn discard(&self, room_bytes: u64) -> Discarded {
+            let mut discarded = Discarded::with_room(&self.0, room_bytes).expect("a folder");
             discarded.add(&self.0.join("pg_wal")).expect("a rename");
             discarded
         }
@@ -182,12 +190,16 @@ mod tests {
         let data = Data::new("discarded");
         let file = |path: &Path| fs::metadata(path).expect("a file").ino();
         let before = file(&data.0.join("pg_wal/1"));
-        let killed = data.discard();
-        assert_eq!(file(&killed.folder.join("1/1")), before, "no byte of it was touched");
+        let killed = data.discard(u64::MAX);
+        assert_eq!(
+            file(&killed.folder.as_ref().unwrap().join("1/1")),
+            before,
+            "no byte of it was touched"
+        );
         assert!(!data.0.join("pg_wal").exists());
         drop(killed);
-        let next = Discarded::of(&data.0).expect("a folder");
-        next.remove_with_room(u64::MAX).expect("a thread");
+        let next = Discarded::with_room(&data.0, u64::MAX).expect("a folder");
+        next.remove().expect("a thread");
         let began = Instant::now();
         while data.names() != ["kept"] {
             assert!(began.elapsed() < LIMIT, "it stays: {:?}", data.names());
@@ -198,9 +210,11 @@ mod tests {
     #[test]
     fn where_the_disk_is_short_it_is_gone_at_once() {
         let data = Data::new("short");
-        drop(data.discard());
+        drop(data.discard(u64::MAX));
         fs::create_dir(data.0.join("pg_wal")).expect("a folder");
-        data.discard().remove_with_room(0).expect("they can be removed");
+        let short = data.discard(0);
+        assert_eq!(data.names().len(), 2, "no folder was made for it");
+        short.remove().expect("they can be removed");
         assert_eq!(data.names(), ["kept"]);
     }
 
@@ -208,10 +222,10 @@ mod tests {
     fn the_thread_of_one_reign_leaves_the_folder_of_the_next_alone() {
         let data = Data::new("next");
         for _ in 0..50 {
-            Discarded::of(&data.0).unwrap().remove_with_room(u64::MAX).unwrap();
-            let next = Discarded::of(&data.0).unwrap();
+            Discarded::with_room(&data.0, u64::MAX).unwrap().remove().unwrap();
+            let next = Discarded::with_room(&data.0, u64::MAX).unwrap();
             std::thread::sleep(Duration::from_millis(2));
-            assert!(next.folder.exists());
+            assert!(next.folder.unwrap().exists());
         }
     }
 }
