@@ -9,7 +9,6 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use anyhow::{Context, Result, bail};
 use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
 use rustix::fs::{MemfdFlags, memfd_create};
+use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
 
@@ -27,7 +27,7 @@ use crate::layout::{Cluster, Layout};
 /// Settings files, by their names in a cluster's directory.
 pub type Files = Vec<(String, Vec<u8>)>;
 /// An instance process, to its end.
-pub type Running = Pin<Box<dyn Future<Output = Result<(), InstanceError>>>>;
+pub type Running = Daemon<InstanceError>;
 
 /// An engine's own client, ready to run.
 pub struct Client {

@@ -32,6 +32,7 @@ use std::net::SocketAddr;
 
 use compute::InstanceError;
 use compute::config::Instance;
+use supervision::Daemon;
 use tokio::sync::watch;
 
 use config::Config;
@@ -39,17 +40,19 @@ use database::MariaDb;
 
 /// Runs an instance of MariaDB until `stop` says so. Must be called on the process's main thread: the parent-death signal of
 /// MariaDB follows it.
-pub async fn run(
+pub fn run(
     instance: Instance,
     config: Config,
     metrics_address: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
-) -> Result<(), InstanceError> {
-    let (folder, database) = (config.folder(), MariaDb::new(config, instance.limits.clone()));
-    let ended = compute::run(instance, database, metrics_address, stop).await;
-    // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
-    if let Err(error) = local::remove_all(&folder) {
-        tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
-    }
-    ended
+) -> Daemon<InstanceError> {
+    Box::pin(async move {
+        let (folder, database) = (config.folder(), MariaDb::new(config, instance.limits.clone()));
+        let ended = compute::run(instance, database, metrics_address, stop).await;
+        // Its files look as long as the volume's, and programs that copy a stopped cluster would fill their holes.
+        if let Err(error) = local::remove_all(&folder) {
+            tracing::warn!(%error, "directory.remove: the rest is removed at the next start");
+        }
+        ended
+    })
 }

@@ -54,6 +54,7 @@ pub use server::log_needed_from;
 use std::net::SocketAddr;
 
 use compute::InstanceError;
+use supervision::Daemon;
 use tokio::sync::watch;
 
 use config::InstanceConfig;
@@ -61,17 +62,19 @@ use database::PostgreSql;
 
 /// Runs an instance of PostgreSQL until `stop` says so. Must be called on the process's main thread: the parent-death signal of
 /// PostgreSQL follows it.
-pub async fn run(
+pub fn run(
     config: InstanceConfig,
     metrics_address: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
-) -> Result<(), InstanceError> {
-    let fatal = |what: &str, error: &dyn std::fmt::Display| InstanceError::Fatal(format!("{what}: {error}"));
-    postgresql::become_reaper().map_err(|error| fatal("become the reaper of orphaned processes", &error))?;
-    for folder in [config.instance_directory(), config.socket_directory()] {
-        std::fs::create_dir_all(&folder).map_err(|error| fatal(&folder.display().to_string(), &error))?;
-    }
-    let instance = config.instance().map_err(InstanceError::Fatal)?;
-    let database = PostgreSql::new(config, instance.topology.clone());
-    compute::run(instance, database, metrics_address, stop).await
+) -> Daemon<InstanceError> {
+    Box::pin(async move {
+        let fatal = |what: &str, error: &dyn std::fmt::Display| InstanceError::Fatal(format!("{what}: {error}"));
+        postgresql::become_reaper().map_err(|error| fatal("become the reaper of orphaned processes", &error))?;
+        for folder in [config.instance_directory(), config.socket_directory()] {
+            std::fs::create_dir_all(&folder).map_err(|error| fatal(&folder.display().to_string(), &error))?;
+        }
+        let instance = config.instance().map_err(InstanceError::Fatal)?;
+        let database = PostgreSql::new(config, instance.topology.clone());
+        compute::run(instance, database, metrics_address, stop).await
+    })
 }

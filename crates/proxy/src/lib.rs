@@ -38,6 +38,7 @@ use control_plane::Client;
 use control_plane::message::Instance;
 use serde::{Deserialize, Serialize};
 use slate::Tie;
+use supervision::Daemon;
 use telemetry::metrics::Scrape;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
@@ -146,7 +147,16 @@ pub struct ListenError {
 }
 
 /// Serves the cluster endpoint and the `further` ones, and its metrics on their address, until `stop` says so.
-pub async fn run(
+pub fn run(
+    config: ProxyConfig,
+    further: watch::Receiver<Vec<Members>>,
+    metrics: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Daemon<ListenError> {
+    Box::pin(serve(config, further, metrics, stop))
+}
+
+async fn serve(
     config: ProxyConfig,
     further: watch::Receiver<Vec<Members>>,
     metrics: Option<SocketAddr>,

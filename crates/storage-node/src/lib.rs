@@ -61,6 +61,7 @@ use io::RealDisk;
 use node_core::Engines;
 use node_link::Caller;
 use page_store::PageStore;
+use supervision::Daemon;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub use archives::Archives;
@@ -78,7 +79,17 @@ pub use page_store::STORE_VERSION;
 use read_queue::ReadQueue;
 
 /// Runs the node, and serves its metrics on their address, until `stop` says so. Everything acknowledged is on disk at any moment: a farewell only spares the next start some reading.
-pub async fn run(
+pub fn run(
+    config: StorageConfig,
+    engines: Vec<Arc<dyn Engine>>,
+    archives: Box<dyn Archives>,
+    metrics_address: Option<SocketAddr>,
+    stop: watch::Receiver<bool>,
+) -> Daemon<StorageError> {
+    Box::pin(serve(config, engines, archives, metrics_address, stop))
+}
+
+async fn serve(
     config: StorageConfig,
     engines: Vec<Arc<dyn Engine>>,
     archives: Box<dyn Archives>,

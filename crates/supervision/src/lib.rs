@@ -18,6 +18,10 @@ pub use process::{Process, descendants};
 pub use processors::is_every_processor_taken;
 pub use restart::{PAUSE_MAX, PAUSE_MIN, RestartRule};
 
+/// A daemon's work, to its end. Behind the box its own crate compiles it once; without, the program and its tests each would, at
+/// every commit.
+pub type Daemon<Error> = std::pin::Pin<Box<dyn Future<Output = Result<(), Error>>>>;
+
 /// The environment that sets up a daemon's memory allocator, glibc's. A daemon's memory has a limit, and each arena keeps what it
 /// once had: so there are few, and pieces of megabytes go back to the system as soon as they are free.
 pub const ALLOCATOR: [(&str, &str); 3] = [

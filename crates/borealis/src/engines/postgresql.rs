@@ -108,7 +108,7 @@ impl Engine for PostgreSql {
         metrics: Option<SocketAddr>,
         stop: watch::Receiver<bool>,
     ) -> Running {
-        Box::pin(compute_postgresql::run(config, metrics, stop))
+        compute_postgresql::run(config, metrics, stop)
     }
 
     fn answers(&self, port: u16) -> Result<bool> {
