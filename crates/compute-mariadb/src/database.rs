@@ -29,6 +29,7 @@ use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
+use crate::reserve::Reserve;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
 use crate::{import, programs};
@@ -184,9 +185,11 @@ impl Database for MariaDb {
         flushes.remove_unborn();
         let listener = listen(&folder.join(socket::CHANGES)).map_err(failed)?;
         let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
+        let reserve = Rc::new(Reserve::within(&folder.join(TEMPORARY)).map_err(failed)?);
         let answerer = Answerer {
             source,
             local: restored.local,
+            reserve: reserve.clone(),
             changes_count: changes.count(),
             comparison: comparison.clone(),
         };
@@ -196,6 +199,7 @@ impl Database for MariaDb {
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
             changes,
             _questions: Task::spawn(questions),
+            reserve,
             comparison,
             has_ever_started: self.has_ever_started.clone(),
             state: None,

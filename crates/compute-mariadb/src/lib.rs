@@ -8,6 +8,7 @@
 //! | `directory` | the names and lengths of the data directory's files, as the volume keeps them |
 //! | `flush` | from changes of that directory to flushes |
 //! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
+//! | `reserve` | what the instance does when that disk is full |
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | `process` | `mariadbd`, and what it says |
@@ -24,6 +25,7 @@ mod pages;
 mod process;
 pub mod programs;
 mod questions;
+mod reserve;
 mod server;
 pub mod settings;
 mod unsettled;

@@ -3,14 +3,13 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use compute::pages::PageSource;
 use compute::socket::{QuietStream, accept};
 use innodb_log::PageId;
 use innodb_redo::FileId;
-use mariadb_messages::{Answer, Need, Question, split_frame};
+use mariadb_messages::{Answer, Question, split_frame};
 use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
@@ -20,16 +19,13 @@ use tokio::task::JoinSet;
 use crate::comparison::Comparison;
 use crate::local::Local;
 use crate::pages;
-
-/// Errors that pass when somebody makes room,
-const WANTS: [Errno; 4] = [Errno::NOSPC, Errno::DQUOT, Errno::MFILE, Errno::NFILE];
-/// and the pause after one.
-const ROOM_PAUSE: Duration = Duration::from_millis(200);
+use crate::reserve::Reserve;
 
 /// What the answers come from.
 pub(crate) struct Answerer {
     pub(crate) source: Rc<PageSource>,
     pub(crate) local: Local,
+    pub(crate) reserve: Rc<Reserve>,
     /// How many changes the directory knows of.
     pub(crate) changes_count: watch::Receiver<u64>,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
@@ -74,22 +70,6 @@ impl Answerer {
         Ok(())
     }
 
-    /// Waits while the local disk is full: MariaDB would take the file for missing, and InnoDB would pass over its undo.
-    async fn prepare(&self, path: &[u8], need: Need) -> io::Result<Answer<'static>> {
-        let mut has_warned = false;
-        loop {
-            match self.local.prepare(path, need, &self.source).await {
-                Err(error) if Errno::from_io_error(&error).is_some_and(|errno| WANTS.contains(&errno)) => {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(%error, path = %path.escape_ascii(), "directory.lay_out: MariaDB waits for room");
-                    }
-                    tokio::time::sleep(ROOM_PAUSE).await;
-                }
-                prepared => return prepared,
-            }
-        }
-    }
-
     async fn answer(&self, question: Question<'_>, out: &mut Vec<u8>) -> io::Result<()> {
         let read = async |space, block, count| {
             let pages = pages::read(&self.source, FileId::page_of(PageId { space, block }), count).await;
@@ -104,7 +84,8 @@ impl Answerer {
                         .await
                         .map_err(io::Error::other)?,
                 );
-                self.prepare(path, need).await?.encode(out);
+                let lay_out = async || self.local.prepare(path, need, &self.source).await;
+                self.reserve.insist(path, lay_out).await?.encode(out);
             }
             Question::Read { space, block, count } => match &read(space, block, count).await?[..] {
                 [page] => Answer::Pages(page).encode(out),

@@ -16,12 +16,14 @@ use wire_format::feed::{Drain, StartingPoint};
 use crate::changes::Changes;
 use crate::comparison::Comparison;
 use crate::process::{Mariadbd, State};
+use crate::reserve::Reserve;
 
 /// A writer's MariaDB.
 pub(crate) struct Running {
     pub(crate) mariadbd: Mariadbd,
     pub(crate) changes: Changes,
     pub(crate) _questions: Task,
+    pub(crate) reserve: Rc<Reserve>,
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
     /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
     pub(crate) has_ever_started: Rc<Cell<bool>>,
@@ -89,6 +91,12 @@ impl Server for Running {
 
     fn tick(&mut self, status: &mut InstanceStatus) {
         status.log_bytes_received = self.changes.bytes_received;
+        if let Some(complaint) = self.reserve.complaint() {
+            status.activity = complaint;
+        } else if matches!(self.state, Some((State::Ready, _))) {
+            status.activity.clear();
+            self.reserve.fill();
+        }
     }
 
     fn stop(&mut self) -> Result<(), Ended> {
