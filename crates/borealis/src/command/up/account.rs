@@ -39,7 +39,7 @@ pub(super) fn as_postgres(layout: &Layout) -> Result<ExitCode> {
     own(directory)?;
     let program = std::env::current_exe().context("the program's own path")?;
     let installed = installation::program(layout);
-    if program != installed {
+    if !installation::has_program(layout, &program, user) {
         install_as(user, group, &program, &installed)?;
     }
     // In its place, not below it: signals reach it, also where this is the first process of a container. Supplementary

@@ -1,19 +1,27 @@
 //! What a cluster runs: this program and its libraries for the engines, as copies in the cluster's directory. They stay as they are when
 //! another version is installed, so that daemons that start again meet their like, until the next `up`.
 
-use std::fs;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use crate::engine_name::EngineName;
 use crate::engines;
 use crate::layout::{Layout, write_atomically};
 
+/// In a cluster's directory.
+const PROGRAM: &str = "bin/borealis";
+/// Bytes that are compared at once.
+const PIECE_BYTES: usize = 128 << 10;
+
 /// The program that a cluster's daemons are.
 pub(super) fn program(layout: &Layout) -> PathBuf {
-    layout.directory().join("bin/borealis")
+    layout.directory().join(PROGRAM)
 }
 
 fn libraries() -> impl Iterator<Item = (&'static str, &'static [u8])> {
@@ -22,14 +30,21 @@ fn libraries() -> impl Iterator<Item = (&'static str, &'static [u8])> {
         .map(|name| engines::of(*name).library())
 }
 
-/// Puts them into the cluster's directory. Its further clusters may have any engine.
+/// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Further clusters may
+/// have any engine.
 pub(super) fn install(layout: &Layout) -> Result<()> {
     for (path, library) in libraries() {
-        write_atomically(&layout.directory().join(path), library)?;
+        let path = layout.directory().join(path);
+        if !File::open(&path)
+            .and_then(|file| is_same(file, library))
+            .unwrap_or(false)
+        {
+            write_atomically(&path, library)?;
+        }
     }
     let running = std::env::current_exe().context("the program's own path")?;
     let program = program(layout);
-    if running == program {
+    if has_program(layout, &running, rustix::process::geteuid().as_raw()) {
         return Ok(());
     }
     let folder = program.parent().context("a program is in a folder")?;
@@ -39,10 +54,65 @@ pub(super) fn install(layout: &Layout) -> Result<()> {
     fs::rename(&next, &program).with_context(|| format!("rename {}", next.display()))
 }
 
+/// Whether the cluster has the `running` program already, for this user to run; a copy that cannot be read does not count. Root asks this
+/// of another user's directory, so no link is followed and only that user's plain file is read.
+pub(super) fn has_program(layout: &Layout, running: &Path, user: u32) -> bool {
+    let compare = || -> io::Result<bool> {
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let directory = File::open(layout.directory())?;
+        let copy = File::from(openat2(
+            directory,
+            PROGRAM,
+            flags,
+            Mode::empty(),
+            ResolveFlags::NO_SYMLINKS,
+        )?);
+        let facts = copy.metadata()?;
+        let runs = facts.is_file() && facts.uid() == user && Mode::from_raw_mode(facts.mode()).contains(Mode::XUSR);
+        Ok(runs && is_same(copy, File::open(running)?)?)
+    };
+    running == program(layout) || compare().unwrap_or(false)
+}
+
+fn is_same(mut copy: File, mut original: impl Read) -> io::Result<bool> {
+    let [mut expected, mut found] = [(); 2].map(|()| vec![0; PIECE_BYTES]);
+    while let count @ 1.. = original.read(&mut expected)? {
+        copy.read_exact(&mut found[..count])?;
+        if found[..count] != expected[..count] {
+            return Ok(false);
+        }
+    }
+    Ok(copy.read(&mut found)? == 0)
+}
+
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_very_same_program_stays() -> Result<()> {
+        let layout = Layout::new(std::env::temp_dir().join(format!("borealis-installation-{}", std::process::id())));
+        let (running, copy) = (layout.directory().join("running"), program(&layout));
+        let (bytes, user) = (vec![7; 2 * PIECE_BYTES + 1], rustix::process::geteuid().as_raw());
+        fs::create_dir_all(layout.directory().join("bin"))?;
+        fs::write(&running, &bytes)?;
+        assert!(!has_program(&layout, &running, user), "it is missing");
+        fs::write(&copy, &bytes)?;
+        assert!(!has_program(&layout, &running, user), "it cannot be run");
+        rustix::fs::chmod(&copy, Mode::RWXU)?;
+        for (end, stays) in [(&[][..], false), (&[7, 7], false), (&[8], false), (&[7], true)] {
+            fs::write(&copy, [&bytes[1..], end].concat())?;
+            assert_eq!(has_program(&layout, &running, user), stays, "{end:?}");
+        }
+        assert!(!has_program(&layout, &running, user + 1), "it is another user's");
+        fs::rename(&copy, &running)?;
+        std::os::unix::fs::symlink(&running, &copy)?;
+        assert!(!has_program(&layout, &running, user), "it is a link");
+        Ok(fs::remove_dir_all(layout.directory())?)
+    }
+
     #[test]
     fn the_program_has_shared_libraries_inside() {
-        assert!(super::libraries().all(|(_, library)| library.starts_with(b"\x7fELF")));
+        assert!(libraries().all(|(_, library)| library.starts_with(b"\x7fELF")));
     }
 }
