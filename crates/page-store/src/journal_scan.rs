@@ -88,8 +88,7 @@ impl FoundFile {
                 found.take(&entry)?;
             } else {
                 // Look past it: a valid entry further on tells whether this was ever synced, and if it was, what is left.
-                let magic = |window: &[u8]| window == ENTRY_MAGIC;
-                let Some(next) = file[at + 1..].windows(ENTRY_MAGIC.len()).position(magic) else {
+                let Some(next) = memchr::memmem::find(&file[at + 1..], &ENTRY_MAGIC) else {
                     break;
                 };
                 at += 1 + next;
