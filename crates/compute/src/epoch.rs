@@ -9,7 +9,7 @@ use crate::config::Instance;
 use crate::ended::{Ended, broken};
 use crate::status::SharedStatus;
 
-const CONTROL_PAUSE: Duration = Duration::from_millis(100);
+const CONTROL_PAUSE: Duration = Duration::from_millis(20);
 
 /// Names this instance as the writer, with its address, unless another one is named.
 pub(crate) async fn claim(instance: &Instance, control: &Client, status: &SharedStatus) -> Result<(), Ended> {

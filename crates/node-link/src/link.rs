@@ -21,7 +21,8 @@ use crate::handshake::{greet, read_more, request_frame, take_response};
 
 /// Messages waiting to be written to one node; a link that cannot keep up is cut and starts over.
 const QUEUE_MESSAGES_MAX: usize = 4096;
-/// The first pause after a connection failed; doubles up to [`RECONNECT_PAUSE_MAX`].
+/// The first pause after a connection failed; grows by an eighth up to [`RECONNECT_PAUSE_MAX`]. So a node that is starting is
+/// found within an eighth of the time that it has taken.
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(10);
 const RECONNECT_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long a connection and its handshake may take.
@@ -210,7 +211,7 @@ impl LinkTask {
                 Err(_) => tracing::debug!(node = %self.node, "node.connect: no answer in time"),
             }
             tokio::time::sleep(pause).await;
-            pause = (2 * pause).min(RECONNECT_PAUSE_MAX);
+            pause = (pause + pause / 8).min(RECONNECT_PAUSE_MAX);
         }
     }
 
