@@ -21,6 +21,8 @@ use crate::spread::median;
 const PEERS: [(&str, usize); 3] = [("(a) alone", 0), ("(b) one replica", 1), ("(c) six replicas", 6)];
 const WRITING: [&str; 2] = ["oltp_write_only", "oltp_read_write"];
 const READING: &str = "oltp_point_select";
+/// Of each table: so many fit into the stock server's buffer pool, too.
+const BUFFERED_ROWS_COUNT: u32 = 50_000;
 const CLIENTS_COUNTS: [u32; 3] = [1, 8, 32];
 /// A commit that returns is in the binlog, as Borealis's default has it where there is one.
 const PRIMARY: [&str; 4] = [
@@ -172,14 +174,19 @@ fn speed(sizes: &Sizes) -> Result<String> {
         }
         Ok([rates, latencies])
     };
-    for (script, systems) in [(READING, &loaded[..2])]
+    let buffered = Vec::from_iter(loaded[..2].iter().map(|all| all.first(BUFFERED_ROWS_COUNT)));
+    let reading = [
+        (READING, " from the buffer pool", &buffered[..]),
+        (READING, "", &loaded[..2]),
+    ];
+    for (script, remark, systems) in reading
         .into_iter()
-        .chain(WRITING.map(|script| (script, &loaded[..])))
+        .chain(WRITING.map(|script| (script, "", &loaded[..])))
     {
         for clients_count in CLIENTS_COUNTS {
             let [rates, _] = measure(script, clients_count, systems)?;
             rows.push(row(
-                &format!("`{script}`, {clients_count} at once, a second"),
+                &format!("`{script}`{remark}, {clients_count} at once, a second"),
                 &rates,
                 true,
             ));

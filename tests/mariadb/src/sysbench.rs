@@ -33,6 +33,14 @@ impl Sysbench {
         run(sysbench.command("oltp_common", 2).arg("prepare")).map(|_| sysbench)
     }
 
+    /// The same tables, for runs that use only their first rows.
+    pub fn first(&self, rows_count: u32) -> Sysbench {
+        Sysbench {
+            address: self.address.clone(),
+            rows_count: rows_count.min(self.rows_count),
+        }
+    }
+
     fn command(&self, script: &str, clients_count: u32) -> Command {
         let Address { port, user, password } = &self.address;
         let mut command = Command::new("sysbench");
