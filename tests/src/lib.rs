@@ -13,6 +13,7 @@ mod object_ids;
 mod ports;
 mod programs;
 mod session;
+mod small_disk;
 pub mod small_table;
 pub mod wire;
 
@@ -32,6 +33,7 @@ pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
 pub use programs::{Lines, end_of, endpoint, signal};
 pub use session::Session;
+pub use small_disk::SmallDisk;
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy
 /// machine with a slow disk is no failure of the product: what must be fast is held to a time of its own.

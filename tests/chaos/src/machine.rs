@@ -1,20 +1,19 @@
 //! What this machine lets a test do to disks. What it does not is said before anything runs, never left out in silence.
 
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use system_tests::{Lines, end_of};
+use system_tests::{Lines, SmallDisk, end_of};
 
 /// Debian's strace, which the tests need anyway.
 const STRACE: &str = "/usr/bin/strace";
 /// How long strace may take to attach to all threads, and to leave them.
 const TRACE_LIMIT: Duration = Duration::from_secs(20);
-/// How long mounting may take.
-const MOUNT_LIMIT: Duration = Duration::from_secs(20);
+/// How long any other program may take.
+const PROGRAM_LIMIT: Duration = Duration::from_secs(20);
 
 /// What works here.
 pub struct Machine {
@@ -28,7 +27,7 @@ impl Machine {
     /// Tries everything once.
     pub fn look() -> Machine {
         Machine {
-            mounts: try_mount().map_err(|error| format!("{error:#}")),
+            mounts: SmallDisk::probe().map_err(|error| format!("{error:#}")),
             traces: try_trace().map_err(|error| format!("{error:#}")),
         }
     }
@@ -83,16 +82,9 @@ pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<()> {
         .stderr(Stdio::null())
         .spawn()
         .with_context(|| format!("start {program}"))?;
-    let status = end_of(&mut child, program, MOUNT_LIMIT)?;
+    let status = end_of(&mut child, program, PROGRAM_LIMIT)?;
     ensure!(status.success(), "{program} {} failed ({status})", arguments.join(" "));
     Ok(())
-}
-
-fn try_mount() -> Result<()> {
-    let folder = system_tests::new_directory("chaos-mount");
-    let tried = SmallDisk::mount(&folder, 1 << 20).map(drop);
-    std::fs::remove_dir_all(&folder).context("remove a folder of this test")?;
-    tried
 }
 
 fn try_trace() -> Result<()> {
@@ -117,39 +109,6 @@ fn daemons_user() -> Result<u32> {
         .and_then(|line| line.split(':').nth(2))
         .context("there is no user postgres")?;
     Ok(number.parse()?)
-}
-
-/// A file system of limited size, until it is dropped.
-pub struct SmallDisk {
-    folder: PathBuf,
-}
-
-impl SmallDisk {
-    /// Mounts one over an empty folder.
-    pub fn mount(folder: &Path, bytes: u64) -> Result<SmallDisk> {
-        let name = folder.to_str().context("the temporary directory has a plain name")?;
-        run(
-            "mount",
-            &["-t", "tmpfs", "-o", &format!("size={bytes},mode=0700"), "tmpfs", name],
-        )?;
-        Ok(SmallDisk {
-            folder: folder.to_owned(),
-        })
-    }
-
-    /// Its folder.
-    pub fn folder(&self) -> &Path {
-        &self.folder
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let name = self.folder.to_string_lossy();
-        if let Err(error) = run("umount", &[&name]) {
-            eprintln!("{error:#}: {name} stays mounted");
-        }
-    }
 }
 
 /// strace on a process, which makes system calls fail or late until it is dropped.

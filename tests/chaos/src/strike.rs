@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Signal, kill_process};
-use system_tests::{Cluster, end_of};
+use system_tests::{Cluster, SmallDisk, end_of};
 
 use crate::book::Book;
 use crate::fault::{Fault, Files, Node, Zone, seconds};
-use crate::machine::{Machine, SmallDisk, Trace};
+use crate::machine::{Machine, Trace};
 use crate::plan::{Planned, WRITES_GO_ON_WITHOUT};
 pub use disks::Mended;
 

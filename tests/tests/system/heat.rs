@@ -1,58 +1,15 @@
 //! A copy leaves a full disk by itself, if it may.
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, SOON, SmallDisk};
 
 /// Long enough for several decisions, of which there is one a second.
 const A_WHILE: Duration = Duration::from_secs(6);
-
-/// A disk of its own for a folder, with what was in it. Full from the start: 1 GiB is less than any disk of a copy should have.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// `None`: this machine does not let us.
-    fn mount(folder: &Path) -> Result<Option<SmallDisk>> {
-        let kept = folder.with_extension("kept");
-        std::fs::rename(folder, &kept)?;
-        std::fs::create_dir(folder)?;
-        let mut mount = Command::new("mount");
-        let mounted = mount
-            .args(["-t", "tmpfs", "-o", "size=1g,mode=0755", "tmpfs"])
-            .arg(folder)
-            .output()?;
-        if !mounted.status.success() {
-            // Past the test runner, which keeps to itself what a passed test prints: nobody shall think that this was tried.
-            let why = String::from_utf8_lossy(&mounted.stderr);
-            writeln!(
-                std::io::stderr(),
-                "NOT TRIED: a copy that leaves a full disk; no small disk: {why}"
-            )?;
-            return Ok(None);
-        }
-        let disk = SmallDisk(folder.to_owned());
-        let contents = kept.join(".");
-        let copied = Command::new("cp").arg("-a").arg(&contents).arg(folder).status()?;
-        ensure!(copied.success(), "copy the files");
-        std::fs::remove_dir_all(&kept)?;
-        Ok(Some(disk))
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // Lazily: a daemon that a failed test left behind may still use it.
-        let unmounted = Command::new("umount").arg("-l").arg(&self.0).status();
-        if !unmounted.is_ok_and(|status| status.success()) {
-            eprintln!("{} stays mounted", self.0.display());
-        }
-    }
-}
+/// A disk of this size is full from the start: that of a copy should have more left.
+const DISK_BYTES: u64 = 1 << 30;
 
 fn segments(cluster: &Cluster, name: &str) -> Result<Option<u64>> {
     let status = cluster.status()?;
@@ -67,7 +24,7 @@ fn a_copy_leaves_a_full_disk_by_itself_if_it_may() -> Result<()> {
     cluster.start_with(&["--heat", "off"])?;
     cluster.borealis(&["storage", "add", "--zone", "a"])?;
     cluster.borealis(&["down"])?;
-    let Some(disk) = SmallDisk::mount(&cluster.directory().join("storage/storage-1"))? else {
+    let Some(disk) = SmallDisk::mount_if_permitted(&cluster.directory().join("storage/storage-1"), DISK_BYTES)? else {
         return Ok(());
     };
     // The machine's own disk may be fuller than a good one.
@@ -111,7 +68,7 @@ fn a_window_gives_way_to_a_disk_that_is_nearly_full_and_says_so() -> Result<()> 
     cluster.sql("CREATE TABLE later AS SELECT generate_series(1, 10000)")?;
     ensure!(cluster.status()?["volume"]["retention_gives_way"] == false);
     cluster.borealis(&["down"])?;
-    let Some(disk) = SmallDisk::mount(&cluster.directory().join("storage/storage-1"))? else {
+    let Some(disk) = SmallDisk::mount_if_permitted(&cluster.directory().join("storage/storage-1"), DISK_BYTES)? else {
         return Ok(());
     };
     cluster.start()?;

@@ -1,23 +1,22 @@
 //! Faults of disks: full, read-only, slow, failing; bits that flip, files that are gone. And what mends them.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use system_tests::SmallDisk;
 
 use super::{Done, Hand, POLL, SLOW_SYNC, Undo, VICTIM_LIMIT};
 use crate::fault::{Fault, Files, Node, Rot};
-use crate::machine::{SmallDisk, Trace, run};
+use crate::machine::{Trace, run};
 use crate::rot;
 
 const FULL: &str = "pwrite64,pwritev,pwritev2,fallocate,ftruncate:error=ENOSPC";
 const READ_ONLY: &str = "pwrite64,pwritev,pwritev2,fallocate,ftruncate,rename,renameat,renameat2,unlink,unlinkat,mkdir,\
                          mkdirat:error=EROFS";
-/// What fills a small disk.
-const BALLAST: &str = "ballast";
 /// How long a pass over what a node has at rest may take, with the mending of what it finds.
 const SCRUB_LIMIT: Duration = Duration::from_secs(180);
 /// How long it may take to make the copies of a node anew.
@@ -37,16 +36,7 @@ impl Hand<'_> {
     pub fn give_small_disk(&mut self, node: Node, bytes: u64) -> Result<()> {
         let name = node.to_string();
         self.must(&["stop", &name])?;
-        let folder = self.folder(node);
-        let aside = folder.with_extension("aside");
-        fs::rename(&folder, &aside)?;
-        fs::create_dir(&folder)?;
-        let disk = SmallDisk::mount(&folder, bytes)?;
-        // Owner and mode as before, too.
-        let copied = [&aside, &folder].map(|path| format!("{}/.", path.display()));
-        run("cp", &["-a", &copied[0], &copied[1]])?;
-        fs::remove_dir_all(&aside)?;
-        self.small = Some((node, disk));
+        self.small = Some((node, SmallDisk::mount(&self.folder(node), bytes)?));
         self.must(&["start", &name])?;
         Ok(())
     }
@@ -134,21 +124,8 @@ impl Hand<'_> {
         let Some((_, disk)) = self.small.as_ref().filter(|(small, _)| *small == node) else {
             return self.trace(number, node, FULL);
         };
-        let path = disk.folder().join(BALLAST);
-        self.undo.insert(number, Undo::RemoveBallast(path.clone()));
-        let mut ballast = fs::File::create(&path)?;
-        let mut bytes = 0;
-        for size in [1 << 20, 1 << 12, 1] {
-            let block = vec![0x5A; size];
-            loop {
-                match ballast.write(&block) {
-                    Ok(0) => break,
-                    Ok(written) => bytes += written as u64,
-                    Err(error) if error.kind() == ErrorKind::StorageFull => break,
-                    Err(error) => return Err(error).context("fill a small disk"),
-                }
-            }
-        }
+        self.undo.insert(number, Undo::RemoveBallast(disk.ballast()));
+        let bytes = disk.fill()?;
         Ok(Done::So(format!("{} MiB of ballast on its small disk", bytes >> 20)))
     }
 

@@ -1,10 +1,10 @@
-//! Kills, lost storage nodes and a writer that sleeps.
+//! Kills, lost storage nodes, a full disk and a writer that sleeps.
 
 use std::time::Duration;
 
 use anyhow::Result;
-use mariadb_tests::{Address, Ledger, SMALLEST_POOL, Session, kills, sql, up};
-use system_tests::SOON;
+use mariadb_tests::{Address, Ledger, SMALLEST_POOL, Session, Stock, checked, kills, replace_writer, sql, up};
+use system_tests::{SOON, SmallDisk};
 
 use crate::error_of;
 
@@ -129,5 +129,88 @@ fn a_writer_that_sleeps_through_a_failover_acknowledges_nothing_and_its_clients_
     cluster.borealis(&["start", "instance-1"])?;
     assert!(error_of(direct.answer()).contains("ERROR 2013"));
     assert_eq!(address.sql("SELECT n FROM shop.t ORDER BY n")?, "1\n4");
+    Ok(())
+}
+
+#[test]
+fn a_full_local_disk_fails_temporary_tables_and_commits_go_on() -> Result<()> {
+    let mut cluster = up("m-full", &[SMALLEST_POOL], &[])?;
+    let address = Address::of(cluster.url())?;
+    address.sql(
+        "CREATE DATABASE shop; USE shop; CREATE TABLE t (n INT);
+         CREATE TABLE beyond_the_reserve (body LONGBLOB) ENGINE = MyISAM AS SELECT REPEAT('b', 1 << 20) AS body FROM seq_1_to_20",
+    )?;
+    cluster.borealis(&["down"])?;
+    let folder = cluster.directory().join("instances/instance-1");
+    let Some(disk) = SmallDisk::mount_if_permitted(&folder, 96 << 20)? else {
+        return Ok(());
+    };
+    cluster.start()?;
+    let (epoch, ledger) = (cluster.epoch()?, Ledger::start(&address)?);
+    cluster.wait_for("the reserve", SOON, |_| {
+        Ok(0 < folder.join("temporary/reserve").metadata()?.len())
+    })?;
+    disk.fill()?;
+    let error = error_of(
+        address.sql("USE shop; CREATE TEMPORARY TABLE passing AS SELECT REPEAT('p', 2000) AS body FROM seq_1_to_20000"),
+    );
+    assert!(error.contains("is full"), "{error}");
+
+    // Neither table was used since the start.
+    let mut waiting = Session::open(&address)?;
+    waiting
+        .send("INSERT INTO shop.t VALUES (1); SELECT SUM(body = REPEAT('b', 1 << 20)) FROM shop.beyond_the_reserve")?;
+    let is_told = || {
+        anyhow::Ok(
+            cluster
+                .borealis(&["status"])?
+                .contains("waits for room in the instance's folder"),
+        )
+    };
+    cluster.wait_for("the reason", SOON, |_| is_told())?;
+    assert!(
+        cluster
+            .log_with("instance-1", "waits for room")?
+            .contains("path=shop/beyond_the_reserve")
+    );
+    ledger.next_commit()?;
+    std::fs::remove_file(disk.ballast())?;
+    assert_eq!(waiting.answer()?, "20");
+    cluster.wait_for("the reason to go", SOON, |_| Ok(!is_told()?))?;
+    assert_eq!((ledger.errors(), cluster.epoch()?), (0, epoch));
+    ledger.check()?;
+
+    // The next server gets the room of this one.
+    cluster.kill_everything()?;
+    disk.fill()?;
+    disk.limit_names()?;
+    cluster.start()?;
+    disk.free_names()?;
+    assert_eq!(address.sql("SELECT n FROM shop.t")?, "1");
+    cluster.borealis(&["down"]).map(drop)
+}
+
+#[test]
+fn a_cluster_follows_a_stock_server_through_kills_and_applies_each_transaction_once() -> Result<()> {
+    let cluster = up("m-replica", &[SMALLEST_POOL], &[])?;
+    let stock = Stock::up("m-source", &["log_bin=binlog", "server_id=7"])?;
+    let (replica, source) = (Address::of(cluster.url())?, stock.address());
+    replica.sql(&format!(
+        "CHANGE MASTER TO master_host = '127.0.0.1', master_port = {}, master_user = 'root', master_use_gtid = slave_pos; START SLAVE",
+        source.port
+    ))?;
+    let catch_up = || {
+        let (position, seconds) = (source.sql("SELECT @@gtid_binlog_pos")?, SOON.as_secs());
+        replica.sql(&format!("SELECT MASTER_GTID_WAIT('{position}', {seconds})"))
+    };
+    let ledger = Ledger::start(&source)?;
+    ledger.next_commit()?;
+    assert_eq!(catch_up()?, "0");
+    for victim in ["writer", "instance-1"] {
+        replace_writer(&cluster, &["kill", victim])?;
+    }
+    ledger.check()?;
+    assert_eq!(catch_up()?, "0");
+    assert_eq!(checked(&replica, "ledger")?, checked(&source, "ledger")?);
     Ok(())
 }

@@ -166,3 +166,34 @@ fn a_name_that_the_disk_refuses_costs_neither_the_table_nor_the_server() -> Resu
     assert_eq!(found, "t\nu\n102\n101");
     Ok(())
 }
+
+/// A row that just fits into `max_allowed_packet` is kept, and a longer one is refused.
+fn check_longest_row(packet_mib: usize) -> Result<()> {
+    const SUM: &str = "SELECT LENGTH(body), CRC32(body) FROM shop.t";
+    let cluster = up("m-row", &[&format!("max_allowed_packet={packet_mib}M")], &[])?;
+    sql(&cluster, "CREATE DATABASE shop; CREATE TABLE shop.t (body LONGBLOB)")?;
+    let insert = |count| {
+        sql(
+            &cluster,
+            &format!("INSERT INTO shop.t VALUES (REPEAT(RANDOM_BYTES(1000), {count})); {SUM}"),
+        )
+    };
+    let fitting = (packet_mib << 20) / 1000;
+    let written = insert(fitting)?;
+    assert!(written.starts_with(&format!("{fitting}000\t")), "{written}");
+    assert!(error_of(insert(fitting + 1)).contains("larger than max_allowed_packet"));
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(sql(&cluster, SUM)?, written);
+    Ok(())
+}
+
+#[test]
+fn a_row_that_is_longer_than_any_message_of_the_library_is_kept() -> Result<()> {
+    check_longest_row(40)
+}
+
+#[test]
+#[ignore = "writes a gigabyte six times"]
+fn a_row_of_a_gigabyte_is_kept() -> Result<()> {
+    check_longest_row(1024)
+}
