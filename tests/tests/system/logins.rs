@@ -67,7 +67,7 @@ fn a_free_backend_lets_a_new_client_in_that_finds_nothing_of_the_last_one() -> R
     assert_eq!(value(&mut admin, sleeps)?, "1");
     second.cancel()?;
     assert_eq!(second.answer()?, "T, E 57014, Z I");
-    cluster.borealis(&["kill", "writer"])?;
+    cluster.kill_writer()?;
     assert_eq!(value(&mut second, session)?, "app 5MB wire 2026-01-02");
 
     // libpq asks for TLS first, and leaves again.
