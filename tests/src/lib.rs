@@ -31,7 +31,7 @@ pub use footprint::Footprint;
 pub use ledger::{Ledger, Troubles};
 pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
-pub use programs::{Lines, end_of, endpoint, signal};
+pub use programs::{Lines, end_of, endpoint, run_tool, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 

@@ -1,13 +1,16 @@
 //! Programs that a test has started: their output and their end, waited for within a limit.
 
 use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::PAUSE;
+use crate::{PAUSE, checked};
+
+/// How long a tool such as `mount` or `cp` may take.
+const TOOL_LIMIT: Duration = Duration::from_secs(20);
 
 /// The lines of a program's output. A thread reads them to the end, wanted or not: the program never waits for its reader.
 pub struct Lines {
@@ -58,6 +61,19 @@ pub fn end_of(child: &mut Child, what: &str, limit: Duration) -> Result<ExitStat
         }
         std::thread::sleep(PAUSE);
     }
+}
+
+/// Runs a tool that must succeed, and soon.
+pub fn run_tool(command: &mut Command) -> Result<()> {
+    let what = format!("{command:?}");
+    let started = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn();
+    let mut tool = started.with_context(|| format!("start {what}"))?;
+    end_of(&mut tool, &what, TOOL_LIMIT)?;
+    checked(&what, tool.wait_with_output()?).map(drop)
 }
 
 /// The endpoint that a command has printed.

@@ -7,16 +7,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::{checked, new_directory};
+use crate::{new_directory, run_tool};
 
 /// It is mounted until it is dropped.
 pub struct SmallDisk {
     folder: PathBuf,
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let what = format!("{command:?}");
-    checked(&what, command.output().with_context(|| what.clone())?).map(drop)
 }
 
 impl SmallDisk {
@@ -35,7 +30,7 @@ impl SmallDisk {
         fs::create_dir(folder)?;
         let disk = SmallDisk::over_empty(folder, bytes_count)?;
         // Owner and mode as before, too.
-        run(Command::new("cp").arg("-a").arg(aside.join(".")).arg(folder))?;
+        run_tool(Command::new("cp").arg("-a").arg(aside.join(".")).arg(folder))?;
         fs::remove_dir_all(&aside)?;
         Ok(disk)
     }
@@ -57,9 +52,11 @@ impl SmallDisk {
 
     fn over_empty(folder: &Path, bytes_count: u64) -> Result<SmallDisk> {
         let options = format!("size={bytes_count},mode=0700");
-        run(Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &options, "tmpfs"])
-            .arg(folder))?;
+        run_tool(
+            Command::new("mount")
+                .args(["-t", "tmpfs", "-o", &options, "tmpfs"])
+                .arg(folder),
+        )?;
         Ok(SmallDisk {
             folder: folder.to_owned(),
         })
@@ -96,14 +93,14 @@ impl SmallDisk {
 
     fn remount(&self, names_max: u64) -> Result<()> {
         let options = format!("remount,nr_inodes={names_max}");
-        run(Command::new("mount").args(["-o", &options]).arg(&self.folder))
+        run_tool(Command::new("mount").args(["-o", &options]).arg(&self.folder))
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // Lazily: a daemon that a failed test left behind may still use it.
-        if let Err(error) = run(Command::new("umount").arg("-l").arg(&self.folder)) {
+        if let Err(error) = run_tool(Command::new("umount").arg("-l").arg(&self.folder)) {
             eprintln!("{} stays mounted: {error:#}", self.folder.display());
         }
     }

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use system_tests::{Lines, SmallDisk, end_of};
 
@@ -12,8 +12,6 @@ use system_tests::{Lines, SmallDisk, end_of};
 const STRACE: &str = "/usr/bin/strace";
 /// How long strace may take to attach to all threads, and to leave them.
 const TRACE_LIMIT: Duration = Duration::from_secs(20);
-/// How long any other program may take.
-const PROGRAM_LIMIT: Duration = Duration::from_secs(20);
 
 /// What works here.
 pub struct Machine {
@@ -71,20 +69,6 @@ impl Machine {
         say("slow disk", &self.traces, "every sync is late (strace)", "LEFT OUT");
         println!("  flipped bits: written into the files of nodes, running or not");
     }
-}
-
-/// Runs a program that must succeed.
-pub(crate) fn run(program: &str, arguments: &[&str]) -> Result<()> {
-    let mut child = Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .with_context(|| format!("start {program}"))?;
-    let status = end_of(&mut child, program, PROGRAM_LIMIT)?;
-    ensure!(status.success(), "{program} {} failed ({status})", arguments.join(" "));
-    Ok(())
 }
 
 fn try_trace() -> Result<()> {

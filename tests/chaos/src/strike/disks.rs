@@ -4,14 +4,15 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use system_tests::SmallDisk;
+use system_tests::{SmallDisk, run_tool};
 
 use super::{Done, Hand, POLL, SLOW_SYNC, Undo, VICTIM_LIMIT};
 use crate::fault::{Fault, Files, Node, Rot};
-use crate::machine::{Trace, run};
+use crate::machine::Trace;
 use crate::rot;
 
 const FULL: &str = "pwrite64,pwritev,pwritev2,fallocate,ftruncate:error=ENOSPC";
@@ -49,7 +50,7 @@ impl Hand<'_> {
         };
         let folder = disk.folder().to_owned();
         let aside = folder.with_extension("aside");
-        run("cp", &["-a", &folder.to_string_lossy(), &aside.to_string_lossy()])?;
+        run_tool(Command::new("cp").arg("-a").arg(&folder).arg(&aside))?;
         drop(disk);
         fs::remove_dir(&folder)?;
         fs::rename(&aside, &folder)?;
