@@ -76,7 +76,7 @@ impl Floor {
     }
 
     /// While a disk `is_short_of_room`, the window gives way step by step.
-    pub(crate) fn watch_disks(&mut self, is_short_of_room: impl FnOnce() -> bool) {
+    pub(crate) fn watch_disks(&mut self, durable: Lsn, is_short_of_room: impl FnOnce() -> bool) {
         if self.began.elapsed() < self.looked_at + DISKS_PAUSE {
             return;
         }
@@ -89,7 +89,7 @@ impl Floor {
         }
         self.gives_way = gives_way;
         if gives_way {
-            self.given = self.retention.give_way();
+            self.given = self.retention.give_way(self.looked_at, durable);
         }
     }
 

@@ -209,7 +209,8 @@ impl<D: Database> Reign<'_, D> {
                 durable,
             ));
         let (descriptor, nodes) = (self.holding.holder.descriptor(), &self.process.watch.registry);
-        self.floor.watch_disks(|| is_short_of_room(&nodes.borrow(), descriptor));
+        self.floor
+            .watch_disks(durable, || is_short_of_room(&nodes.borrow(), descriptor));
         let floor = self.floor.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;

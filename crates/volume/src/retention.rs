@@ -98,11 +98,15 @@ impl Retention {
 
     /// `elapsed` after the reign began, the volume is durable up to `durable`.
     pub fn observe(&mut self, elapsed: Duration, durable: Lsn) {
+        self.add_mark(elapsed, durable, self.slack());
+    }
+
+    /// Unless the last one is less than `spacing` old, or says the same.
+    fn add_mark(&mut self, elapsed: Duration, durable: Lsn, spacing: Duration) {
         if self.window.is_zero() {
             return;
         }
-        let at_us = self.time_us(elapsed);
-        let spacing_us = micros(self.slack());
+        let (at_us, spacing_us) = (self.time_us(elapsed), micros(spacing));
         let is_due = |last: &Mark| last.durable < durable && last.at_us.saturating_add(spacing_us) <= at_us;
         if self.marks.back().is_none_or(is_due) {
             self.marks.push_back(Mark { at_us, durable });
@@ -139,10 +143,14 @@ impl Retention {
     }
 
     /// A disk is nearly full: the oldest mark goes before its time. Answers with the floor.
-    pub fn give_way(&mut self) -> Lsn {
+    pub fn give_way(&mut self, elapsed: Duration, durable: Lsn) -> Lsn {
         if 1 < self.marks.len() {
             self.marks.pop_front();
             self.is_saved = false;
+        }
+        if self.marks.len() == 1 {
+            // For the next step: the usual mark of a long window is hours away, and the disk fills meanwhile.
+            self.add_mark(elapsed, durable, SPACING_MIN);
         }
         self.marks.front().map_or(Lsn::ZERO, |mark| mark.durable)
     }
@@ -374,6 +382,18 @@ mod tests {
         let mut retention = Retention::resume(Duration::from_secs(32), Vec::new(), 1_000_000_000, Lsn::from_raw(5));
         (1..=3).for_each(|second| retention.observe(Duration::from_secs(second), Lsn::from_raw(10 * second)));
         assert_eq!(retention.floor(Duration::from_secs(3), Lsn::from_raw(30)), Lsn::ZERO);
-        assert_eq!([(); 4].map(|()| retention.give_way().raw()), [10, 20, 30, 30]);
+        let give_way = |second| retention.give_way(Duration::from_secs(second), Lsn::from_raw(30)).raw();
+        assert_eq!([4, 6, 8, 10].map(give_way), [10, 20, 30, 30]);
+    }
+
+    #[test]
+    fn the_longest_window_gives_way_up_to_the_step_before() {
+        let mut retention = Retention::resume(WINDOW_MAX, Vec::new(), 1_000_000_000, Lsn::from_raw(5));
+        let give_way = |second| {
+            retention
+                .give_way(Duration::from_secs(second), Lsn::from_raw(10 * second))
+                .raw()
+        };
+        assert_eq!([2, 4, 6].map(give_way), [5, 20, 40]);
     }
 }

@@ -61,7 +61,7 @@ fn a_copy_leaves_a_full_disk_by_itself_if_it_may() -> Result<()> {
 #[test]
 fn a_window_gives_way_to_a_disk_that_is_nearly_full_and_says_so() -> Result<()> {
     let mut cluster = Cluster::prepare("gives-way", &[])?;
-    cluster.start_with(&["--heat", "off"])?;
+    cluster.start_with(&["--heat", "off", "--retention", "72h"])?;
     cluster.sql("CREATE TABLE t AS SELECT 1 AS n")?;
     let (before, lsn) = ("SELECT clock_timestamp()", "SELECT pg_current_wal_lsn()");
     let (before, lsn) = (cluster.sql(before)?, cluster.sql(lsn)?);
