@@ -21,15 +21,15 @@ use crate::surface::backup::{Question, Report, Sparing, Time, Trouble};
 pub const ROUND_LOG_BYTES: u64 = 64 << 20;
 /// Between two looks at whether something is due.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
-/// Before a round that failed goes on, and before the other tasks do.
+/// Before a round that failed goes on, and before a long upload does.
 const ROUND_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// For how long rounds may fail before a person who waits for one hears of it: a writer may be starting.
 const JOB_PATIENCE: Duration = Duration::from_secs(5);
 /// How often it looks whether restores still need the old objects.
 const SPARING_PAUSE: Duration = Duration::from_secs(2);
-/// The looks for a lease grow rarer up to this: each is a request to the store, and a lease may stay for days.
-const LEASE_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Sweeps that a lease or an error puts off grow rarer up to this: each asks the store, and either may stay for days.
+const SWEEP_PAUSE_MAX: Duration = Duration::from_secs(60);
 const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
 
 /// A question that takes work.
@@ -85,8 +85,8 @@ pub(super) struct Worker {
     due: BTreeMap<Task, Instant>,
     /// When the round began that has not ended.
     round_began: Option<Instant>,
-    /// Since when a lease puts the sweep off.
-    leased_since: Option<Instant>,
+    /// Since when a lease or an error puts the sweep off.
+    put_off_since: Option<Instant>,
     jobs: Vec<Job>,
     troubles: BTreeMap<Task, Trouble>,
     /// The number of the list that was told of last.
@@ -114,7 +114,7 @@ impl Worker {
             every: Duration::from_secs(settings.every_seconds),
             due: [(Task::Round, Instant::now())].into(),
             round_began: None,
-            leased_since: None,
+            put_off_since: None,
             jobs: Vec::new(),
             troubles: BTreeMap::new(),
             told_list: None,
@@ -161,7 +161,8 @@ impl Worker {
         self.note(task, stepped.as_ref().err());
         if task == Task::Sweep {
             self.note_sparing(self.archiver.leased().map(for_lease));
-            self.leased_since = self.archiver.leased().and(self.leased_since);
+            let is_put_off = stepped.is_err() || self.archiver.leased().is_some();
+            self.put_off_since = self.put_off_since.filter(|_| is_put_off);
         }
         let now = Instant::now();
         match (stepped, task) {
@@ -174,19 +175,22 @@ impl Worker {
                 self.end_served_jobs();
             }
             // No round need come when the lease goes.
-            (Ok(Progress::Done), Task::Sweep) if self.archiver.leased().is_some() => {
-                let waited = now - *self.leased_since.get_or_insert(now);
-                self.due
-                    .insert(task, now + (waited / 4).clamp(SPARING_PAUSE, LEASE_PAUSE_MAX));
-            }
+            (Ok(Progress::Done), Task::Sweep) if self.archiver.leased().is_some() => self.put_sweep_off(now),
             (Ok(Progress::Done), _) => drop(self.due.remove(&task)),
             (Err(error), Task::Round) => {
                 self.due.insert(task, now + ROUND_RETRY_PAUSE);
                 let hopeless = self.jobs.extract_if(.., |job| JOB_PATIENCE <= job.asked_at.elapsed());
                 hopeless.for_each(|job| job.end(Err(explain(error.clone()))));
             }
-            (Err(_), _) => drop(self.due.insert(task, now + RETRY_PAUSE)),
+            (Err(_), Task::Sweep) => self.put_sweep_off(now),
+            (Err(_), Task::Beside) => drop(self.due.insert(task, now + RETRY_PAUSE)),
         }
+    }
+
+    fn put_sweep_off(&mut self, now: Instant) {
+        let waited = now - *self.put_off_since.get_or_insert(now);
+        let pause = (waited / 4).clamp(SPARING_PAUSE, SWEEP_PAUSE_MAX);
+        self.due.insert(Task::Sweep, now + pause);
     }
 
     /// The log has each reason once.
