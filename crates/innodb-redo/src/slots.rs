@@ -11,10 +11,21 @@ use crate::rows::Format;
 pub(crate) const SLOTS_COUNT: usize = HEADER_END;
 const GROUP_ROWS_MIN: u8 = 4;
 const GROUP_ROWS_MAX: u8 = 8;
+/// Slots that a search compares together.
+const STRETCH_SLOTS: usize = 16;
 
 /// Where a slot is.
 pub(crate) fn place(slot: usize) -> Result<usize, Malformed> {
     before(TRAILER, 2 * (slot + 1))
+}
+
+/// The first slot that names this row; the directory has them last to first. A page of short rows has hundreds.
+fn slot_of(slots: &[[u8; 2]], row: [u8; 2]) -> Option<usize> {
+    // Without a branch for each slot the compiler compares a whole stretch at once.
+    let lacks_row =
+        |stretch: &&[[u8; 2]; STRETCH_SLOTS]| stretch.iter().fold(true, |lacks, slot| lacks & (*slot != row));
+    let passed = STRETCH_SLOTS * slots.as_rchunks().1.iter().rev().take_while(lacks_row).count();
+    Some(passed + slots.iter().rev().skip(passed).position(|slot| *slot == row)?)
 }
 
 /// A slot with the rows that it stands for.
@@ -36,10 +47,7 @@ impl Group {
             owner = format.next(page, owner)?;
         }
         let (slots, _) = page[before(TRAILER, 2 * get(page, SLOTS_COUNT)?)?..TRAILER].as_chunks::<2>();
-        let slot = slots
-            .iter()
-            .rev()
-            .position(|slot| *slot == (owner as u16).to_be_bytes());
+        let slot = slot_of(slots, (owner as u16).to_be_bytes());
         match (slot, format.owned(page, owner)?) {
             (Some(slot @ 1..), rows_count @ 1..=GROUP_ROWS_MAX) => Ok(Group {
                 format,
@@ -92,5 +100,20 @@ impl Group {
         set(page, place(count - 1)?, 0)?;
         add(page, SLOTS_COUNT, -1)?;
         format.own(page, next_owner, next_count + left)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::slot_of;
+
+    #[test]
+    fn every_slot_of_directories_of_any_length_is_found() {
+        for count in 0..70_u16 {
+            let slots = Vec::from_iter((0..count).rev().map(u16::to_be_bytes));
+            for row in 0..=count {
+                assert_eq!(slot_of(&slots, row.to_be_bytes()), (row < count).then_some(row.into()));
+            }
+        }
     }
 }
