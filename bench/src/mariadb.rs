@@ -44,12 +44,18 @@ pub struct Sizes {
     /// Of each measurement.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Of each round.
-    #[arg(long, default_value_t = 2)]
+    /// Of each round that writes. Those that read last one second, and are as many times more.
+    #[arg(long, default_value_t = 5)]
     seconds: u32,
     /// Of each of four tables, some 230 bytes each.
     #[arg(long, default_value_t = 150_000)]
     rows: u32,
+}
+
+impl Sizes {
+    fn reading_rounds_count(&self) -> usize {
+        self.rounds * self.seconds as usize
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -165,8 +171,13 @@ fn speed(sizes: &Sizes) -> Result<String> {
     // Each round takes the systems in turn, so that the machine's moods hit all of them.
     let measure = |script: &str, clients_count, systems: &[Sysbench]| -> Result<[Vec<Vec<f64>>; 2]> {
         let [mut rates, mut latencies] = [(); 2].map(|()| vec![Vec::new(); systems.len()]);
-        for at in (0..sizes.rounds).flat_map(|_| 0..systems.len()) {
-            let measured = systems[at].run(script, clients_count, sizes.seconds)?;
+        // Writes need long rounds, for their background work to be in them. Reads have none, and differ by less than those moods.
+        let (rounds_count, seconds) = match script {
+            READING => (sizes.reading_rounds_count(), 1),
+            _ => (sizes.rounds, sizes.seconds),
+        };
+        for at in (0..rounds_count).flat_map(|_| 0..systems.len()) {
+            let measured = systems[at].run(script, clients_count, seconds)?;
             rates[at].push(measured.rate);
             latencies[at].push(measured.latency_ms);
             settle(&peers[at.saturating_sub(1)..at])?;
@@ -205,10 +216,14 @@ fn speed(sizes: &Sizes) -> Result<String> {
         .chain(names.map(|name| format!("against {}", &name[..3])))
         .collect();
     let mut text = format!(
-        "sysbench on four tables of {} rows, each side with its own defaults. Median (least to most) of {} rounds of {} s; in bold how many \
-         times as fast as the peer Borealis is. A semi-synchronous primary waits for one replica, however many it has, and not for its \
-         disk: less than Borealis promises. Between rounds replicas catch up, and each system ends its background work.\n\n",
-        sizes.rows, sizes.rounds, sizes.seconds
+        "sysbench on four tables of {} rows, each side with its own defaults. Median (least to most) of {} rounds of {} s, for point selects \
+         of {} rounds of 1 s; in bold how many times as fast as the peer Borealis is. A semi-synchronous primary waits for one replica, \
+         however many it has, and not for its disk: less than Borealis promises. Between rounds replicas catch up, and \
+         each system ends its background work.\n\n",
+        sizes.rows,
+        sizes.rounds,
+        sizes.seconds,
+        sizes.reading_rounds_count()
     );
     table(&mut text, &head, &rows)?;
     let share = (after[1] - before[1]) / 6.0 / (after[0] - before[0]);

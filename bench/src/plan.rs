@@ -106,7 +106,14 @@ const ALONE: [Part; 8] = [
     Part::Dump,
 ];
 /// What fits into half an hour where the data is ten times as large as stock's buffers,
-const SHORT_HOST: [Part; 5] = [Part::Select, Part::Scan, Part::Index, Part::Update, Part::TpcB];
+const SHORT_HOST: [Part; 6] = [
+    Part::Load,
+    Part::Select,
+    Part::Scan,
+    Part::Index,
+    Part::Update,
+    Part::TpcB,
+];
 /// and where it is in no cache.
 const SHORT_EMPTY: [Part; 2] = [Part::Select, Part::Scan];
 /// Beside six copies.
@@ -133,14 +140,14 @@ impl Plan {
             seconds_writing: 2,
             extents: vec![
                 extent("in the buffers", "small", 7, Caches::Buffers, &ALONE, 6),
-                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 24),
-                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 33),
+                extent("ten times the buffers", "large", 86, Caches::Host, &SHORT_HOST, 30),
+                extent("beyond all memory", "large", 86, Caches::Empty, &SHORT_EMPTY, 39),
             ],
-            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 42)),
+            copies: Some(extent("beside six copies", "copied", 15, Caches::Host, &COPIES, 48)),
             sent_transactions: 4_000,
             with_standbys: true,
             with_crash: true,
-            crashes_until: minutes(26),
+            crashes_until: minutes(32),
             after_crash: Duration::from_secs(10),
             report: Some("bench"),
         }
