@@ -98,6 +98,17 @@ fn said(command: &mut Command) -> Result<String> {
     Ok(text)
 }
 
+/// Answers with its path. It is packed lightly: the usual level takes longer than all else here.
+fn make_package(folder: &Path) -> Result<String> {
+    let mut packaging = Command::new(env!("CARGO_BIN_EXE_packaging"));
+    said(
+        packaging
+            .env("DPKG_DEB_COMPRESSOR_LEVEL", "0")
+            .arg(program())
+            .arg(folder),
+    )
+}
+
 #[test]
 fn a_package_serves_a_user_without_rights_and_leaves_the_data_behind() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
@@ -106,8 +117,7 @@ fn a_package_serves_a_user_without_rights_and_leaves_the_data_behind() -> Result
     }
     let installation = Installation::new()?;
     let packages = installation.folder.join("packages");
-    let mut packaging = Command::new(env!("CARGO_BIN_EXE_packaging"));
-    let package = said(packaging.arg(program()).arg(&packages))?;
+    let package = make_package(&packages)?;
     let package = package.trim();
 
     installation.dpkg(&["--install", package])?;
@@ -143,8 +153,7 @@ fn a_package_serves_a_user_without_rights_and_leaves_the_data_behind() -> Result
 #[test]
 fn completions_and_manual_pages_follow_the_command_line() -> Result<()> {
     let folder = new_directory("documents");
-    let mut packaging = Command::new(env!("CARGO_BIN_EXE_packaging"));
-    said(packaging.arg(program()).arg(&folder))?;
+    make_package(&folder)?;
     let tree = folder.join("tree");
     let completions = tree.join("usr/share/bash-completion/completions/borealis");
     said(Command::new("bash").arg("-n").arg(&completions))?;

@@ -1,5 +1,6 @@
 //! The steps of `build` and `check`, each a command that is printed before it runs.
 
+use std::ffi::OsStr;
 use std::process::Command;
 use std::time::Instant;
 
@@ -9,7 +10,7 @@ use crate::tidy;
 
 /// A program without the variables that describe xtask's own package. Build scripts watch those, so a cargo that saw them would
 /// build again what a person's cargo has built.
-pub fn command(program: &str) -> Command {
+pub fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
