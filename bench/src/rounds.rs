@@ -105,12 +105,20 @@ impl Run {
     }
 
     fn rounds(&self, extent: &Extent, systems: &mut [System], results: &mut Results) -> Result<()> {
+        let mut parts = extent.parts.clone();
         if extent.caches == Caches::Host {
+            // All loads come first, so that the other parts meet data that ages, as that of users does.
+            let loads = parts.extract_if(.., |part| *part == Part::Load).collect();
+            self.repeat(extent, loads, systems, results);
             for at in in_turn(extent, systems, 0) {
                 self.turn(extent, 0, &mut systems[at], results).warm()?;
             }
         }
-        let mut parts = extent.parts.clone();
+        self.repeat(extent, parts, systems, results);
+        Ok(())
+    }
+
+    fn repeat(&self, extent: &Extent, mut parts: Vec<Part>, systems: &mut [System], results: &mut Results) {
         let mut longest = Duration::ZERO;
         for round in 0..self.plan.rounds {
             if 0 < round && extent.rounds_until < self.started.elapsed() + longest {
@@ -126,7 +134,6 @@ impl Run {
             });
             longest = longest.max(began.elapsed());
         }
-        Ok(())
     }
 
     fn part(
