@@ -1,11 +1,14 @@
 #!/bin/sh
-# Cargo compiles each crate a second time for its unit tests, and no profile tells the two apart. Those of the shells wait for
-# sockets and processes: to optimise them takes minutes, and saves nothing. The program that all other tests run is optimised.
-case "$CARGO_PKG_NAME" in
-borealis | compute* | control-plane | node-link | proxy | storage-node)
-    case " $* " in
-    *" --test "*) exec "$@" -C opt-level=0 ;;
-    esac
-    ;;
+# Cargo compiles each crate a second time for its unit tests, and no profile tells tests from what ships. To optimise them takes
+# minutes, and most run for less than a second. The libraries and programs that they call stay optimised.
+case " $* " in
+*" --test "*) ;;
+*) exec "$@" ;;
 esac
-exec "$@"
+case "$CARGO_PKG_NAME" in
+# What these test of shared memory and `unsafe` depends on the optimiser.
+page-cache | pg-extension | slate) exec "$@" ;;
+# These compute for seconds.
+oracle | page-store | volume) exec "$@" -C opt-level=1 ;;
+*) exec "$@" -C opt-level=0 ;;
+esac

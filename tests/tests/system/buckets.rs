@@ -124,8 +124,9 @@ fn without_the_right_to_delete_the_backup_goes_on_and_old_objects_go_once_it_has
     let _server = backed_up(&cluster, &shelf, &relay, &["--keep", "1s", "--every", "1s"])?;
     let first = files(&shelf.path("server/data/backups/shop/data"))?;
     let left_count = || first.iter().filter(|object| object.exists()).count();
+    let insert = "INSERT INTO t (filler) VALUES ('for the next round')";
     cluster.wait_for("the refusal to be told", SOON, |cluster| {
-        change(cluster, 10)?;
+        cluster.sql(insert)?;
         Ok(cluster.borealis(&["status"])?.contains("AccessDenied"))
     })?;
     // A restore could not remove its lease now, which would keep old objects for a week.
@@ -135,7 +136,7 @@ fn without_the_right_to_delete_the_backup_goes_on_and_old_objects_go_once_it_has
     ensure!(1 < first.len() && left_count() == first.len());
     relay.set_refusing_deletes(false);
     cluster.wait_for("the first generation to go", SOON, |cluster| {
-        change(cluster, 10)?;
+        cluster.sql(insert)?;
         // Later generations name the same settings.
         Ok(left_count() == 1 && !cluster.borealis(&["status"])?.contains("AccessDenied"))
     })?;
