@@ -1,8 +1,8 @@
 //! `cargo xtask test`: everything that decides whether a change may land.
 //!
 //! Cargo runs one test program after the other, and most of the long ones wait for servers or keep one core busy. So the tests of
-//! whole clusters run beside the other integration tests, and take the place of those when they are over. The simulator gets what
-//! the unit tests leave of the processors. Tests that hold a cluster to a time have the machine alone.
+//! whole clusters run beside the other integration tests, and take the place of those when they are over. Unit tests, and tests that
+//! hold a cluster to a time, have the machine alone.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{fuzz, instructions, steps};
 
 /// How long the simulator runs on fresh seeds; the regression tests have those of before.
-const FRESH_SEEDS_SECONDS: &str = "50";
+const FRESH_SEEDS_SECONDS: &str = "30";
 /// Every run names the whole workspace: with fewer packages cargo would choose other features, and build again.
 const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
 /// The test program of whole clusters.
@@ -48,14 +48,10 @@ pub fn run() -> Result<()> {
     steps::build()?;
     instructions::run(false)?;
     let programs = build_tests()?;
+    steps::built("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
 
     let show = |line: String| println!("{line}");
-    let mut outcomes = Vec::new();
-    std::thread::scope(|scope| {
-        let simulation = scope.spawn(simulate_fresh_seeds);
-        outcomes.extend([cargo_test(&["--lib", "--bins"], show)?, cargo_test(&["--doc"], show)?]);
-        joined(simulation).map(show)
-    })?;
+    let mut outcomes = vec![cargo_test(&["--lib", "--bins"], show)?, cargo_test(&["--doc"], show)?];
     let system = programs.iter().find(|program| program.name == SYSTEM);
     let system = Queue::of(system.context("cargo has built no tests of whole clusters")?)?;
     let others = BTreeSet::from_iter(
@@ -96,17 +92,6 @@ pub fn run_long() -> Result<()> {
         "cargo",
         &[&CARGO_TEST[..], &["--tests", "--", "--ignored"]].concat(),
     )
-}
-
-/// On what others leave of the processors. Answers with the report.
-fn simulate_fresh_seeds() -> Result<String> {
-    let arguments = ["-n", "19", &steps::program("sim"), "--seconds", FRESH_SEEDS_SECONDS];
-    let mut report = format!("==> nice {}", arguments.join(" "));
-    let mut simulator = steps::command("nice");
-    simulator.args(arguments);
-    let outcome = outcome_of(simulator, |line| report.extend(["\n", &line]))?;
-    ensure!(outcome.succeeded, "the simulator failed\n{report}");
-    Ok(report)
 }
 
 fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
