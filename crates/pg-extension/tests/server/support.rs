@@ -8,7 +8,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use stock_postgresql::{command, run, text};
 use units::{ForkKey, Lsn, PAGE_BYTES, RelationKey, fork};
@@ -27,27 +27,10 @@ pub struct Cluster {
     stopping: Arc<AtomicBool>,
 }
 
-/// The library, freshly built: a test does not depend on a `cdylib`, so cargo would leave an old one in place.
-fn library() -> &'static Path {
-    static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
-    LIBRARY.get_or_init(|| {
-        let test = std::env::current_exe().expect("we run");
-        let target = test.ancestors().nth(3).expect("target/release/deps/test");
-        let mut build = Command::new(env!("CARGO"));
-        build
-            .args([
-                "build",
-                "--release",
-                "--locked",
-                "--quiet",
-                "--package",
-                "pg-extension",
-                "--target-dir",
-            ])
-            .arg(target);
-        run(build.current_dir(env!("CARGO_MANIFEST_DIR")));
-        target.join("release/libborealis_postgresql.so")
-    })
+/// The library that the program ships: cargo makes it together with the archive that this test depends on.
+fn library() -> PathBuf {
+    let test = std::env::current_exe().expect("we run");
+    test.with_file_name("libborealis_postgresql.so")
 }
 
 impl Cluster {
