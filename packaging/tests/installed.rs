@@ -98,12 +98,12 @@ fn said(command: &mut Command) -> Result<String> {
     Ok(text)
 }
 
-/// Answers with its path. It is packed lightly: the usual level takes longer than all else here.
+/// Answers with its path. It is not compressed: that takes longer than all else here.
 fn make_package(folder: &Path) -> Result<String> {
     let mut packaging = Command::new(env!("CARGO_BIN_EXE_packaging"));
     said(
         packaging
-            .env("DPKG_DEB_COMPRESSOR_LEVEL", "0")
+            .env("DPKG_DEB_COMPRESSOR_TYPE", "none")
             .arg(program())
             .arg(folder),
     )
