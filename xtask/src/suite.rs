@@ -21,6 +21,8 @@ use crate::{fuzz, instructions, steps};
 const FRESH_SEEDS_SECONDS: &str = "30";
 /// Every run names the whole workspace: with fewer packages cargo would choose other features, and build again.
 const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
+/// With these cargo also builds the targets that say `test = false`.
+const UNIT_TESTS: [&str; 2] = ["--lib", "--bins"];
 /// The test program of whole clusters.
 const SYSTEM: &str = "system";
 /// The simulator's fixed seeds: they touch no disk and do the same work at any pace, so they use the time that unit tests wait.
@@ -56,7 +58,7 @@ pub fn run() -> Result<()> {
     let (mut outcomes, mut held_back) = (Vec::new(), Vec::new());
     std::thread::scope(|scope| {
         let histories = scope.spawn(|| cargo_test(&["--test", HISTORIES], |line| held_back.push(line)));
-        outcomes.extend([cargo_test(&["--lib", "--bins"], show)?, cargo_test(&["--doc"], show)?]);
+        outcomes.extend([cargo_test(&UNIT_TESTS, show)?, cargo_test(&["--doc"], show)?]);
         joined(histories).map(|histories| outcomes.push(histories))
     })?;
     held_back.drain(..).for_each(show);
@@ -153,7 +155,7 @@ impl Program {
 
 /// Builds all tests, and answers with the integration tests.
 fn build_tests() -> Result<Vec<Program>> {
-    let arguments = [&CARGO_TEST[..], &["--no-run", "--quiet"]].concat();
+    let arguments = [&CARGO_TEST[..], &UNIT_TESTS, &["--tests", "--no-run", "--quiet"]].concat();
     // A person's own wrapper, such as a cache, wins.
     let wrapper = std::env::var_os("RUSTC_WRAPPER").unwrap_or(std::path::absolute(COMPILER_WRAPPER)?.into());
     steps::run(&[("RUSTC_WRAPPER", &wrapper.to_string_lossy())], "cargo", &arguments)?;
