@@ -1,8 +1,8 @@
 //! `cargo xtask test`: everything that decides whether a change may land.
 //!
 //! Cargo runs one test program after the other, and most of the long ones wait for servers or keep one core busy. So the tests of
-//! whole clusters run beside the other integration tests, and take the place of those when they are over. Unit tests have the disk
-//! alone, and tests that hold a cluster to a time the whole machine.
+//! whole clusters run beside the other integration tests, and take the place of those when they are over. Unit tests, and tests that
+//! hold a cluster to a time, have the machine alone.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -21,12 +21,8 @@ use crate::{fuzz, instructions, steps};
 const FRESH_SEEDS_SECONDS: &str = "30";
 /// Every run names the whole workspace: with fewer packages cargo would choose other features, and build again.
 const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
-/// With these cargo also builds the targets that say `test = false`.
-const UNIT_TESTS: [&str; 2] = ["--lib", "--bins"];
 /// The test program of whole clusters.
 const SYSTEM: &str = "system";
-/// The simulator's fixed seeds: they touch no disk and do the same work at any pace, so they use the time that unit tests wait.
-const HISTORIES: &str = "histories";
 /// How the name of a test ends that needs the machine alone; `Cluster::up_alone` insists on it.
 const ALONE: &str = "_in_time";
 /// It stands before the compiler while the tests are built; its first lines say why.
@@ -55,30 +51,22 @@ pub fn run() -> Result<()> {
     steps::built("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
 
     let show = |line: String| println!("{line}");
-    let (mut outcomes, mut held_back) = (Vec::new(), Vec::new());
-    std::thread::scope(|scope| {
-        let histories = scope.spawn(|| cargo_test(&["--test", HISTORIES], |line| held_back.push(line)));
-        outcomes.extend([cargo_test(&UNIT_TESTS, show)?, cargo_test(&["--doc"], show)?]);
-        joined(histories).map(|histories| outcomes.push(histories))
-    })?;
-    held_back.drain(..).for_each(show);
-
+    let mut outcomes = vec![cargo_test(&["--lib", "--bins"], show)?, cargo_test(&["--doc"], show)?];
     let system = programs.iter().find(|program| program.name == SYSTEM);
     let system = Queue::of(system.context("cargo has built no tests of whole clusters")?)?;
     let others = BTreeSet::from_iter(
         programs
             .iter()
             .map(|program| &program.name)
-            .filter(|name| ![SYSTEM, HISTORIES].contains(&name.as_str())),
+            .filter(|name| *name != SYSTEM),
     );
     let others = Vec::from_iter(others.into_iter().flat_map(|name| ["--test", name]));
     println!("==> {} tests of whole clusters", system.names.len());
-    let (cores_count, started) = (cores_count()?, Instant::now());
+    let (mut held_back, started) = (Vec::new(), Instant::now());
     std::thread::scope(|scope| {
-        // Two tests a core keep it busy, and the other programs mostly run one test.
-        let first = scope.spawn(|| system.work_off(2 * cores_count - 1));
+        let first = scope.spawn(|| system.work_off());
         outcomes.push(cargo_test(&others, |line| held_back.push(line))?);
-        outcomes.extend(system.work_off(1)?);
+        outcomes.extend(system.work_off()?);
         joined(first).map(|first| outcomes.extend(first))
     })?;
     show(format!("    {:.0} s", started.elapsed().as_secs_f64()));
@@ -104,15 +92,6 @@ pub fn run_long() -> Result<()> {
         "cargo",
         &[&CARGO_TEST[..], &["--tests", "--", "--ignored"]].concat(),
     )
-}
-
-/// As a test program counts them.
-fn cores_count() -> Result<usize> {
-    let count = match std::env::var("RUST_TEST_THREADS") {
-        Ok(count) => count.parse().context("RUST_TEST_THREADS is a number above zero")?,
-        Err(_) => std::thread::available_parallelism()?,
-    };
-    Ok(count.get())
 }
 
 fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
@@ -155,7 +134,7 @@ impl Program {
 
 /// Builds all tests, and answers with the integration tests.
 fn build_tests() -> Result<Vec<Program>> {
-    let arguments = [&CARGO_TEST[..], &UNIT_TESTS, &["--tests", "--no-run", "--quiet"]].concat();
+    let arguments = [&CARGO_TEST[..], &["--no-run", "--quiet"]].concat();
     // A person's own wrapper, such as a cache, wins.
     let wrapper = std::env::var_os("RUSTC_WRAPPER").unwrap_or(std::path::absolute(COMPILER_WRAPPER)?.into());
     steps::run(&[("RUSTC_WRAPPER", &wrapper.to_string_lossy())], "cargo", &arguments)?;
@@ -192,12 +171,16 @@ impl<'a> Queue<'a> {
         })
     }
 
-    /// Runs so many at a time, until none is left to begin.
-    fn work_off(&self, threads_count: usize) -> Result<Vec<Outcome>> {
+    /// Runs as many at a time as a test program would, until none is left to begin.
+    fn work_off(&self) -> Result<Vec<Outcome>> {
+        let threads_count = match std::env::var("RUST_TEST_THREADS") {
+            Ok(count) => count.parse().context("RUST_TEST_THREADS is a number above zero")?,
+            Err(_) => std::thread::available_parallelism()?,
+        };
         let next = || self.names.get(self.taken_count.fetch_add(1, Ordering::Relaxed));
         let work = || Vec::from_iter(std::iter::from_fn(next).map(|name| self.run(name)));
         std::thread::scope(|scope| {
-            let threads = Vec::from_iter((0..threads_count).map(|_| scope.spawn(work)));
+            let threads = Vec::from_iter((0..threads_count.get()).map(|_| scope.spawn(work)));
             threads.into_iter().flat_map(joined).collect()
         })
     }
@@ -279,7 +262,7 @@ mod tests {
             folder,
         };
         let queue = Queue::of(&program).unwrap();
-        let outcomes = queue.work_off(2).unwrap().into_iter();
+        let outcomes = queue.work_off().unwrap().into_iter();
         let mut told =
             Vec::from_iter(outcomes.map(|one| (one.succeeded, one.passed, one.failed, one.failures.concat())));
         told.sort();
@@ -292,7 +275,7 @@ mod tests {
             told,
             expected.map(|(succeeded, passed, failed, said)| (succeeded, passed, failed, said.to_owned()))
         );
-        assert!(queue.work_off(2).unwrap().is_empty());
+        assert!(queue.work_off().unwrap().is_empty());
     }
 
     #[test]
