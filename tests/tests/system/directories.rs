@@ -13,6 +13,7 @@ use system_tests::{Cluster, Ports, SOON, new_directory, program, random_below};
 
 /// An ordinary user that every system has.
 const NOBODY: u32 = 65534;
+const MOVES: usize = 10;
 
 /// Tables of every kind of content, with indexes, long values and a sequence.
 const TABLES: &str = "\
@@ -185,26 +186,15 @@ fn give_to(user: Option<u32>, tree: &Path) -> Result<()> {
     tool("chown", &[&"-R", &owner, &tree])
 }
 
-/// The fifth takes the directory back from another user.
 #[test]
-fn a_move_of_each_kind_changes_nothing() -> Result<()> {
-    move_and_compare(5)
-}
-
-#[test]
-#[ignore = "repeats the short form"]
 fn ten_moves_change_nothing() -> Result<()> {
-    move_and_compare(10)
-}
-
-fn move_and_compare(moves_count: usize) -> Result<()> {
     let folder = Folder::new("moves")?;
     let mut directory = Directory::new(folder.join("first"));
     directory.make()?;
-    for number in 0..moves_count {
+    for number in 0..MOVES {
         let written = format!("INSERT INTO moves VALUES ({number}, (SELECT count(*) FROM moves)) RETURNING at");
         directory.sql(&written)?;
-        if number == moves_count / 2 {
+        if number == MOVES / 2 {
             stop_amid_load(&directory)?;
             directory.run(&["up"])?;
         }
@@ -241,7 +231,7 @@ fn move_and_compare(moves_count: usize) -> Result<()> {
     }
     let written =
         directory.sql("SELECT string_agg(at || ':' || written, ' ' ORDER BY at) FROM moves WHERE at < 100")?;
-    let expected: Vec<String> = (0..moves_count).map(|number| format!("{number}:{number}")).collect();
+    let expected: Vec<String> = (0..MOVES).map(|number| format!("{number}:{number}")).collect();
     ensure!(written == expected.join(" "), "{written}");
     Ok(())
 }

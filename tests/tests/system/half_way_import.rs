@@ -7,8 +7,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use system_tests::{Cluster, random_below};
 
-const VICTIMS: [&str; 3] = ["instance-1", "agent", "everything"];
-const KILLS_A_ROUND: usize = 2;
+const ROUNDS: u32 = 5;
+const KILLS_A_ROUND: u32 = 2;
 
 /// `kill -9` of one daemon; whether it ran.
 fn kill(cluster: &Cluster, name: &str) -> Result<bool> {
@@ -54,24 +54,13 @@ fn is_whole(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_first_up_that_is_killed_half_way_is_finished_by_the_next_one() -> Result<()> {
-    kill_half_way(VICTIMS.len())
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn a_first_up_is_finished_at_whichever_of_many_moments_it_is_killed() -> Result<()> {
-    kill_half_way(4 * VICTIMS.len())
-}
-
-/// Each round has a new directory, and begins with the next victim.
-fn kill_half_way(rounds_count: usize) -> Result<()> {
     let mut cluster = Cluster::prepare("import-undisturbed", &[])?;
     let began = Instant::now();
     cluster.start()?;
     let undisturbed = began.elapsed();
     is_whole(&cluster)?;
     drop(cluster);
-    for round in 0..rounds_count {
+    for round in 0..ROUNDS {
         let mut cluster = Cluster::prepare("import", &[])?;
         for number in 0..KILLS_A_ROUND {
             let port = cluster.port().to_string();
@@ -79,7 +68,7 @@ fn kill_half_way(rounds_count: usize) -> Result<()> {
             let mut up = up.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
             let moment = random_below(undisturbed);
             std::thread::sleep(moment);
-            let victim = VICTIMS[(round + number) % VICTIMS.len()];
+            let victim = ["instance-1", "agent", "everything"][((round + number) % 3) as usize];
             eprintln!("round {round}: kill {victim} after {moment:?} of {undisturbed:?}");
             let hit = match victim {
                 "everything" => {
