@@ -40,6 +40,8 @@ COMMIT;
 /// How often tables are copied anew before the test gives up.
 const COPIES_MAX: u32 = 10;
 const PREPARED: &str = "SELECT count(*) FROM pg_prepared_xacts";
+const WAITED_FOR: &str =
+    "SELECT gid FROM pg_prepared_xacts JOIN pg_locks ON transactionid = transaction WHERE NOT granted";
 
 /// A stock server that publishes `whole` and `prepared`, each with its `_heard`.
 struct Publisher {
@@ -89,7 +91,7 @@ impl Publisher {
                 Ok(is_stranded.get() || are_copied(cluster)?)
             })?;
             if !is_stranded.get() {
-                return Ok(());
+                return self.wait_until_past_the_copies(cluster);
             }
             eprintln!("a copy is stranded: everything is copied anew");
             for name in ["whole", "prepared"] {
@@ -115,6 +117,23 @@ impl Publisher {
         let slots = self.server.query("SELECT slot_name FROM pg_replication_slots");
         let has_slot = |name: &str| slots.lines().any(|slot| slot.starts_with(name));
         Ok(copied.lines().any(|name| !has_slot(name)))
+    }
+
+    /// Waits until the cluster has all that was prepared while tables were copied. The publisher sends such a transaction only with
+    /// its commit, and sends it again to a server that died between the two. There, a stock one like ours, the worker waits for what it
+    /// has prepared itself, until someone rolls that back. Nothing later is sent twice, so no test helps a worker from here on.
+    fn wait_until_past_the_copies(&self, cluster: &Cluster) -> Result<()> {
+        let copied_at = self.server.query("SELECT now()");
+        let earlier = format!("{PREPARED} WHERE prepared <= '{copied_at}'");
+        cluster.wait_for("the load to end them", SOON, |_| Ok(self.server.query(&earlier) == "0"))?;
+        let end = self.server.query("SELECT pg_current_wal_insert_lsn()");
+        let is_past =
+            format!("SELECT '{end}' < confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'prepared'");
+        cluster.wait_for("what was prepared amid the copies", SOON, |cluster| {
+            roll_back_what_is_waited_for(cluster)?;
+            Ok(self.server.query(&is_past) == "t")
+        })?;
+        Ok(())
     }
 
     /// Loads the publisher while `during` goes on.
@@ -173,6 +192,14 @@ fn are_copied(cluster: &Cluster) -> Result<bool> {
     let pending = "SELECT (SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r')
                         + (SELECT count(*) FROM pg_subscription WHERE subtwophasestate = 'p')";
     Ok(cluster.sql(pending)? == "0")
+}
+
+fn roll_back_what_is_waited_for(cluster: &Cluster) -> Result<()> {
+    for gid in cluster.sql(WAITED_FOR)?.lines() {
+        eprintln!("{gid} was sent again: it is rolled back");
+        cluster.sql(&format!("ROLLBACK PREPARED '{gid}'"))?;
+    }
+    Ok(())
 }
 
 fn progress(cluster: &Cluster) -> Result<String> {
