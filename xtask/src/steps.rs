@@ -54,8 +54,18 @@ pub fn build() -> Result<()> {
 
 /// Cheapest first: layout, formatting, lints, documentation.
 pub fn check() -> Result<()> {
+    check_layout()?;
+    lint("cargo", &[])
+}
+
+/// The part of [`check`] that compiles nothing.
+pub fn check_layout() -> Result<()> {
     tidy::check()?;
-    run(&[], "cargo", &["fmt", "--all", "--check"])?;
+    run(&[], "cargo", &["fmt", "--all", "--check"])
+}
+
+/// The rest of it. `program` with `arguments` is how cargo is started.
+pub fn lint(program: &str, arguments: &[&str]) -> Result<()> {
     let clippy = [
         "clippy",
         "--release",
@@ -67,9 +77,13 @@ pub fn check() -> Result<()> {
         "-D",
         "warnings",
     ];
-    run(&[], "cargo", &clippy)?;
+    run(&[], program, &[arguments, &clippy].concat())?;
     let documentation = ["doc", "--release", "--workspace", "--no-deps", "--locked", "--quiet"];
-    run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo", &documentation)
+    run(
+        &[("RUSTDOCFLAGS", "-D warnings")],
+        program,
+        &[arguments, &documentation].concat(),
+    )
 }
 
 /// Writes what is made from the code in the operator's page of metrics anew.

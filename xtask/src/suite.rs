@@ -1,10 +1,9 @@
 //! `cargo xtask test`: everything that decides whether a change may land.
 //!
 //! Cargo runs one test program after the other, and most of the long ones wait for servers or keep one core busy. So the tests of
-//! whole clusters run beside the other integration tests, and take the place of those when they are over. Unit tests, and tests that
-//! hold a cluster to a time, have the machine alone.
+//! whole clusters run beside the other integration tests, and take the place of those when they are over. The lints get the time that
+//! the tests leave. The simulator, and tests that hold a cluster to a time, have the machine alone.
 
-use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -27,6 +26,8 @@ const SYSTEM: &str = "system";
 const ALONE: &str = "_in_time";
 /// It stands before the compiler while the tests are built; its first lines say why.
 const COMPILER_WRAPPER: &str = "xtask/test-compiler.sh";
+/// It stands before the lints; its first lines say how.
+const IN_SPARE_TIME: &str = "xtask/in-spare-time.sh";
 /// In the line about a test that takes long, and may never end.
 const STILL_RUNNING: &str = " has been running for ";
 /// How the last line of a test program begins.
@@ -42,36 +43,36 @@ struct Outcome {
     failures: Vec<String>,
 }
 
+impl Outcome {
+    /// Names a program that failed without saying why.
+    fn or_death_of(mut self, program: &str) -> Outcome {
+        if !self.succeeded && self.failures.is_empty() {
+            self.failures.push(format!("{program} has died"));
+        }
+        self
+    }
+}
+
 /// Runs all of it. The last line counts the tests of all crates.
 pub fn run() -> Result<()> {
-    steps::check()?;
+    steps::check_layout()?;
     steps::build()?;
     instructions::run(false)?;
     let programs = build_tests()?;
     steps::built("sim", &["--seconds", FRESH_SEEDS_SECONDS])?;
 
-    let show = |line: String| println!("{line}");
-    let mut outcomes = vec![cargo_test(&["--lib", "--bins"], show)?, cargo_test(&["--doc"], show)?];
-    let system = programs.iter().find(|program| program.name == SYSTEM);
-    let system = Queue::of(system.context("cargo has built no tests of whole clusters")?)?;
-    let others = BTreeSet::from_iter(
-        programs
-            .iter()
-            .map(|program| &program.name)
-            .filter(|name| *name != SYSTEM),
-    );
-    let others = Vec::from_iter(others.into_iter().flat_map(|name| ["--test", name]));
-    println!("==> {} tests of whole clusters", system.names.len());
-    let (mut held_back, started) = (Vec::new(), Instant::now());
-    std::thread::scope(|scope| {
-        let first = scope.spawn(|| system.work_off());
-        outcomes.push(cargo_test(&others, |line| held_back.push(line))?);
-        outcomes.extend(system.work_off()?);
-        joined(first).map(|first| outcomes.extend(first))
-    })?;
-    show(format!("    {:.0} s", started.elapsed().as_secs_f64()));
-    held_back.into_iter().for_each(show);
-    outcomes.push(cargo_test(&["--test", SYSTEM, ALONE], show)?);
+    let mut examples = steps::command("cargo");
+    examples.args(CARGO_TEST).arg("--doc");
+    let mut outcomes = vec![outcome_of(examples, print)?];
+    let system = programs.iter().find(|program| program.kind == Kind::System);
+    let system = system.context("cargo has built no tests of whole clusters")?;
+    // The cargo of the lints locks the target folder: the test programs run without one.
+    let (tested, linted) = std::thread::scope(|scope| {
+        let lints = scope.spawn(|| steps::lint(IN_SPARE_TIME, &["cargo"]));
+        (run_programs(&programs, system), joined(lints))
+    });
+    outcomes.extend(tested?);
+    outcomes.push(system.run(&[ALONE], print)?);
 
     // Once more: of a long log people read the end.
     let failures = outcomes.iter().flat_map(|outcome| &outcome.failures);
@@ -80,7 +81,32 @@ pub fn run() -> Result<()> {
     let failed: u64 = outcomes.iter().map(|outcome| outcome.failed).sum();
     println!("{passed} passed, {failed} failed");
     ensure!(outcomes.iter().all(|outcome| outcome.succeeded), "the tests failed");
-    Ok(())
+    linted.context("the lints failed: `make check` shows them again")
+}
+
+/// All tests but those that need the machine alone.
+fn run_programs(programs: &[Program], system: &Program) -> Result<Vec<Outcome>> {
+    let of_kind = |kind| programs.iter().filter(move |program| program.kind == kind);
+    let units = of_kind(Kind::Unit).map(|program| program.run(&[], print));
+    let mut outcomes = units.collect::<Result<Vec<_>>>()?;
+    let system = Queue::of(system)?;
+    println!("==> {} tests of whole clusters", system.names.len());
+    let (mut held_back, started) = (Vec::new(), Instant::now());
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| system.work_off());
+        for program in of_kind(Kind::Integration) {
+            outcomes.push(program.run(&[], |line| held_back.push(line))?);
+        }
+        outcomes.extend(system.work_off()?);
+        joined(first).map(|first| outcomes.extend(first))
+    })?;
+    println!("    {:.0} s", started.elapsed().as_secs_f64());
+    held_back.into_iter().for_each(print);
+    Ok(outcomes)
+}
+
+fn print(line: String) {
+    println!("{line}");
 }
 
 /// What takes too long for that: the fuzzer, which needs a build of its own, and the tests that are marked as ignored.
@@ -106,9 +132,17 @@ fn printed(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// A test program that is no crate's unit tests.
+/// What a test program tries, which decides when it runs.
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Unit,
+    Integration,
+    System,
+}
+
+/// A test program.
 struct Program {
-    name: String,
+    kind: Kind,
     file: PathBuf,
     /// Its package's, where cargo runs it.
     folder: PathBuf,
@@ -117,9 +151,13 @@ struct Program {
 impl Program {
     /// If this message of cargo's tells of one.
     fn of(message: &Value) -> Option<Program> {
-        let target = Some(&message["target"]).filter(|target| target["kind"][0] == "test")?;
+        let target = Some(&message["target"]).filter(|_| message["profile"]["test"] == true)?;
         Some(Program {
-            name: target["name"].as_str()?.to_owned(),
+            kind: match (target["kind"][0].as_str()?, target["name"].as_str()?) {
+                ("test", SYSTEM) => Kind::System,
+                ("test", _) => Kind::Integration,
+                _ => Kind::Unit,
+            },
             file: message["executable"].as_str()?.into(),
             folder: Path::new(message["manifest_path"].as_str()?).parent()?.into(),
         })
@@ -130,9 +168,16 @@ impl Program {
         command.current_dir(&self.folder).args(arguments);
         command
     }
+
+    /// `show` gets every line that it prints.
+    fn run(&self, arguments: &[&str], mut show: impl FnMut(String)) -> Result<Outcome> {
+        let name = format!("{} in {}", self.file.display(), self.folder.display());
+        show(format!("==> {name}"));
+        Ok(outcome_of(self.command(arguments), show)?.or_death_of(&name))
+    }
 }
 
-/// Builds all tests, and answers with the integration tests.
+/// Builds all test programs, and answers with them, package by package.
 fn build_tests() -> Result<Vec<Program>> {
     let arguments = [&CARGO_TEST[..], &["--no-run", "--quiet"]].concat();
     // A person's own wrapper, such as a cache, wins.
@@ -140,11 +185,10 @@ fn build_tests() -> Result<Vec<Program>> {
     steps::run(&[("RUSTC_WRAPPER", &wrapper.to_string_lossy())], "cargo", &arguments)?;
     let messages = printed(steps::command("cargo").args(arguments).arg("--message-format=json"))?;
     let messages: Result<Vec<Value>, _> = messages.lines().map(serde_json::from_str).collect();
-    Ok(messages
-        .context("read what cargo has built")?
-        .iter()
-        .filter_map(Program::of)
-        .collect())
+    let messages = messages.context("read what cargo has built")?;
+    let mut programs = Vec::from_iter(messages.iter().filter_map(Program::of));
+    programs.sort_by_key(|program| (program.folder.clone(), program.file.clone()));
+    Ok(programs)
 }
 
 /// The tests of a program that may run beside others. Each gets a process of its own, so that threads can join in at any time.
@@ -188,30 +232,16 @@ impl<'a> Queue<'a> {
     /// What the test says is printed in one piece, with its time.
     fn run(&self, name: &str) -> Result<Outcome> {
         let (mut lines, started) = (Vec::new(), Instant::now());
-        let mut outcome = outcome_of(self.program.command(&["--exact", name]), |line| {
+        let outcome = outcome_of(self.program.command(&["--exact", name]), |line| {
             match line.contains(STILL_RUNNING) {
                 true => println!("{line}"),
                 false => lines.push(line),
             }
         })?;
-        if !outcome.succeeded && outcome.failures.is_empty() {
-            outcome.failures.push(format!("the program of {name} has died"));
-        }
         lines.retain(|line| !(line.is_empty() || line == "running 1 test" || line.starts_with(RESULT)));
         println!("{} ({:.0} s)", lines.join("\n"), started.elapsed().as_secs_f64());
-        Ok(outcome)
+        Ok(outcome.or_death_of(&format!("the program of {name}")))
     }
-}
-
-/// Runs `cargo test` on these targets; `show` gets every line that it prints.
-fn cargo_test(targets: &[&str], mut show: impl FnMut(String)) -> Result<Outcome> {
-    let arguments = [&CARGO_TEST, targets].concat();
-    show(format!("==> cargo {}", arguments.join(" ")));
-    let (mut cargo, started) = (steps::command("cargo"), Instant::now());
-    cargo.args(arguments);
-    let outcome = outcome_of(cargo, &mut show)?;
-    show(format!("    {:.0} s", started.elapsed().as_secs_f64()));
-    Ok(outcome)
 }
 
 /// Runs tests; `show` gets every line that they print.
@@ -257,7 +287,7 @@ mod tests {
     fn each_test_of_a_queue_runs_once_and_one_that_fails_or_dies_is_named() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).to_owned();
         let program = Program {
-            name: SYSTEM.to_owned(),
+            kind: Kind::System,
             file: folder.join("samples/three-tests.sh"),
             folder,
         };
@@ -276,6 +306,13 @@ mod tests {
             expected.map(|(succeeded, passed, failed, said)| (succeeded, passed, failed, said.to_owned()))
         );
         assert!(queue.work_off().unwrap().is_empty());
+    }
+
+    #[test]
+    fn what_runs_in_spare_time_fails_as_it_would_otherwise() {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(IN_SPARE_TIME);
+        let status = Command::new(script).args(["sh", "-c", "exit 3"]).status().unwrap();
+        assert_eq!(status.code(), Some(3));
     }
 
     #[test]
