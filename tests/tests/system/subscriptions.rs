@@ -101,7 +101,7 @@ impl Publisher {
                 })?;
             }
             // What a dropped subscription has prepared keeps its locks, and no worker ends it any more.
-            cluster.script("SELECT format('ROLLBACK PREPARED %L', gid) FROM pg_prepared_xacts \\gexec")?;
+            roll_back(cluster, "SELECT gid FROM pg_prepared_xacts")?;
             cluster.sql(&format!("TRUNCATE {}", TABLES.join(", ")))?;
         }
         bail!("{COPIES_MAX} times a copy was stranded: that is not chance any more")
@@ -130,7 +130,7 @@ impl Publisher {
         let is_past =
             format!("SELECT '{end}' < confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'prepared'");
         cluster.wait_for("what was prepared amid the copies", SOON, |cluster| {
-            roll_back_what_is_waited_for(cluster)?;
+            roll_back(cluster, WAITED_FOR)?;
             Ok(self.server.query(&is_past) == "t")
         })?;
         Ok(())
@@ -194,10 +194,12 @@ fn are_copied(cluster: &Cluster) -> Result<bool> {
     Ok(cluster.sql(pending)? == "0")
 }
 
-fn roll_back_what_is_waited_for(cluster: &Cluster) -> Result<()> {
-    for gid in cluster.sql(WAITED_FOR)?.lines() {
-        eprintln!("{gid} was sent again: it is rolled back");
-        cluster.sql(&format!("ROLLBACK PREPARED '{gid}'"))?;
+/// Rolls back the prepared transactions whose `gid` the query selects.
+fn roll_back(cluster: &Cluster, query: &str) -> Result<()> {
+    let statements = format!("SELECT format('ROLLBACK PREPARED %L', gid) FROM ({query}) selected");
+    for statement in cluster.sql(&statements)?.lines() {
+        eprintln!("{statement}");
+        cluster.sql(statement)?;
     }
     Ok(())
 }
@@ -412,8 +414,8 @@ fn a_worker_told_to_roll_back_what_is_not_there_can_still_be_stopped() -> Result
     cluster.sql(&publisher.subscription("prepared", "WITH (two_phase = true)"))?;
     wait_until_copied(&cluster)?;
     publisher.prepare(&cluster, "one")?;
-    let gid = cluster.sql("SELECT gid FROM pg_prepared_xacts")?;
-    cluster.sql(&format!("ROLLBACK PREPARED '{gid}'"))?;
+    roll_back(&cluster, "SELECT gid FROM pg_prepared_xacts")?;
+    ensure!(cluster.sql(PREPARED)? == "0", "rolled back, and still prepared");
     publisher.server.query("ROLLBACK PREPARED 'one'");
     let end = publisher.server.query("SELECT pg_current_wal_lsn()");
     let heard = format!("SELECT bool_and('{end}' <= confirmed_flush_lsn) FROM pg_replication_slots");
