@@ -9,7 +9,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::OFlags;
+// Not the flags of rustix: its `DSYNC` is `O_SYNC`, with which a write also waits until the time of the change is durable.
+use libc::{O_DIRECT, O_DSYNC};
 
 /// What is written directly begins, ends and lies in memory at multiples of this: the largest block that disks have.
 const BLOCK_BYTES: usize = 4096;
@@ -35,11 +36,10 @@ pub(crate) struct DirectLog {
 impl DirectLog {
     /// `None`: the file system writes through its page cache only.
     pub(crate) fn open(path: &Path) -> io::Result<Option<DirectLog>> {
-        let direct = OFlags::DIRECT | OFlags::DSYNC;
         match OpenOptions::new()
             .read(true)
             .write(true)
-            .custom_flags(direct.bits() as i32)
+            .custom_flags(O_DIRECT | O_DSYNC)
             .open(path)
         {
             Ok(file) => Ok(Some(DirectLog {
@@ -107,8 +107,7 @@ pub(crate) fn write_zeros(path: &Path, from: u64, through: u64) -> io::Result<u6
     if !from.is_multiple_of(BLOCK_BYTES as u64) || whole <= from {
         return Ok(from);
     }
-    let direct = OFlags::DIRECT.bits() as i32;
-    let file = match OpenOptions::new().write(true).custom_flags(direct).open(path) {
+    let file = match OpenOptions::new().write(true).custom_flags(O_DIRECT).open(path) {
         Err(error) if is_unable(&error) => return Ok(from),
         opened => opened?,
     };
@@ -130,8 +129,7 @@ pub(crate) fn write_zeros(path: &Path, from: u64, through: u64) -> io::Result<u6
 ///
 /// The kernel writes out what it still has of these bytes before it asks the device.
 pub(crate) fn read_at(path: &Path, at: u64, buffer: &mut [u8]) -> io::Result<bool> {
-    let direct = OFlags::DIRECT.bits() as i32;
-    let file = match OpenOptions::new().read(true).custom_flags(direct).open(path) {
+    let file = match OpenOptions::new().read(true).custom_flags(O_DIRECT).open(path) {
         Err(error) if is_unable(&error) => return Ok(false),
         opened => opened?,
     };

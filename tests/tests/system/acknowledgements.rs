@@ -17,6 +17,10 @@ use wire_format::{Batch, Response};
 const STRACE: &str = "/usr/bin/strace";
 /// Acknowledgements and syncs that must have been seen.
 const SEEN_MIN: usize = 50;
+/// A node begins a file of its journal when it starts, and the next one after so many bytes.
+const JOURNAL_FILE_BYTES: usize = 16 << 20;
+/// The room that the file has left when the trace begins, at most.
+const ROOM_BYTES: usize = 512 << 10;
 
 /// Layout of an entry: docs/formats/journal.md.
 const ENTRY_MAGIC: u32 = 0xB04E_A117;
@@ -51,6 +55,8 @@ struct Node {
     written: BTreeMap<String, BTreeSet<Position>>,
     /// Batches that a sync has covered which has returned.
     synced: BTreeSet<Position>,
+    /// The files that batches were written to.
+    files: BTreeSet<String>,
     /// The first batch that was written under our eyes.
     first: Option<Position>,
     /// The part of a frame that each connection has sent so far.
@@ -72,6 +78,10 @@ impl Node {
             return Ok(());
         };
         if name == "openat" {
+            ensure!(
+                !arguments.contains("O_SYNC"),
+                "with O_SYNC each write waits for the file's times, too: O_DSYNC is enough"
+            );
             self.calls.insert(thread, Call::Open(arguments.contains("O_DSYNC")));
             return match rest.ends_with("<unfinished ...>") {
                 true => Ok(()),
@@ -104,8 +114,11 @@ impl Node {
             }
             _ => return Ok(()),
         };
-        if let Call::Write(_, batches, _) = &call {
-            self.first = self.first.or(batches.first().copied());
+        if let Call::Write(file, batches, _) = &call
+            && let Some(first) = batches.first()
+        {
+            self.first.get_or_insert(*first);
+            self.files.insert(file.clone());
         }
         self.calls.insert(thread, call);
         if rest.ends_with("<unfinished ...>") {
@@ -329,26 +342,39 @@ fn trace(cluster: &Cluster, pid: u64, work: impl FnOnce() -> Result<()>) -> Resu
     Ok((durable, left.map(|line| format!("{line}\n")).collect()))
 }
 
+/// Commits a little more than so much log.
+fn commit_log(cluster: &Cluster, bytes_count: usize) -> Result<()> {
+    let message = format!("SELECT pg_logical_emit_message(true, 'filling', repeat('x', {bytes_count}))");
+    cluster.sql(&message).map(drop)
+}
+
 #[test]
 fn a_storage_node_acknowledges_only_what_it_synced() -> Result<()> {
-    let cluster = Cluster::up("acknowledgements", &[])?;
-    cluster.pgbench(&["-i", "-q", "-s", "1"])?;
-    let node = cluster.wait_until_available()?["storage"][0].clone();
-    let pid = node["pid"].as_u64().context("pid")?;
-    // Without two others, no commit has its quorum before this one acknowledges: seen through strace it is the slowest.
-    let others = ["storage-3", "storage-5"];
-    ensure!(!others.iter().any(|name| node["name"] == *name), "{node}");
-    for name in others {
+    // The log of a vacuum could fill the journal's file before the trace begins.
+    let cluster = Cluster::up("acknowledgements", &["autovacuum=off"])?;
+    // Without two others, no commit has its quorum before the first acknowledges: seen through strace it is the slowest.
+    for name in ["storage-3", "storage-5"] {
         cluster.borealis(&["stop", name])?;
     }
+    cluster.pgbench(&["-i", "-q", "-s", "1"])?;
+    cluster.borealis(&["stop", "storage-1"])?;
+    cluster.borealis(&["start", "storage-1"])?;
+    commit_log(&cluster, JOURNAL_FILE_BYTES - ROOM_BYTES)?;
+    let pid = cluster.status_with("the pid of storage-1", |status| {
+        let mut nodes = status["storage"].as_array()?.iter();
+        nodes.find(|node| node["name"] == "storage-1")?["pid"].as_u64()
+    })?;
     // In the middle of a frame nobody could tell where the next begins.
     std::thread::sleep(Duration::from_secs(1));
     let (durable, trace) = trace(&cluster, pid, || {
         cluster.pgbench(&["-n", "-c", "1", "-t", "150"])?;
+        commit_log(&cluster, ROOM_BYTES)?;
         cluster.pgbench(&["-n", "-c", "4", "-t", "100"])?;
         Ok(())
     })?;
-    let seen = read_trace(&durable, trace.lines())?;
+    let seen = read_trace(&durable, trace.lines()).inspect_err(|_| cluster.keep());
+    let seen = seen.with_context(|| format!("the trace is kept beside {}", cluster.directory().display()))?;
+    ensure!(1 < seen.files.len(), "the journal has begun no file: {:?}", seen.files);
     eprintln!("{} acknowledgements, {} syncs", seen.acknowledgements, seen.syncs);
     ensure!(
         SEEN_MIN <= seen.acknowledgements && SEEN_MIN <= seen.syncs,
