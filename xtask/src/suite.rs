@@ -2,7 +2,7 @@
 //!
 //! Cargo runs one test program after the other, and most of the long ones wait for servers or keep one core busy. So the tests of
 //! whole clusters run beside the other integration tests, and take the place of those when they are over. The lints get the time that
-//! the tests leave. The simulator, and tests that hold a cluster to a time, have the machine alone.
+//! the tests leave. The simulator has the machine alone, and no other test runs beside one that holds a cluster to a time.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ const FRESH_SEEDS_SECONDS: &str = "30";
 const CARGO_TEST: [&str; 5] = ["test", "--release", "--workspace", "--locked", "--no-fail-fast"];
 /// The test program of whole clusters.
 const SYSTEM: &str = "system";
-/// How the name of a test ends that needs the machine alone; `Cluster::up_alone` insists on it.
+/// How the name of a test ends that bears no other beside it; `Cluster::up_alone` insists on it.
 const ALONE: &str = "_in_time";
 /// It stands before the compiler while the tests are built; its first lines say why.
 const COMPILER_WRAPPER: &str = "xtask/test-compiler.sh";
@@ -72,7 +72,6 @@ pub fn run() -> Result<()> {
         (run_programs(&programs, system), joined(lints))
     });
     outcomes.extend(tested?);
-    outcomes.push(system.run(&[ALONE], print)?);
 
     // Once more: of a long log people read the end.
     let failures = outcomes.iter().flat_map(|outcome| &outcome.failures);
@@ -84,7 +83,7 @@ pub fn run() -> Result<()> {
     linted.context("the lints failed: `make check` shows them again")
 }
 
-/// All tests but those that need the machine alone.
+/// All tests; those that bear no other beside them come last.
 fn run_programs(programs: &[Program], system: &Program) -> Result<Vec<Outcome>> {
     let of_kind = |kind| programs.iter().filter(move |program| program.kind == kind);
     let units = of_kind(Kind::Unit).map(|program| program.run(&[], print));
@@ -102,6 +101,7 @@ fn run_programs(programs: &[Program], system: &Program) -> Result<Vec<Outcome>> 
     })?;
     println!("    {:.0} s", started.elapsed().as_secs_f64());
     held_back.into_iter().for_each(print);
+    outcomes.push(system.program.run(&[ALONE], print)?);
     Ok(outcomes)
 }
 
