@@ -15,6 +15,7 @@ mod programs;
 mod session;
 mod small_disk;
 pub mod small_table;
+mod status;
 pub mod wire;
 
 use std::hash::{BuildHasher, RandomState};
@@ -34,6 +35,7 @@ pub use ports::Ports;
 pub use programs::{Lines, end_of, endpoint, run_tool, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
+pub use status::storage_node;
 
 /// How long a test waits for what happens at once on an idle machine. It costs nothing where things go well, and a busy
 /// machine with a slow disk is no failure of the product: what must be fast is held to a time of its own.
@@ -309,32 +311,6 @@ impl Cluster {
         )
     }
 
-    /// `borealis status --json`.
-    pub fn status(&self) -> Result<Value> {
-        Ok(serde_json::from_str(&self.borealis(&["status", "--json"])?)?)
-    }
-
-    /// What `pick` finds in `status`, as soon as it finds it: a daemon that is busy, or just starting, may be late with its
-    /// part of it.
-    pub fn status_with<T>(&self, what: &str, pick: impl Fn(&Value) -> Option<T>) -> Result<T> {
-        let started = Instant::now();
-        loop {
-            let status = self.status()?;
-            if let Some(found) = pick(&status) {
-                return Ok(found);
-            }
-            if SOON < started.elapsed() {
-                bail!(self.in_vain(format!("for {SOON:?} status did not tell {what}: {status:#}")));
-            }
-            pause(started);
-        }
-    }
-
-    /// The volume's epoch.
-    pub fn epoch(&self) -> Result<u64> {
-        self.status_with("the epoch", |status| status["volume"]["epoch"].as_u64())
-    }
-
     /// Gives an order that ends the writer's reign, and waits until one of a later epoch answers.
     pub fn replace_writer(&self, order: &[&str]) -> Result<()> {
         self.replace_writer_asking(order, |query| self.sql(query))
@@ -351,21 +327,6 @@ impl Cluster {
     /// Kills PostgreSQL with all it holds in memory, and waits for the next epoch.
     pub fn kill_writer(&self) -> Result<()> {
         self.replace_writer(&["kill", "writer"])
-    }
-
-    /// Waits until all six storage nodes are available. The status that shows it.
-    pub fn wait_until_available(&self) -> Result<Value> {
-        let whole = |node: &Value| {
-            node["state"] == "available"
-                && node["pid"].is_u64()
-                && node["segments"].is_u64()
-                && node["damaged"].is_boolean()
-                && node["complete_lsn"].is_string()
-        };
-        self.status_with("that six storage nodes are available", |status| {
-            let nodes = status["storage"].as_array()?;
-            (nodes.len() == 6 && nodes.iter().all(whole)).then(|| status.clone())
-        })
     }
 
     /// Stops storage nodes until nothing can be committed. Pages can still be read.
@@ -418,14 +379,6 @@ impl Cluster {
     fn in_vain(&self, what: String) -> String {
         self.keep();
         format!("{what}\nkept: {}", self.directory.display())
-    }
-
-    /// The instance that is the writer, from `status`, as soon as one is.
-    pub fn writer(&self) -> Result<Value> {
-        self.status_with("which instance is the writer", |status| {
-            let mut instances = status["instances"].as_array()?.iter();
-            instances.find(|instance| instance["role"] == "writer").cloned()
-        })
     }
 
     /// Processes whose command line names this cluster's directory.

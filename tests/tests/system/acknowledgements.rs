@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use system_tests::{Cluster, SOON};
+use system_tests::{Cluster, SOON, storage_node};
 use units::Position;
 use wire_format::frame::{FRAME_BYTES_MAX, decode_response, take_frame};
 use wire_format::{Batch, Response};
@@ -361,8 +361,7 @@ fn a_storage_node_acknowledges_only_what_it_synced() -> Result<()> {
     cluster.borealis(&["start", "storage-1"])?;
     commit_log(&cluster, JOURNAL_FILE_BYTES - ROOM_BYTES)?;
     let pid = cluster.status_with("the pid of storage-1", |status| {
-        let mut nodes = status["storage"].as_array()?.iter();
-        nodes.find(|node| node["name"] == "storage-1")?["pid"].as_u64()
+        storage_node(status, "storage-1").ok()?["pid"].as_u64()
     })?;
     // In the middle of a frame nobody could tell where the next begins.
     std::thread::sleep(Duration::from_secs(1));

@@ -4,20 +4,13 @@ use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, SOON, storage_node};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
 
-/// What `status` says of a storage node.
-fn node(status: &Value, name: &str) -> Result<Value> {
-    let nodes = status["storage"].as_array().context("storage nodes")?;
-    let found = nodes.iter().find(|node| node["name"] == name);
-    Ok(found.with_context(|| format!("{name} in {status:#}"))?.clone())
-}
-
 fn segments(status: &Value, name: &str) -> Result<u64> {
-    node(status, name)?["segments"].as_u64().context("segments")
+    storage_node(status, name)?["segments"].as_u64().context("segments")
 }
 
 /// Waits until every group has six copies that count, and no node holds anything else; `empty` hold nothing.
@@ -33,7 +26,7 @@ fn wait_until_whole(cluster: &Cluster, empty: &[&str]) -> Result<()> {
         let groups = status["volume"]["groups"].as_u64().context("groups")?;
         let mut are_empty = true;
         for name in empty {
-            are_empty &= node(&status, name)?["segments"]
+            are_empty &= storage_node(&status, name)?["segments"]
                 .as_u64()
                 .is_none_or(|segments| segments == 0);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 use system_tests::{Cluster, Ledger, SOON, SmallDisk};
 
@@ -12,10 +12,7 @@ const A_WHILE: Duration = Duration::from_secs(6);
 const DISK_BYTES: u64 = 1 << 30;
 
 fn segments(cluster: &Cluster, name: &str) -> Result<Option<u64>> {
-    let status = cluster.status()?;
-    let nodes = status["storage"].as_array().context("storage nodes")?;
-    let found = nodes.iter().find(|node| node["name"] == name);
-    Ok(found.and_then(|node| node["segments"].as_u64()))
+    Ok(cluster.storage_node(name)?["segments"].as_u64())
 }
 
 #[test]

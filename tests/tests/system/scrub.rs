@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON, endpoint};
+use system_tests::{Cluster, Ledger, SOON, endpoint, storage_node};
 
 /// Small, so that every page is read from a storage node.
 const SETTINGS: [&str; 2] = ["shared_buffers=1MB", "borealis.overlay_size=1MB"];
@@ -21,8 +21,7 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
 /// What `status` says of a storage node.
 fn node(cluster: &Cluster, name: &str) -> Result<Value> {
     cluster.status_with(name, |status| {
-        let nodes = status["storage"].as_array()?;
-        let node = nodes.iter().find(|node| node["name"] == name)?;
+        let node = storage_node(status, name).ok()?;
         node["scrub"].is_object().then(|| node.clone())
     })
 }

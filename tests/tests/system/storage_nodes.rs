@@ -2,17 +2,8 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use anyhow::{Result, ensure};
 use system_tests::{Cluster, Ledger, SOON};
-
-/// What `status` says of a storage node.
-fn node(cluster: &Cluster, name: &str) -> Result<Value> {
-    let status = cluster.status()?;
-    let nodes = status["storage"].as_array().context("storage nodes")?;
-    let found = nodes.iter().find(|node| node["name"] == name);
-    Ok(found.with_context(|| format!("{name} in {status:#}"))?.clone())
-}
 
 /// Waits until every copy counts, and `name` holds so many.
 fn wait_until_whole(cluster: &Cluster, name: &str, segments: u64) -> Result<()> {
@@ -23,7 +14,7 @@ fn wait_until_whole(cluster: &Cluster, name: &str, segments: u64) -> Result<()> 
             |cluster| {
                 let quorum = cluster.status()?["volume"]["quorum"].clone();
                 let is_whole = quorum["write"] == "ok" && quorum["missing"].as_array().is_some_and(Vec::is_empty);
-                Ok(is_whole && node(cluster, name)?["segments"].as_u64() == Some(segments))
+                Ok(is_whole && cluster.storage_node(name)?["segments"].as_u64() == Some(segments))
             },
         )
         .map(|_| ())
@@ -76,11 +67,11 @@ fn copies_move_under_load_and_nothing_is_lost() -> Result<()> {
     // The next reign goes on with what the record says, whatever that is when the writer dies.
     cluster.borealis(&["storage", "add", "--zone", "c"])?;
     cluster.wait_for("the new node", SOON, |cluster| {
-        Ok(node(cluster, "storage-8")?["segments"] == 0)
+        Ok(cluster.storage_node("storage-8")?["segments"] == 0)
     })?;
     cluster.borealis(&["storage", "drain", "storage-5", "--no-wait"])?;
     cluster.wait_for("the copy to be on its way", SOON, |cluster| {
-        Ok(node(cluster, "storage-8")?["segments"]
+        Ok(cluster.storage_node("storage-8")?["segments"]
             .as_u64()
             .is_some_and(|segments| segments != 0))
     })?;
@@ -98,7 +89,7 @@ fn copies_move_under_load_and_nothing_is_lost() -> Result<()> {
     std::fs::remove_dir_all(storage.join("storage-1"))?;
     cluster.borealis(&["start", "storage-1"])?;
     cluster.wait_for("the loss to be told", SOON, |cluster| {
-        Ok(node(cluster, "storage-1")?["lost"] == 1)
+        Ok(cluster.storage_node("storage-1")?["lost"] == 1)
     })?;
     ensure!(cluster.status()?["volume"]["quorum"]["missing"] == serde_json::json!(["storage-1"]));
     cluster.borealis(&["storage", "replace", "storage-1"])?;
@@ -128,7 +119,7 @@ fn a_node_that_stays_away_is_replaced_by_itself() -> Result<()> {
     cluster.sql("CREATE TABLE kept AS SELECT generate_series(1, 1000) AS id")?;
     cluster.borealis(&["stop", "storage-2"])?;
     cluster.wait_for("the spare to take over", SOON, |cluster| {
-        let spare = node(cluster, "storage-7")?;
+        let spare = cluster.storage_node("storage-7")?;
         Ok(spare["segments"] == 1 && spare["copying"] == 0)
     })?;
     cluster.borealis(&["start", "storage-2"])?;

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 use system_tests::{Cluster, Ledger, SOON};
 
 /// Journal that a node keeps for copies that are away.
@@ -20,13 +19,6 @@ const LIMIT: Duration = Duration::from_secs(300);
 
 const SLEEPER: &str = "storage-1";
 const WIPED: &str = "storage-4";
-
-fn node(cluster: &Cluster, name: &str) -> Result<Value> {
-    let status = cluster.status()?;
-    let nodes = status["storage"].as_array().context("storage nodes")?;
-    let found = nodes.iter().find(|node| node["name"] == name);
-    Ok(found.with_context(|| format!("{name} in {status:#}"))?.clone())
-}
 
 fn names() -> impl Iterator<Item = String> {
     (1..=6).map(|number| format!("storage-{number}"))
@@ -86,17 +78,17 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
 
     cluster.borealis(&["start", SLEEPER])?;
     cluster.wait_for("status to say that it is stranded", LIMIT, |cluster| {
-        Ok(node(cluster, SLEEPER)?["stranded"] == true)
+        Ok(cluster.storage_node(SLEEPER)?["stranded"] == true)
     })?;
     cluster.borealis(&["start", WIPED])?;
     cluster.wait_for("the loss to be told", SOON, |cluster| {
-        Ok(node(cluster, WIPED)?["lost"] == 1)
+        Ok(cluster.storage_node(WIPED)?["lost"] == 1)
     })?;
     cluster.borealis(&["storage", "replace", WIPED, "--no-wait"])?;
     // Who takes dies in the middle of it, then two who give.
     for dying in [&[WIPED][..], &["storage-2", "storage-6"]] {
         cluster.wait_for("versions to be on their way", SOON, |cluster| {
-            Ok(node(cluster, WIPED)?["copied_bytes"]
+            Ok(cluster.storage_node(WIPED)?["copied_bytes"]
                 .as_u64()
                 .is_some_and(|bytes| 0 < bytes))
         })?;
@@ -115,7 +107,7 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
     ledger.settle(&cluster)?;
     for name in [SLEEPER, WIPED] {
         cluster.wait_for(&format!("{name} to be whole"), LIMIT, |cluster| {
-            let node = node(cluster, name)?;
+            let node = cluster.storage_node(name)?;
             Ok(node["stranded"] == false && node["copying"] == 0 && node["lost"] == 0 && node["lag_bytes"] == 0)
         })?;
         cluster.log_with(name, "taken from the layers of peers")?;
@@ -130,7 +122,7 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
         if alone == WIPED {
             cluster.borealis(&["start", WIPED])?;
             cluster.wait_for("it to answer", SOON, |cluster| {
-                Ok(node(cluster, WIPED)?["lag_bytes"] == 0)
+                Ok(cluster.storage_node(WIPED)?["lag_bytes"] == 0)
             })?;
             cluster.borealis(&["stop", SLEEPER])?;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, SOON};
+use system_tests::{Cluster, SOON, storage_node};
 
 /// How long a caller may take to say something.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -87,11 +87,7 @@ fn the_port_of_a_storage_node_does_not_tell_the_secret() -> Result<()> {
         .collect::<Result<_, _>>()?;
     ensure!(secret.len() == 32);
     let status = cluster.wait_until_available()?;
-    let nodes = status["storage"].as_array().context("storage nodes")?;
-    let node = nodes
-        .iter()
-        .find(|node| node["name"] == "storage-3")
-        .context("storage-3")?;
+    let node = storage_node(&status, "storage-3")?;
     cluster.borealis(&["stop", "storage-3"])?;
     let stranger = Stranger::at(address(node)?)?;
     cluster.wait_for("the writer, its peers and a command to call", SOON, |_| {
