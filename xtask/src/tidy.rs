@@ -154,6 +154,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("mariadb-library", &["innodb-log", "mariadb-messages", "file-passing"]),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),
+    ("build-version", &[]),
     // The two libraries are shipped inside, not linked.
     (
         "borealis",
@@ -181,6 +182,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
             "pg-extension",
             "shipped-library",
+            "build-version",
         ],
     ),
 ];

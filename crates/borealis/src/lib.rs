@@ -41,7 +41,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::engine_name::Feature;
 use crate::surface::daemon::Kind;
@@ -50,7 +50,7 @@ use layout::{Cluster, Layout};
 
 /// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
-#[command(version = env!("BOREALIS_VERSION"), after_help = help::ALL)]
+#[command(version, after_help = help::ALL)]
 struct Arguments {
     /// The cluster's directory [default: /var/lib/borealis as root, otherwise ~/.local/share/borealis].
     #[arg(long, global = true, value_name = "DIR")]
@@ -273,9 +273,11 @@ pub fn command_line() -> clap::Command {
     Arguments::command()
 }
 
-/// The whole program: does what its command line asks for.
-pub fn main() -> ExitCode {
-    match run(Arguments::parse()).and_then(|code| output::require_whole().map(|()| code)) {
+/// The whole program: does what its command line asks for. `version` is an argument so that a commit does not rebuild this crate.
+pub fn main(version: &'static str) -> ExitCode {
+    let matches = command_line().version(version).get_matches();
+    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match run(arguments).and_then(|code| output::require_whole().map(|()| code)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    borealis::main()
+    borealis::main(build_version::text!())
 }
