@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use system_tests::Cluster;
 use system_tests::wire::{Wire, execute, message, parse, query};
 
-use crate::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
-use crate::readers::with_readers;
+use crate::readers::replicas::with_readers;
+use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
 
 /// The one value of a query.
 pub fn value(wire: &mut Wire, question: &str) -> Result<String> {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use system_tests::{Cluster, SOON, Session, endpoint};
 
-use crate::backups::{Shelf, change, check, files, refused, with_table};
+use crate::backup::backups::{Shelf, change, check, files, refused, with_table};
 
 /// Stands in the middle of a table whose pages fill several pieces on either side.
 const MARK: &str = "Qx7-Zk2_Wp9+Hm4=Tb6~Vc1!";

@@ -9,7 +9,7 @@ use system_tests::{Cluster, Ledger, SOON, Session, random_below, signal};
 use wire_format::feed::{Drain, FeedEvent, FeedRequest};
 use wire_format::frame::encode_fed;
 
-use crate::readers::with_readers;
+use crate::readers::replicas::with_readers;
 
 const INSTANCES: [&str; 3] = ["instance-1", "reader-1", "reader-2"];
 const COMMITS: usize = 20;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use system_tests::{Cluster, Session, random_below};
 
-use crate::backups::{Shelf, change, check, check_fork, check_restore};
+use crate::backup::backups::{Shelf, change, check, check_fork, check_restore};
 
 const HOUR: i64 = 3600;
 const STATE: &str = "SELECT count(*), sum(token) FROM entries";
@@ -65,7 +65,7 @@ fn write_entries(cluster: &Cluster, moments_count: usize) -> Result<Vec<Moment>>
 /// Gives the cluster a clock of its own, and a function that puts that ahead by some seconds.
 fn with_own_clock(cluster: &mut Cluster, shelf: &Shelf) -> Result<impl Fn(i64) -> Result<()> + use<>> {
     let (library, shift) = (shelf.path("clock.so"), shelf.path("shift"));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/shifted_clock.c");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/time/shifted_clock.c");
     let compiled = Command::new("cc")
         .args(["-fPIC", "-shared", source, "-o"])
         .arg(&library)

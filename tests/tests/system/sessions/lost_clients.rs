@@ -5,7 +5,7 @@ use serde_json::json;
 use system_tests::wire::{Wire, encrypted, message, query};
 use system_tests::{Cluster, SOON};
 
-use crate::kept_clients::{ONE, proxy_says};
+use crate::sessions::kept_clients::{ONE, proxy_says};
 
 /// More than the sockets take.
 const COPY_OUT: &str = "COPY (SELECT repeat('x', 999) FROM generate_series(1, 30000)) TO STDOUT";

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use system_tests::Cluster;
 
-use crate::index_kinds::{INDEXES, ROWS, SMALL, no_difference_in};
+use crate::postgresql::index_kinds::{INDEXES, ROWS, SMALL, no_difference_in};
 
 /// Nothing that is built or moved here fits into the overlay and its spill file.
 const NO_ROOM: &[&str] = &["borealis.spill_size_max=1MB", "allow_in_place_tablespaces=on"];

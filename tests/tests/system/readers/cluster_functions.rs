@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use system_tests::{Cluster, SOON, Session};
 
-use crate::readers::with_readers;
+use crate::readers::replicas::with_readers;
 
 /// The columns and the condition by which AWS's drivers find the members.
 const MEMBERS: &str = "SELECT server_id, session_id = 'MASTER_SESSION_ID' FROM aurora_replica_status()

@@ -5,8 +5,8 @@ use serde_json::json;
 use system_tests::wire::{Wire, execute, parse, query};
 use system_tests::{Cluster, SOON};
 
-use crate::kept_clients::proxy_says;
-use crate::shared_backends::value;
+use crate::pooling::shared_backends::value;
+use crate::sessions::kept_clients::proxy_says;
 
 /// A cluster whose endpoint has one backend, a superuser's session beside that, and the URL of an ordinary role.
 fn with_one_backend(name: &str) -> Result<(Cluster, Wire, String)> {

@@ -8,8 +8,8 @@ use system_tests::bucket::{KEY, Relay, SECRET, Server, command};
 use system_tests::exposition::get;
 use system_tests::{Cluster, Ledger, SOON, endpoint, random_below};
 
-use crate::backups::{Shelf, change, check, check_restore, files, refused, with_table};
-use crate::restores::ways;
+use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, with_table};
+use crate::backup::restores::ways;
 
 fn succeeds(command: &mut Command) -> Result<String> {
     let output = command.output()?;

@@ -10,7 +10,7 @@ use serde_json::json;
 use system_tests::wire::{Wire, encrypted, message, query};
 use system_tests::{Cluster, Lines, SOON};
 
-use crate::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
+use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
 
 /// A certificate for `localhost` with its key, for PostgreSQL's own user. PostgreSQL's package brings `openssl` along.
 fn certificate(cluster: &Cluster) -> Result<(PathBuf, PathBuf)> {

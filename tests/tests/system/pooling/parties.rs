@@ -8,8 +8,8 @@ use system_tests::exposition::scrape;
 use system_tests::wire::{Wire, encrypted, execute, message, parse, query};
 use system_tests::{Cluster, SOON};
 
-use crate::kept_clients::{ONE, proxy_says};
-use crate::shared_backends::value;
+use crate::pooling::shared_backends::value;
+use crate::sessions::kept_clients::{ONE, proxy_says};
 
 const CROWD_COUNT: usize = 12;
 

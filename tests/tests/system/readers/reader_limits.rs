@@ -13,7 +13,7 @@ use units::Lsn;
 use wire_format::feed::{FEED_VERSION, FeedEvent, FeedRequest};
 use wire_format::frame::{FRAME_BYTES_MAX, decode_fed, encode_fed, take_frame};
 
-use crate::readers::{refused, with_readers};
+use crate::readers::replicas::{refused, with_readers};
 
 const SUM: &str = "SELECT sum(n) FROM t";
 const TABLE: &str = "CREATE TABLE t AS SELECT 1 n, repeat('x', 500) FROM generate_series(1, 5000)";

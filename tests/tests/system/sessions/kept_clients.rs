@@ -6,7 +6,7 @@ use system_tests::exposition::scrape;
 use system_tests::wire::{Wire, execute, message, parse, query};
 use system_tests::{Cluster, Ledger, SOON, Troubles};
 
-use crate::readers::with_readers;
+use crate::readers::replicas::with_readers;
 
 /// The answer to `SELECT 1`.
 pub const ONE: &str = "T, D 1, C SELECT 1, Z I";

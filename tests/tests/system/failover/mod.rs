@@ -1,0 +1,8 @@
+//! Writer failures, failure detection and the promotion of a reader.
+
+mod control_process;
+mod lost_quorum;
+mod promotion;
+mod restarts;
+mod starts;
+mod warm_start;

@@ -1,0 +1,4 @@
+//! Remote access and TLS.
+
+mod encryption;
+mod strangers;

@@ -1,0 +1,12 @@
+//! Commands, settings, logs, metrics and the cluster directory.
+
+mod commands;
+mod directories;
+mod first_light;
+mod half_way_import;
+mod metrics;
+mod ownership;
+mod postgresql_log;
+mod settings;
+mod settings_files;
+mod tour;

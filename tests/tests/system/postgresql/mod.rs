@@ -1,0 +1,20 @@
+//! PostgreSQL on the volume behaves like stock PostgreSQL.
+
+mod answers_of_stock;
+mod cache;
+mod compare_mode;
+mod custom_manager;
+mod index_kinds;
+mod kept;
+mod leaving;
+mod log_export;
+mod log_files;
+mod log_stream;
+mod object_ids;
+mod ordinary_sql;
+mod overlay_limits;
+mod refusals;
+mod replayed;
+mod subscriptions;
+mod tablespaces;
+mod unlogged;

@@ -1,0 +1,5 @@
+//! Read replicas on the shared volume.
+
+mod cluster_functions;
+mod reader_limits;
+pub mod replicas;

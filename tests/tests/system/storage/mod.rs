@@ -1,0 +1,13 @@
+//! Storage nodes, zones, repair and rebalancing.
+
+mod acknowledgements;
+mod bounded;
+mod fleet;
+mod groups;
+mod heat;
+mod losses;
+mod rescue;
+mod scrub;
+mod storage_nodes;
+mod stranded_node;
+mod tail_segments;

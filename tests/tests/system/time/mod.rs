@@ -1,0 +1,5 @@
+//! Backtrack and clones.
+
+mod backtracks;
+mod clock;
+mod clones;
