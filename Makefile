@@ -14,8 +14,7 @@ down: ; @cargo xtask down $(ARGUMENTS)
 package: linker ; @cargo xtask package
 fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check
-test: dependencies ; @cargo xtask test
-test-long: dependencies ; @cargo xtask test-long
+test test-long: dependencies ; @cargo xtask $@ $(if $(AREA),--area $(AREA)) $(if $(TEST),--test $(TEST))
 sim: ; @cargo xtask sim $(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGUMENTS)
 mistakes: ; @cargo xtask sim mistakes $(ARGUMENTS)
 oracle: dependencies ; @cargo xtask oracle $(ARGUMENTS)

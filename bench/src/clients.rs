@@ -68,7 +68,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         },
     )?;
     let stock = Stock::start("clients-stock", Copies::None)?;
-    let cluster = Cluster::up("clients", &[])?;
+    let cluster = Cluster::up_without_reader("clients", &[])?;
     // As stock's: passwords would take most of a login's time.
     std::fs::write(
         cluster.directory().join("pg_hba.conf"),

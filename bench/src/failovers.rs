@@ -125,7 +125,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 /// A new cluster: one that has had hundreds of writers within its window takes longer to open.
 fn loaded() -> Result<Cluster> {
-    let cluster = Cluster::up("failovers", &[])?;
+    let cluster = Cluster::up_without_reader("failovers", &[])?;
     cluster.pgbench(&["-i", "-q", "-s", "10"])?;
     Ok(cluster)
 }

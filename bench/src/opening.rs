@@ -51,7 +51,7 @@ struct Round {
 /// Loads, kills and opens; prints the page and writes it to `bench/results/opening.md`.
 pub fn run(size: &Size) -> Result<()> {
     let machine = Machine::observe()?;
-    let mut cluster = Cluster::prepare("opening", &["shared_buffers=256MB", "borealis.cache_size="])?;
+    let mut cluster = Cluster::prepare("opening", &["shared_buffers=256MB", "borealis.cache_size="])?.without_reader();
     cluster.start_with(&["--group-size", &size.group_size])?;
     cluster.pgbench(&["-i", "-q", "-s", &size.scale.to_string()])?;
     let volume = |name: &'static str| {

@@ -74,7 +74,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let mut stock = Stock::start("standby", Copies::None)?;
     let mut run = Run {
         sizes,
-        cluster: Cluster::up("readers", &[])?,
+        cluster: Cluster::up_without_reader("readers", &[])?,
         times: String::new(),
         figures: String::new(),
     };
@@ -165,7 +165,7 @@ impl Run<'_> {
     }
 
     fn cost_to_the_writer(&mut self) -> Result<()> {
-        let alone = Cluster::up("no-readers", &[])?;
+        let alone = Cluster::up_without_reader("no-readers", &[])?;
         self.load(alone.url(), SMALL_SCALE)?;
         self.set_readers(2)?;
         let (readers, began) = (self.cluster.readers()?, Instant::now());

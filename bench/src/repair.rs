@@ -58,7 +58,8 @@ fn rate(bytes: u64, took: Duration) -> f64 {
 
 impl Repair {
     fn begin(scale: u32, segments: &str) -> Result<Repair> {
-        let mut cluster = Cluster::prepare("bench-repair", &["shared_buffers=256MB", "borealis.cache_size="])?;
+        let mut cluster =
+            Cluster::prepare("bench-repair", &["shared_buffers=256MB", "borealis.cache_size="])?.without_reader();
         cluster.start_with(&["--segments", segments])?;
         cluster.pgbench(&["-i", "-q", "-s", &scale.to_string()])?;
         let status = cluster.status()?;

@@ -69,7 +69,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 fn measure(kind: &'static str, sizes: &Sizes) -> Result<Measured> {
     // Sockets stand in its directory: a short name.
-    let mut cluster = Cluster::prepare("kinds", &[])?;
+    let mut cluster = Cluster::prepare("kinds", &[])?.without_reader();
     cluster.start_with(&["--segments", kind])?;
     cluster.pgbench(&["-i", "-q", "-s", &sizes.scale.to_string()])?;
     let before = processor::used(cluster.directory());

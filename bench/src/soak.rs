@@ -93,7 +93,7 @@ struct Soak {
 /// Runs both loads, writes curve and verdict; the error names every bound that was broken.
 pub fn run(sizes: &Sizes) -> Result<()> {
     let machine = Machine::observe()?;
-    let mut cluster = Cluster::prepare("soak", &[])?;
+    let mut cluster = Cluster::prepare("soak", &[])?.without_reader();
     // A window grows with the log, by design.
     cluster.start_with(&["--retention", "0"])?;
     let mut soak = Soak {

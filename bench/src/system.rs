@@ -79,7 +79,7 @@ impl System {
     fn borealis(name: &'static str, settings: &[&str]) -> Result<System> {
         Ok(System {
             name,
-            kind: Kind::Ours(Cluster::up("bench", settings)?),
+            kind: Kind::Ours(Cluster::up_without_reader("bench", settings)?),
             hosts: Vec::new(),
         })
     }

@@ -62,7 +62,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
 
 /// A cluster with `pgbench`'s tables in groups of 64 MiB.
 fn loaded(name: &str, scale: u32) -> Result<Cluster> {
-    let mut cluster = Cluster::prepare(name, &[])?;
+    let mut cluster = Cluster::prepare(name, &[])?.without_reader();
     cluster.take_more_ports();
     cluster.start_with(&["--group-size", "64MiB"])?;
     cluster.pgbench(&["-i", "-q", "-s", &scale.to_string()])?;

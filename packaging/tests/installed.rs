@@ -112,7 +112,7 @@ fn make_package(folder: &Path) -> Result<String> {
 #[test]
 fn a_package_serves_a_user_without_rights_and_leaves_the_data_behind() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        // Only root installs packages.
+        test_support::skip("only root installs packages");
         return Ok(());
     }
     let installation = Installation::new()?;

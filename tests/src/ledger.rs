@@ -16,6 +16,9 @@ use crate::Cluster;
 /// up commits that would still come only makes it later.
 const STATEMENT_LIMIT: Duration = Duration::from_secs(30);
 
+/// The pause of a background client between two inserts.
+const BACKGROUND_PAUSE: Duration = Duration::from_millis(20);
+
 /// What the clients have met beside acknowledgements.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Troubles {
@@ -41,6 +44,8 @@ struct Book {
     longest_stall: Duration,
     dropped: usize,
     last_error: Option<String>,
+    /// Clients pause between inserts once so many are acknowledged. With `None` they never do.
+    pauses_from: Option<usize>,
 }
 
 impl Book {
@@ -50,6 +55,10 @@ impl Book {
             unknown: self.unknown,
             dropped: self.dropped,
         }
+    }
+
+    fn wants_pause(&self) -> bool {
+        self.pauses_from.is_some_and(|count| count <= self.acknowledged.len())
     }
 
     fn count(&mut self, error: &anyhow::Error) {
@@ -80,6 +89,13 @@ impl Ledger {
         Ok(Ledger { stop, book, clients })
     }
 
+    /// The same for a long scenario: in `make test` the clients run at full speed only while the test waits for their commits.
+    pub fn start_in_background(cluster: &Cluster, clients_count: u32) -> Result<Ledger> {
+        let ledger = Ledger::start(cluster, clients_count)?;
+        ledger.book.lock().expect("no client panics with the book").pauses_from = test_support::scaled(Some(0), None);
+        Ok(ledger)
+    }
+
     /// Acknowledged inserts so far.
     pub fn acknowledged(&self) -> usize {
         self.book
@@ -108,6 +124,10 @@ impl Ledger {
     /// Waits until `count` more inserts are acknowledged.
     pub fn wait_for_more(&self, count: usize, limit: Duration) -> Result<Duration> {
         let (from, started) = (self.acknowledged(), Instant::now());
+        if let Some(pauses_from) = &mut self.book.lock().expect("no client panics with the book").pauses_from {
+            // The fault that follows the wait should meet commits in flight, too.
+            *pauses_from = from + 2 * count;
+        }
         while self.acknowledged() < from + count {
             ensure!(
                 started.elapsed() < limit,
@@ -194,6 +214,9 @@ async fn session(url: &str, next: &mut i64, last: &mut Instant, stop: &AtomicBoo
     let connection = tokio::spawn(connection);
     let filler = "x".repeat(100);
     while !stop.load(Ordering::Relaxed) {
+        if book.lock().expect("no client panics with the book").wants_pause() {
+            tokio::time::sleep(BACKGROUND_PAUSE).await;
+        }
         // An id is used once: after most errors nobody knows whether its row is there.
         let id = *next;
         *next += 1;

@@ -8,6 +8,7 @@ mod clients;
 pub mod exposition;
 mod footprint;
 mod ledger;
+mod load;
 mod logs;
 mod object_ids;
 mod ports;
@@ -16,13 +17,13 @@ mod session;
 mod small_disk;
 pub mod small_table;
 mod status;
+mod template;
 pub mod wire;
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -30,6 +31,7 @@ use serde_json::Value;
 
 pub use footprint::Footprint;
 pub use ledger::{Ledger, Troubles};
+pub use load::Load;
 pub use object_ids::programs_with_early_tables;
 pub use ports::Ports;
 pub use programs::{Lines, end_of, endpoint, run_tool, signal};
@@ -61,32 +63,8 @@ pub struct Cluster {
     url: String,
     /// Its files stay.
     kept: AtomicBool,
-    /// Dropped last: a cluster that waits for its turn begins when this one is gone.
-    _turn: Turn,
-}
-
-/// As many clusters at a time as there are test threads, but for those that are held to a time: they run alone.
-static TURNS: RwLock<()> = RwLock::new(());
-
-/// A cluster's permission to run, which nothing reads.
-enum Turn {
-    BesideOthers { _guard: RwLockReadGuard<'static, ()> },
-    Alone { _guard: RwLockWriteGuard<'static, ()> },
-}
-
-impl Turn {
-    /// Waits, for minutes if need be. A test that failed says nothing about the next one.
-    fn beside_others() -> Turn {
-        Turn::BesideOthers {
-            _guard: TURNS.read().unwrap_or_else(PoisonError::into_inner),
-        }
-    }
-
-    fn alone() -> Turn {
-        Turn::Alone {
-            _guard: TURNS.write().unwrap_or_else(PoisonError::into_inner),
-        }
-    }
+    /// `up` gets `--readers 0` unless the test names a number.
+    has_no_reader: bool,
 }
 
 /// The `borealis` program of this build.
@@ -104,14 +82,17 @@ fn pause(waiting_since: Instant) {
     std::thread::sleep((waiting_since.elapsed() / 8).clamp(PAUSE, PAUSE_MAX));
 }
 
-/// Another number at each call.
+/// Another number at each call, for names and ports that must differ between runs with the same seed.
 fn random() -> u64 {
     RandomState::new().hash_one(0)
 }
 
-/// Anything below `limit`, another one at each call: a moment to be hit by chance.
+/// A duration below `limit`, such as the delay before a kill. The sequence follows from the seed of the run.
 pub fn random_below(limit: Duration) -> Duration {
-    limit.mul_f64(random() as f64 / u64::MAX as f64)
+    static CALLS_COUNT: AtomicU64 = AtomicU64::new(0);
+    let call = (test_support::seed(), CALLS_COUNT.fetch_add(1, Ordering::Relaxed));
+    let number = BuildHasherDefault::<DefaultHasher>::new().hash_one(call);
+    limit.mul_f64(number as f64 / u64::MAX as f64)
 }
 
 /// A new empty directory that every user may enter.
@@ -148,15 +129,15 @@ impl Cluster {
         Cluster::prepare(name, settings)?.started(&["--segments", "full"])
     }
 
-    /// The same, with no other cluster of this program beside it: for tests that hold it to a time.
-    pub fn up_alone(name: &str, settings: &[&str]) -> Result<Cluster> {
-        // On one core the tests run in the main thread, which has no test's name.
-        let is_marked = |test: &str| test.ends_with("_in_time") || test == "main";
-        ensure!(
-            std::thread::current().name().is_some_and(is_marked),
-            "`make test` runs other programs beside a test whose name does not end in `_in_time`"
-        );
-        Cluster::at_its_turn(Turn::alone, name, settings)?.started(&[])
+    /// The same as [`Cluster::up`], for tests of a writer that restarts instead of failing over, and those that add their own readers.
+    pub fn up_without_reader(name: &str, settings: &[&str]) -> Result<Cluster> {
+        Cluster::prepare(name, settings)?.without_reader().started(&[])
+    }
+
+    /// Before its first start: it does not get the default reader.
+    pub fn without_reader(mut self) -> Cluster {
+        self.has_no_reader = true;
+        self
     }
 
     fn started(mut self, arguments: &[&str]) -> Result<Cluster> {
@@ -172,10 +153,6 @@ impl Cluster {
 
     /// Everything but `borealis up`.
     pub fn prepare(name: &str, settings: &[&str]) -> Result<Cluster> {
-        Cluster::at_its_turn(Turn::beside_others, name, settings)
-    }
-
-    fn at_its_turn(turn: fn() -> Turn, name: &str, settings: &[&str]) -> Result<Cluster> {
         let names = |name: &str| settings.iter().any(|setting| setting.starts_with(name));
         let cache = (names("shared_buffers=") && !names("borealis.cache_size=")).then_some("borealis.cache_size=128kB");
         let environment = settings
@@ -188,15 +165,13 @@ impl Cluster {
                 Ok((format!("BOREALIS_PG_{variable}"), value.to_owned()))
             })
             .collect::<Result<Vec<_>>>()?;
-        // Waited for first, because it may take minutes, and nobody needs ports meanwhile.
-        let turn = turn();
         Ok(Cluster {
             directory: new_directory(name).join("cluster"),
             ports: Ports::take(),
             environment,
             url: String::new(),
             kept: AtomicBool::new(false),
-            _turn: turn,
+            has_no_reader: false,
         })
     }
 
@@ -205,21 +180,29 @@ impl Cluster {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// `borealis up` again, on the same directory.
+    /// `borealis up` on the cluster's directory. If that is new, the cluster is created without a template.
     pub fn start(&mut self) -> Result<()> {
-        self.start_with(&[])
+        self.run_up(&[])
     }
 
-    /// The same, with further arguments. A new cluster whose pages are to come from the volume has no retention window unless they
+    /// The same, with further arguments, and from a template where one fits.
+    ///
+    /// A new cluster whose pages are to come from the volume has no retention window unless they
     /// name one: within a window nothing is folded, and a read of a version that is gone would pass.
     pub fn start_with(&mut self, arguments: &[&str]) -> Result<()> {
-        let port = self.port().to_string();
         let has_smallest_cache = |(name, value): &(String, String)| name.ends_with("CACHE_SIZE") && value == "128kB";
         let folds_at_once = self.environment.iter().any(has_smallest_cache)
             && !arguments.contains(&"--retention")
             && !self.directory.join("cluster.json").exists();
         let window: &[&str] = if folds_at_once { &["--retention", "0"] } else { &[] };
-        self.borealis(&[&["up", "--port", &port], window, arguments].concat())?;
+        // A template has no reader, and `up` adds the default one only to a cluster that it creates.
+        let lacks_reader = self.copy_template(arguments)? && !self.has_no_reader && !arguments.contains(&"--readers");
+        let reader: &[&str] = if lacks_reader { &["--readers", "1"] } else { &[] };
+        self.run_up(&[window, reader, arguments].concat())
+    }
+
+    fn run_up(&mut self, arguments: &[&str]) -> Result<()> {
+        self.borealis(&[&["up", "--port", &self.port().to_string()], arguments].concat())?;
         self.connect()
     }
 
@@ -278,13 +261,13 @@ impl Cluster {
         password.map_or("", |(_, password)| password)
     }
 
-    /// `borealis ARGUMENTS --dir …`, not started yet. `up` chooses among the cluster's ports, and makes no reader unless it is told to.
+    /// `borealis ARGUMENTS --dir …`, not started yet. `up` chooses among the cluster's ports.
     pub fn borealis_command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(program());
         command.args(arguments);
         if arguments.first() == Some(&"up") {
             command.args(["--ports", &self.ports.of_daemons()]);
-            if !arguments.contains(&"--readers") {
+            if self.has_no_reader && !arguments.contains(&"--readers") {
                 command.args(["--readers", "0"]);
             }
         }
@@ -427,8 +410,9 @@ impl Drop for Cluster {
                 eprintln!("{text}");
             }
         }
-        let down = self.borealis(&["down"]);
-        if let Err(error) = down {
+        if self.directory.exists()
+            && let Err(error) = self.borealis(&["down"])
+        {
             eprintln!("borealis down: {error:#}");
         }
         match self.kill_everything() {
@@ -436,6 +420,7 @@ impl Drop for Cluster {
             Err(error) if std::thread::panicking() => eprintln!("{error:#}"),
             killed => killed.expect("nothing of a cluster outlives it"),
         }
+        test_support::save_logs(&self.directory);
         if !std::thread::panicking()
             && !self.kept.load(Ordering::Relaxed)
             && let Some(parent) = self.directory.parent()

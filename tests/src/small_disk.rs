@@ -1,7 +1,7 @@
 //! A file system of limited size, which a test can fill.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -40,13 +40,7 @@ impl SmallDisk {
         let Err(why) = SmallDisk::probe() else {
             return SmallDisk::mount(folder, bytes_count).map(Some);
         };
-        // Past the test runner, which keeps to itself what a passed test prints: nobody shall think that this was tried.
-        let test = std::thread::current();
-        writeln!(
-            std::io::stderr(),
-            "NOT TRIED: {}: {why:#}",
-            test.name().unwrap_or("a test")
-        )?;
+        test_support::skip(format_args!("it needs to mount a file system: {why:#}"));
         Ok(None)
     }
 

@@ -18,10 +18,11 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
   dependencies   install what the program and the tests need with apt, or say what is missing
   build          build everything, in the one profile
-  check          formatting, clippy with warnings denied, documentation, the arrows between crates
+  check          formatting, clippy with warnings denied, the arrows between crates
   tidy           only the arrows, the layout, and the manual's lengths and links
-  test           check, then the tests, whole clusters included
-  test-long      build, then the tests that take minutes each
+  test           check, and every scenario once with a fixed seed (--area NAME: one feature's tests; --test TEXT: those whose
+                 names contain it)
+  test-long      the same tests with all repetitions, time limits and a fresh seed, and those that take minutes (same options)
   sim            simulated histories of the volume, on all cores, until it is stopped (--seeds COUNT|FROM..TO, --minutes M,
                  --seed N: one; --coverage FILE: which faults hit which states; mistakes: every broken rule is found)
   oracle         redo of every kind of record against stock PostgreSQL, page by page; the table of what is covered
@@ -64,8 +65,8 @@ fn main() -> Result<()> {
         ["build"] => steps::build(),
         ["check"] => steps::check(),
         ["tidy"] => tidy::check(),
-        ["test"] => suite::run(),
-        ["test-long"] => suite::run_long(),
+        ["test", options @ ..] => test(suite::Tier::Short, options),
+        ["test-long", options @ ..] => test(suite::Tier::Long, options),
         [
             trial @ ("oracle" | "regression" | "chaos" | "soak"),
             "--engine",
@@ -108,6 +109,18 @@ fn main() -> Result<()> {
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),
     }
+}
+
+fn test(tier: suite::Tier, options: &[&str]) -> Result<()> {
+    let (mut area, mut filter) = (None, "");
+    for option in options.chunks(2) {
+        match *option {
+            ["--area", name] => area = Some(name),
+            ["--test", text] => filter = text,
+            _ => bail!("{USAGE}"),
+        }
+    }
+    suite::run(tier, area, filter)
 }
 
 fn bench(options: &[&str]) -> Result<()> {

@@ -52,7 +52,7 @@ pub fn build() -> Result<()> {
     )
 }
 
-/// Cheapest first: layout, formatting, lints, documentation.
+/// Cheapest first: layout, formatting, lints.
 pub fn check() -> Result<()> {
     check_layout()?;
     lint("cargo", &[])
@@ -77,13 +77,13 @@ pub fn lint(program: &str, arguments: &[&str]) -> Result<()> {
         "-D",
         "warnings",
     ];
-    run(&[], program, &[arguments, &clippy].concat())?;
-    let documentation = ["doc", "--release", "--workspace", "--no-deps", "--locked", "--quiet"];
-    run(
-        &[("RUSTDOCFLAGS", "-D warnings")],
-        program,
-        &[arguments, &documentation].concat(),
-    )
+    run(&[], program, &[arguments, &clippy].concat())
+}
+
+/// Builds the documentation of every crate; a broken link in it is an error.
+pub fn document() -> Result<()> {
+    let arguments = ["doc", "--release", "--workspace", "--no-deps", "--locked", "--quiet"];
+    run(&[("RUSTDOCFLAGS", "-D warnings")], "cargo", &arguments)
 }
 
 /// Writes what is made from the code in the operator's page of metrics anew.

@@ -18,7 +18,7 @@ const MOMENTS_COUNT: u32 = 10;
 
 pub(super) fn run(seconds: u32) -> Result<String> {
     let loaded = |name, window| {
-        let mut cluster = Cluster::prepare(name, &["shared_buffers=1MB"])?;
+        let mut cluster = Cluster::prepare(name, &["shared_buffers=1MB"])?.without_reader();
         cluster.start_with(&["--retention", window])?;
         cluster.pgbench(&["-i", "-q", "-s", "10"])?;
         anyhow::Ok(cluster)

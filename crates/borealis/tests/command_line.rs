@@ -201,7 +201,7 @@ fn without_a_home_the_directory_must_be_named() {
 #[test]
 fn a_cluster_of_another_user_is_told_from_none() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        return test_support::skip("only root can create files of another user");
     }
     let sandbox = Sandbox::new("others");
     std::fs::create_dir(sandbox.cluster()).expect("a folder");

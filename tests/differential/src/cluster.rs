@@ -34,7 +34,7 @@ pub fn up(random: &mut Random, early: &[Step]) -> Result<(Cluster, String)> {
     choose("autovacuum_naptime", &["1s"]);
     choose("autovacuum_vacuum_threshold", &["20"]);
     let words: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let mut cluster = Cluster::prepare("sql", &words)?;
+    let mut cluster = Cluster::prepare("sql", &words)?.without_reader();
     let mut environment = Vec::new();
     if !early.is_empty() {
         let folder = cluster.directory().parent().context("a directory of the test")?;

@@ -1,19 +1,17 @@
-//! A short run with a fresh seed. It prints the seed, and how to run it again.
+//! A short run with the seed of the tests. It prints the seed, and how to run it again.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use differential::Options;
 
-/// How long steps are begun.
-const LENGTH: Duration = Duration::from_secs(60);
-
 #[test]
 fn no_page_of_the_past_is_ever_shown() -> Result<()> {
     let summary = differential::run(Options {
-        seed: chaos::fresh_seed(),
-        steps: usize::MAX,
-        length: LENGTH,
+        seed: test_support::seed(),
+        steps: test_support::scaled(150, usize::MAX),
+        // The short form ends after its steps, on a machine of any speed.
+        length: Duration::from_secs(test_support::scaled(600, 60)),
     })?;
     println!("{summary}");
     ensure!(

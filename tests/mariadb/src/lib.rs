@@ -23,6 +23,10 @@ pub const SMALLEST_POOL: &str = "innodb_buffer_pool_size=6M";
 /// `borealis up --engine mariadb` with these settings (`name=value`) and further arguments.
 pub fn up(name: &str, settings: &[&str], arguments: &[&str]) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(name, &[])?;
+    // Settings may change how a cluster is created.
+    if settings.iter().all(|setting| *setting == SMALLEST_POOL) {
+        cluster.copy_template(&[&["--engine", "mariadb"], arguments].concat())?;
+    }
     let port = cluster.port().to_string();
     let mut command = cluster.borealis_command(&[&["up", "--engine", "mariadb", "--port", &port], arguments].concat());
     for setting in settings {

@@ -76,7 +76,7 @@ impl Server {
         if in_compare_mode {
             settings.push("borealis.compare=on");
         }
-        let cluster = Cluster::up("suites", &settings)?;
+        let cluster = Cluster::up_without_reader("suites", &settings)?;
         if has_reader {
             cluster.borealis(&["reader", "add"])?;
         }

@@ -16,7 +16,7 @@ fn extensions_of_contrib_answer_the_same_by_index_and_by_scan_before_and_after_r
         "borealis.overlay_size=2MB",
         "shared_preload_libraries=pg_stat_statements",
     ];
-    let cluster = Cluster::up("contrib", &settings)?;
+    let cluster = Cluster::up_without_reader("contrib", &settings)?;
     let of_contrib = |extension: &&Extension| !ELSEWHERE.contains(&extension.name());
     let extensions: Vec<&Extension> = ALL.iter().filter(of_contrib).collect();
     trial::run(&cluster, &extensions)

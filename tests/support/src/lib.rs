@@ -3,7 +3,9 @@
 //! `make test` runs every scenario once with a fixed seed. `make test-long` sets [`LONG_VARIABLE`] and a fresh seed.
 
 use std::fmt::Display;
-use std::io::Write;
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
 use std::time::Duration;
 
 /// The number that seeds every generator of the tests.
@@ -50,5 +52,31 @@ pub fn assert_within(what: &str, elapsed: Duration, limit: Duration) {
 /// Reports that the calling test cannot run on this machine. The test then returns, and is counted as skipped.
 pub fn skip(reason: impl Display) {
     // The test framework hides what a passing test writes with `eprintln!`.
-    writeln!(std::io::stderr(), "{SKIP_MARKER}{reason}").expect("standard error is open");
+    writeln!(io::stderr(), "{SKIP_MARKER}{reason}").expect("standard error is open");
+}
+
+/// Copies every `log` directory below `directory` to [`LOGS_VARIABLE`], under its whole path.
+///
+/// A destructor cannot know whether its test returns an error, so it always saves the logs.
+pub fn save_logs(directory: &Path) {
+    if let Err(error) = copy_logs(directory) {
+        eprintln!("save the logs of {}: {error}", directory.display());
+    }
+}
+
+fn copy_logs(directory: &Path) -> io::Result<()> {
+    let Some(saved) = std::env::var_os(LOGS_VARIABLE).filter(|_| directory.is_dir()) else {
+        return Ok(());
+    };
+    let copy = Path::new(&saved).join(directory.strip_prefix("/").unwrap_or(directory));
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            copy_logs(&entry.path())?;
+        } else if directory.ends_with("log") && entry.file_type()?.is_file() {
+            fs::create_dir_all(&copy)?;
+            fs::copy(entry.path(), copy.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
 }

@@ -40,7 +40,7 @@ fn two_copies_that_hang_stop_nobody() {
         let began = Instant::now();
         let pages = source.read(block_of(0), 2, Lsn::from_raw(300)).await;
         assert_eq!(pages.expect("the third copy answers").len(), 2);
-        assert!(began.elapsed() < 3 * PATIENCE, "{:?}", began.elapsed());
+        test_support::assert_within("the read", began.elapsed(), 3 * PATIENCE);
         assert_eq!(asked.recv().await, Some((0, Lsn::from_raw(300))));
         assert!(source.under_way.borrow().is_empty());
         let left_open: Vec<usize> = copies.iter().map(|copy| copy.link.in_flight()).collect();
@@ -60,7 +60,7 @@ fn a_refusal_does_not_make_a_read_wait_for_a_copy_that_hangs() {
         let (source, _keep) = source(&copies, Duration::from_secs(20));
         let began = Instant::now();
         source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
-        assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+        test_support::assert_within("the read", began.elapsed(), PATIENCE);
     });
 }
 

@@ -91,7 +91,7 @@ impl Program {
 
 fn main() -> Result<()> {
     let count = Arguments::parse().count;
-    let cluster = Cluster::up("drivers", &[])?;
+    let cluster = Cluster::up_without_reader("drivers", &[])?;
     cluster.borealis(&["reader", "add"])?;
     cluster.configure_proxy(json!({ "backends_max": BACKENDS_COUNT }))?;
     let tenant = |n| {

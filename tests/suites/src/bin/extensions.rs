@@ -38,7 +38,7 @@ fn main() -> Result<()> {
     if arguments.compare {
         settings.push("borealis.compare=on");
     }
-    let cluster = Cluster::up("extensions", &settings)?;
+    let cluster = Cluster::up_without_reader("extensions", &settings)?;
     if with_cron {
         cron(&cluster)?;
     }

@@ -35,7 +35,7 @@ fn said_done(mut child: Child) -> Result<bool> {
 
 #[test]
 fn without_a_quorum_no_commit_is_reported_and_down_ends_in_time() -> Result<()> {
-    let cluster = Cluster::up_alone("no-way-around", &[])?;
+    let cluster = Cluster::up("no-way-around", &[])?;
     cluster.sql("CREATE TABLE t (who text)")?;
     // Refused, and without effect if it stands in the file all the same.
     let set = "ALTER SYSTEM SET synchronous_standby_names = ''";
@@ -77,7 +77,7 @@ fn without_a_quorum_no_commit_is_reported_and_down_ends_in_time() -> Result<()> 
     let started = Instant::now();
     cluster.borealis(&["down"])?;
     let took = started.elapsed();
-    ensure!(took < IN_TIME, "`down` took {took:?} without a quorum");
+    test_support::assert_within("`down` without a quorum", took, IN_TIME);
     for (what, child) in [
         ("interrupted", interrupted),
         ("asynchronous", asynchronous),

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use system_tests::{Cluster, Ledger, SOON, end_of, signal};
 
-const ROUNDS: usize = 3;
 const COMMITS: usize = 50;
 /// From the kill to the next reign's commits, on a machine that has time: the best round counts, and how long as many commits
 /// take just before the kill says what else the machine has to do.
@@ -44,12 +43,12 @@ fn exists(guard: &(String, String)) -> Result<bool> {
 
 #[test]
 fn a_killed_postmaster_or_instance_process_is_back_in_time() -> Result<()> {
-    let cluster = Cluster::up_alone("restarts", &[])?;
+    let cluster = Cluster::up_without_reader("restarts", &[])?;
     let ledger = Ledger::start(&cluster, 4)?;
     ledger.wait_for_more(100, SOON)?;
     for victim in ["writer", "instance-1"] {
         let mut gaps = Vec::new();
-        for round in 0..ROUNDS {
+        for round in 0..test_support::scaled(1, 3) {
             let epoch = cluster.epoch()?;
             let guard = guard_of_the_writer(&cluster)?;
             ensure!(exists(&guard)?, "{guard:?} is not the segment of the writer");
@@ -71,7 +70,7 @@ fn a_killed_postmaster_or_instance_process_is_back_in_time() -> Result<()> {
             ensure!(!exists(&guard)?, "kill {victim}: shared memory {guard:?} stays behind");
         }
         ensure!(
-            gaps.iter().any(|(gap, limit)| gap < limit),
+            !test_support::is_long() || gaps.iter().any(|(gap, limit)| gap < limit),
             "kill {victim}: never in time (took, limit): {gaps:?}"
         );
     }
@@ -97,7 +96,7 @@ fn everything_killed_at_once_is_up_again_with_every_acknowledged_row() -> Result
 
 #[test]
 fn a_writer_that_slept_through_a_failover_acknowledges_nothing_and_ends() -> Result<()> {
-    let cluster = Cluster::up("zombie", &[])?;
+    let cluster = Cluster::up_without_reader("zombie", &[])?;
     cluster.sql("CREATE TABLE t (n int)")?;
     let old = cluster.writer()?;
     let name = old["name"].as_str().context("name")?.to_owned();
@@ -150,7 +149,7 @@ const DIES_WITHIN: Duration = Duration::from_secs(3);
 /// The instance process, which also ends what is left, stands still meanwhile.
 #[test]
 fn a_session_that_is_busy_dies_with_the_postmaster_and_says_nothing() -> Result<()> {
-    let cluster = Cluster::up("busy-session", &[])?;
+    let cluster = Cluster::up_without_reader("busy-session", &[])?;
     let postmaster = cluster.writer()?["pid"].as_u64().context("the postmaster's pid")?;
     // The endpoint would keep the client, and so hide its backend's end.
     let direct = cluster.endpoint("instances/instance-1")?;
@@ -170,7 +169,7 @@ fn a_session_that_is_busy_dies_with_the_postmaster_and_says_nothing() -> Result<
     })?;
     cluster.borealis(&["pause", "instance-1"])?;
     signal("-9", &postmaster.to_string())?;
-    let status = end_of(&mut busy, "the busy session", DIES_WITHIN)?;
+    let status = end_of(&mut busy, "the busy session", test_support::scaled(SOON, DIES_WITHIN))?;
     let mut said = String::new();
     busy.stdout.take().context("what it said")?.read_to_string(&mut said)?;
     ensure!(

@@ -35,8 +35,9 @@ fn journals(cluster: &Cluster) -> Result<Vec<u64>> {
 
 /// Alone: a writer that ends waits half a second for the last copies, and journals keep what those have not confirmed.
 #[test]
+#[ignore = "depends on timing"]
 fn what_a_load_leaves_is_out_of_the_way_of_the_next_start_in_time() -> Result<()> {
-    let mut cluster = Cluster::up_alone("starts", &[])?;
+    let mut cluster = Cluster::up_without_reader("starts", &[])?;
     cluster.sql(LOAD)?;
     let rows = cluster.sql(ROWS)?;
     let data = cluster.directory().join("instances/instance-1/data");

@@ -33,7 +33,7 @@ fn wait_until_done(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn pages_are_back_before_anybody_asks_and_whoever_wants_a_relation_or_a_database_gets_it() -> Result<()> {
-    let cluster = Cluster::up("warm", &["autovacuum=off"])?;
+    let cluster = Cluster::up_without_reader("warm", &["autovacuum=off"])?;
     cluster.script(TABLES)?;
     for database in ["gone", "renamed", "copied"] {
         cluster.script(&format!("CREATE DATABASE {database} TEMPLATE postgres"))?;
@@ -68,7 +68,7 @@ fn pages_are_back_before_anybody_asks_and_whoever_wants_a_relation_or_a_database
 
 #[test]
 fn a_setting_turns_it_off_and_on() -> Result<()> {
-    let cluster = Cluster::up("cold", &["autovacuum=off", "borealis.warm_start=off"])?;
+    let cluster = Cluster::up_without_reader("cold", &["autovacuum=off", "borealis.warm_start=off"])?;
     cluster.script(TABLES)?;
     cluster.kill_writer()?;
     std::thread::sleep(Duration::from_secs(2));

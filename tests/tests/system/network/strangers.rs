@@ -105,7 +105,7 @@ fn the_port_of_a_storage_node_does_not_tell_the_secret() -> Result<()> {
 
 #[test]
 fn the_ports_of_writer_and_endpoint_get_nothing_of_a_client() -> Result<()> {
-    let cluster = Cluster::up("stranger-writer", &[])?;
+    let cluster = Cluster::up_without_reader("stranger-writer", &[])?;
     let writer = cluster.writer()?;
     let name = writer["name"].as_str().context("its name")?;
     cluster.borealis(&["stop", name])?;

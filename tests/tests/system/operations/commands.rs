@@ -141,7 +141,7 @@ fn commits_go_on_without_the_control_process_and_a_failover_waits_for_it() -> Re
 
 #[test]
 fn mistakes_are_answered_with_what_to_do() -> Result<()> {
-    let cluster = Cluster::up("mistakes", &[])?;
+    let cluster = Cluster::up_without_reader("mistakes", &[])?;
     refused(&cluster, &["up"], &["is running already", "borealis down"])?;
     refused(
         &cluster,
@@ -295,7 +295,6 @@ fn in_the_foreground_a_signal_stops_everything_at_whatever_moment() -> Result<()
 /// A home of somebody who is not root, with the programs in it.
 struct Home {
     directory: PathBuf,
-    _alone: Cluster,
 }
 
 /// `nobody`, and its group.
@@ -304,21 +303,17 @@ const NOBODY: u32 = 65_534;
 impl Drop for Home {
     fn drop(&mut self) {
         let _ = self.borealis(&["down"]).output();
+        test_support::save_logs(&self.directory);
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }
 
 impl Home {
     fn new() -> Result<Home> {
-        // It never goes up: it keeps other tests' clusters away.
-        let alone = Cluster::prepare("home", &[])?;
         let directory = new_directory("home");
         std::fs::copy(program(), directory.join("borealis"))?;
         std::os::unix::fs::chown(&directory, Some(NOBODY), Some(NOBODY))?;
-        Ok(Home {
-            directory,
-            _alone: alone,
-        })
+        Ok(Home { directory })
     }
 
     fn borealis(&self, arguments: &[&str]) -> Command {
@@ -347,7 +342,7 @@ impl Home {
 #[test]
 fn an_ordinary_user_has_a_cluster_at_home() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        // Then every other test is this test.
+        test_support::skip("only root can run commands as another user");
         return Ok(());
     }
     let home = Home::new()?;
@@ -386,7 +381,7 @@ fn an_ordinary_user_has_a_cluster_at_home() -> Result<()> {
 
 #[test]
 fn a_command_ends_its_work_when_nobody_reads_and_fails_when_its_output_is_lost() -> Result<()> {
-    let cluster = Cluster::up("unread", &[])?;
+    let cluster = Cluster::up_without_reader("unread", &[])?;
     let (_, unread) = std::io::pipe()?;
     let mut adding = cluster.borealis_command(&["reader", "add"]);
     assert!(adding.stdout(unread.try_clone()?).stderr(unread).status()?.success());

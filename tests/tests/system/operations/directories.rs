@@ -13,7 +13,6 @@ use system_tests::{Cluster, Ports, SOON, new_directory, program, random_below};
 
 /// An ordinary user that every system has.
 const NOBODY: u32 = 65534;
-const MOVES: usize = 10;
 
 /// Tables of every kind of content, with indexes, long values and a sequence.
 const TABLES: &str = "\
@@ -32,15 +31,13 @@ UNION ALL SELECT 'moves', count(*), sum(hashtextextended(m::text, 0)) FROM moves
 /// Where a test's directories are.
 struct Folder {
     path: PathBuf,
-    /// It never goes up: it waits for this test's turn.
-    _turn: Cluster,
 }
 
 impl Folder {
-    fn new(name: &str) -> Result<Folder> {
-        let turn = Cluster::prepare(name, &[])?;
-        let path = new_directory(name);
-        Ok(Folder { path, _turn: turn })
+    fn new(name: &str) -> Folder {
+        Folder {
+            path: new_directory(name),
+        }
     }
 
     fn join(&self, name: &str) -> PathBuf {
@@ -50,6 +47,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
+        test_support::save_logs(&self.path);
         if !std::thread::panicking() {
             // What cannot be removed from a temporary directory is a nuisance, not a failed test.
             let _ = fs::remove_dir_all(&self.path);
@@ -187,14 +185,15 @@ fn give_to(user: Option<u32>, tree: &Path) -> Result<()> {
 }
 
 #[test]
-fn ten_moves_change_nothing() -> Result<()> {
-    let folder = Folder::new("moves")?;
+fn moves_of_every_kind_change_nothing() -> Result<()> {
+    let moves_count: usize = test_support::scaled(5, 10);
+    let folder = Folder::new("moves");
     let mut directory = Directory::new(folder.join("first"));
     directory.make()?;
-    for number in 0..MOVES {
+    for number in 0..moves_count {
         let written = format!("INSERT INTO moves VALUES ({number}, (SELECT count(*) FROM moves)) RETURNING at");
         directory.sql(&written)?;
-        if number == MOVES / 2 {
+        if number == moves_count / 2 {
             stop_amid_load(&directory)?;
             directory.run(&["up"])?;
         }
@@ -231,7 +230,7 @@ fn ten_moves_change_nothing() -> Result<()> {
     }
     let written =
         directory.sql("SELECT string_agg(at || ':' || written, ' ' ORDER BY at) FROM moves WHERE at < 100")?;
-    let expected: Vec<String> = (0..MOVES).map(|number| format!("{number}:{number}")).collect();
+    let expected: Vec<String> = (0..moves_count).map(|number| format!("{number}:{number}")).collect();
     ensure!(written == expected.join(" "), "{written}");
     Ok(())
 }
@@ -261,7 +260,7 @@ fn stop_amid_load(directory: &Directory) -> Result<()> {
 /// The copy has the same secrets, names and ports written in it as its running original, and must never meet it.
 #[test]
 fn a_copy_runs_beside_its_original_and_so_does_a_copy_of_the_copy() -> Result<()> {
-    let folder = Folder::new("beside")?;
+    let folder = Folder::new("beside");
     let original = Directory::new(folder.join("original"));
     original.make()?;
     original.run(&["down"])?;
@@ -348,7 +347,7 @@ fn a_storage_node_that_lost_its_port_listens_elsewhere() -> Result<()> {
 /// Files of different moments are no database, and a crash leaves files of one.
 #[test]
 fn what_was_copied_while_the_cluster_ran_is_refused() -> Result<()> {
-    let folder = Folder::new("torn")?;
+    let folder = Folder::new("torn");
     let mut original = Directory::new(folder.join("original"));
     original.make()?;
     let torn = Directory::new(folder.join("torn"));

@@ -5,9 +5,10 @@ use system_tests::{Cluster, SOON};
 
 #[test]
 fn a_cluster_comes_up_serves_goes_down_and_comes_up_again() -> Result<()> {
-    let mut cluster = Cluster::up("first-light", &[])?;
+    let mut cluster = Cluster::prepare("first-light", &[])?;
+    cluster.start()?;
     cluster.pgbench(&["-i", "-q", "-s", "5"])?;
-    cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-T", "5"])?;
+    cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-T", test_support::scaled("1", "5")])?;
     let balances = "SELECT sum(abalance) = (SELECT sum(delta) FROM pgbench_history) FROM pgbench_accounts";
     ensure!(cluster.sql(balances)? == "t", "the bank's balances differ");
     status_keeps_its_contract(&cluster)?;

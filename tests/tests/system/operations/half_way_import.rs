@@ -7,7 +7,6 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use system_tests::{Cluster, random_below};
 
-const ROUNDS: u32 = 5;
 const KILLS_A_ROUND: u32 = 2;
 
 /// `kill -9` of one daemon; whether it ran.
@@ -54,14 +53,14 @@ fn is_whole(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_first_up_that_is_killed_half_way_is_finished_by_the_next_one() -> Result<()> {
-    let mut cluster = Cluster::prepare("import-undisturbed", &[])?;
+    let mut cluster = Cluster::prepare("import-undisturbed", &[])?.without_reader();
     let began = Instant::now();
     cluster.start()?;
     let undisturbed = began.elapsed();
     is_whole(&cluster)?;
     drop(cluster);
-    for round in 0..ROUNDS {
-        let mut cluster = Cluster::prepare("import", &[])?;
+    for round in 0..test_support::scaled(2, 5) {
+        let mut cluster = Cluster::prepare("import", &[])?.without_reader();
         for number in 0..KILLS_A_ROUND {
             let port = cluster.port().to_string();
             let mut up = cluster.borealis_command(&["up", "--port", &port]);

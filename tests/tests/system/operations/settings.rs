@@ -18,7 +18,7 @@ fn set_in_file(cluster: &Cluster, line: &str) -> Result<()> {
 
 #[test]
 fn libraries_to_preload_are_named_in_the_file_or_with_alter_system() -> Result<()> {
-    let mut cluster = Cluster::up("preload", &[])?;
+    let mut cluster = Cluster::up_without_reader("preload", &[])?;
     let loaded = |cluster: &Cluster| cluster.sql("SHOW shared_preload_libraries");
     ensure!(loaded(&cluster)? == "borealis", "ours alone");
     set_in_file(&cluster, "Shared_Preload_Libraries = 'pg_stat_statements' # contrib")?;
@@ -90,7 +90,7 @@ fn settings_that_keep_postgresql_from_starting_are_named_and_can_be_taken_back()
 
 #[test]
 fn settings_that_postgresql_does_not_understand_cost_no_epoch() -> Result<()> {
-    let cluster = Cluster::up("misunderstood", &[])?;
+    let cluster = Cluster::up_without_reader("misunderstood", &[])?;
     let epoch = |cluster: &Cluster| Ok::<_, anyhow::Error>(cluster.status()?["volume"]["epoch"].as_u64());
     let before = epoch(&cluster)?;
     set_in_file(&cluster, "max_connections = plenty")?;

@@ -19,7 +19,7 @@ fn next_writer(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_persons_own_files_are_read_with_what_they_include() -> Result<()> {
-    let cluster = Cluster::up("included", &["temp_buffers=9MB"])?;
+    let cluster = Cluster::up_without_reader("included", &["temp_buffers=9MB"])?;
     write(&cluster, "conf.d/b.conf", b"work_mem = 5MB")?;
     let included = write(
         &cluster,
@@ -58,7 +58,7 @@ fn a_persons_own_files_are_read_with_what_they_include() -> Result<()> {
 
 #[test]
 fn what_alter_system_sets_lasts_whatever_the_clock_says() -> Result<()> {
-    let cluster = Cluster::up("alter-system", &[])?;
+    let cluster = Cluster::up_without_reader("alter-system", &[])?;
     let file = cluster.directory().join("postgresql.auto.conf");
     cluster.sql("ALTER SYSTEM SET work_mem = '5MB'")?;
     ensure!(
@@ -89,7 +89,7 @@ fn what_alter_system_sets_lasts_whatever_the_clock_says() -> Result<()> {
 
 #[test]
 fn what_keeps_postgresql_from_starting_is_named_and_what_worked_is_put_back() -> Result<()> {
-    let cluster = Cluster::up("failure", &[])?;
+    let cluster = Cluster::up_without_reader("failure", &[])?;
     let own = write(&cluster, "postgresql.conf", b"work_mem = 5MB\n")?;
     next_writer(&cluster)?;
     cluster.wait_for("the settings to be remembered", SOON, |cluster| {
@@ -143,7 +143,7 @@ fn what_keeps_postgresql_from_starting_is_named_and_what_worked_is_put_back() ->
 /// A file that PostgreSQL reads only when it starts.
 #[test]
 fn a_wrong_line_of_pg_hba_conf_is_named() -> Result<()> {
-    let cluster = Cluster::up("wrong-hba", &[])?;
+    let cluster = Cluster::up_without_reader("wrong-hba", &[])?;
     let own = cluster.directory().join("pg_hba.conf");
     let mut text = std::fs::read_to_string(&own)?;
     let line = text.lines().count() + 1;

@@ -82,7 +82,7 @@ fn the_oracles_workload_gives_the_same_answers_as_on_stock_postgresql() -> Resul
     );
     stock.start();
     let own = ["borealis.compare=on", "borealis.overlay_size=1MB"];
-    let cluster = Cluster::up("workload", &[SETTINGS, &own].concat())?;
+    let cluster = Cluster::up_without_reader("workload", &[SETTINGS, &own].concat())?;
     let here = Connection {
         host: "127.0.0.1".to_owned(),
         port: cluster.port(),

@@ -75,7 +75,7 @@ fn no_difference(cluster: &Cluster, after: &str) -> Result<()> {
 
 #[test]
 fn every_page_read_back_is_the_one_that_postgresql_has_in_its_file() -> Result<()> {
-    let cluster = Cluster::up("compare", COMPARED)?;
+    let cluster = Cluster::up_without_reader("compare", COMPARED)?;
     ensure!(cluster.sql("SHOW borealis.compare")? == "on", "the mode is not on");
     let epoch = cluster.epoch()?;
     for (what, script) in [("schema", SCHEMA), ("changes", CHANGES), ("scans", SCANS)] {

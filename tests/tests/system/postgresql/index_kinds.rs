@@ -237,7 +237,7 @@ fn every_kind_of_index_of_an_unlogged_table_begins_anew() -> Result<()> {
 #[test]
 fn a_copied_database_keeps_its_range_maps() -> Result<()> {
     let settings = [SMALL, &["borealis.compare=on"]].concat();
-    let cluster = Cluster::up("kinds-copied", &settings)?;
+    let cluster = Cluster::up_without_reader("kinds-copied", &settings)?;
     let ask = |database: &str, question: &str| {
         let answer = cluster.client("psql", &["-X", "-A", "-t", "-d", database, "-c", question]);
         let answer = answer.with_context(|| format!("{question} in {database}"))?;

@@ -58,7 +58,7 @@ fn next_values(cluster: &Cluster) -> Result<Vec<i64>> {
 
 #[test]
 fn unlogged_tables_and_sequences_outlive_every_orderly_stop_and_no_crash() -> Result<()> {
-    let mut cluster = Cluster::up("kept", &["autovacuum=off"])?;
+    let mut cluster = Cluster::up_without_reader("kept", &["autovacuum=off"])?;
     cluster.script(UNLOGGED)?;
     cluster.borealis(&["down"])?;
     cluster.start()?;
@@ -151,7 +151,7 @@ fn what_extensions_keep_beside_stays_and_statistics_outlive_an_orderly_stop_only
         // Only what `pg_prewarm` keeps fills the buffers.
         "borealis.warm_start=off",
     ];
-    let mut cluster = Cluster::up("beside", &settings)?;
+    let mut cluster = Cluster::up_without_reader("beside", &settings)?;
     cluster.script(
         "CREATE EXTENSION pg_stat_statements; CREATE EXTENSION pg_prewarm; CREATE EXTENSION pg_buffercache;
          CREATE TABLE warm AS SELECT i, repeat('x', 160) FROM generate_series(1, 20000) i;

@@ -97,7 +97,8 @@ fn the_log_is_made_again_from_many_groups_and_reigns() -> Result<()> {
     let mut cluster = Cluster::prepare(
         "log-export",
         &["shared_buffers=4MB", "borealis.overlay_size=8MB", "wal_keep_size=4GB"],
-    )?;
+    )?
+    .without_reader();
     cluster.start_with(&TINY)?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
     let ledger = Ledger::start(&cluster, 2)?;

@@ -88,7 +88,7 @@ fn kill(cluster: &Cluster, name: &str) -> Result<()> {
 
 #[test]
 fn the_page_on_which_the_log_goes_on_is_as_it_was() -> Result<()> {
-    let mut cluster = Cluster::up("log-files", &[])?;
+    let mut cluster = Cluster::up_without_reader("log-files", &[])?;
     // Right after the import: what initdb's own server wrote.
     let imported = walk(&cluster, 1)?;
     ensure!(

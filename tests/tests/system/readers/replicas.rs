@@ -105,7 +105,7 @@ fn readers_with_few_buffers_show_balanced_books_and_the_writers_rows() -> Result
 
 #[test]
 fn a_reader_opens_amid_subtransactions_locks_and_prepared_transactions() -> Result<()> {
-    let cluster = Cluster::up("amid", &["max_prepared_transactions=2"])?;
+    let cluster = Cluster::up_without_reader("amid", &["max_prepared_transactions=2"])?;
     cluster.script("CREATE TABLE t (n int); CREATE TABLE locked (); BEGIN; SAVEPOINT s; INSERT INTO t VALUES (0); PREPARE TRANSACTION 'p';")?;
     cluster.kill_writer()?;
     let (long, silent) = (Session::open(cluster.url())?, Session::open(cluster.url())?);
@@ -270,7 +270,7 @@ fn endpoints_spread_clients_and_mistakes_change_nothing() -> Result<()> {
 
 #[test]
 fn a_new_reader_logs_in_to_its_databases_before_any_client_does() -> Result<()> {
-    let cluster = Cluster::up("first-logins", &[])?;
+    let cluster = Cluster::up_without_reader("first-logins", &[])?;
     cluster.sql("CREATE DATABASE shop")?;
     let shop = cluster.sql("SELECT oid FROM pg_database WHERE datname = 'shop'")?;
     cluster.borealis(&["reader", "add"])?;
@@ -287,7 +287,7 @@ fn a_new_reader_logs_in_to_its_databases_before_any_client_does() -> Result<()> 
 #[test]
 fn a_reader_that_has_only_the_visibility_map_keeps_it_right() -> Result<()> {
     const MAP: &str = "SELECT * FROM pg_visibility_map('t') WHERE NOT all_frozen";
-    let cluster = Cluster::up("visibility", &["autovacuum=off"])?;
+    let cluster = Cluster::up_without_reader("visibility", &["autovacuum=off"])?;
     cluster.script(
         "CREATE EXTENSION pg_visibility; CREATE TABLE t AS SELECT n, repeat('x', 900) word FROM generate_series(1, 400) n;
          DELETE FROM t WHERE n IN (10, 20, 30, 40); VACUUM FREEZE t;",

@@ -8,7 +8,7 @@ const ROWS: &str = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), 'none')
 const GOES_ON: &str = "T, D 1, C SELECT 1, Z I";
 
 fn with_table(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::up(name, &["shared_buffers=16MB", "max_prepared_transactions=2"])?;
+    let cluster = Cluster::up_without_reader(name, &["shared_buffers=16MB", "max_prepared_transactions=2"])?;
     cluster.sql("CREATE TABLE t (n int)")?;
     Ok(cluster)
 }

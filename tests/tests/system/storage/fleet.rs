@@ -1,10 +1,8 @@
 //! A volume of many groups on a fleet of more than six storage nodes: where new groups go, and how all copies of a node move.
 
-use std::process::{Child, Stdio};
-
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON, storage_node};
+use system_tests::{Cluster, Ledger, Load, SOON, storage_node};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
@@ -36,16 +34,6 @@ fn wait_until_whole(cluster: &Cluster, empty: &[&str]) -> Result<()> {
     cluster.wait_for(&what, SOON, is_whole).map(|_| ())
 }
 
-fn load(cluster: &Cluster, seconds: &str) -> Result<Child> {
-    let mut load = cluster.client_command("pgbench");
-    let arguments = ["-n", "-c", "3", "-j", "2", "-T", seconds];
-    Ok(load
-        .args(arguments)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()?)
-}
-
 /// Two sums over a table that fits no cache, by scan and by index.
 const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
                     SELECT count(*) FROM big WHERE id BETWEEN 1000 AND 40000";
@@ -73,8 +61,8 @@ fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> R
     })?;
     let before = cluster.status()?;
     let groups_before = before["volume"]["groups"].as_u64().context("groups")?;
-    let mut background = load(&cluster, "12")?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let load = Load::start(&cluster, 3)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
     cluster.sql("CREATE TABLE big (id int, filler text)")?;
     cluster.sql("INSERT INTO big SELECT i, repeat(md5(i::text), 20) FROM generate_series(1, 90000) i")?;
     cluster.sql("CREATE INDEX ON big (id)")?;
@@ -96,8 +84,6 @@ fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> R
         let status = cluster.status()?;
         Ok(segments(&status, "storage-10").is_ok() && segments(&status, "storage-11").is_ok())
     })?;
-    background.wait()?;
-    let mut background = load(&cluster, "12")?;
     cluster.borealis(&["kill", "storage-1"])?;
     cluster.borealis(&["stop", "storage-1"])?;
     cluster.borealis(&["storage", "replace", "storage-1", "--no-wait"])?;
@@ -113,8 +99,7 @@ fn all_groups_move_away_from_drained_and_lost_nodes_while_the_writer_dies() -> R
     }
     ledger.wait_for_more(20, SOON)?;
     wait_until_whole(&cluster, &["storage-1", "storage-3", "storage-5"])?;
-    background.kill()?;
-    background.wait()?;
+    drop(load);
     ensure!(groups <= cluster.status()?["volume"]["groups"].as_u64().context("groups")?);
     cluster.borealis(&["start", "storage-1"])?;
     wait_until_whole(&cluster, &["storage-1", "storage-3", "storage-5"])?;

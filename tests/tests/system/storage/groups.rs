@@ -1,7 +1,7 @@
 //! A volume of many small groups: it grows under load, loses nodes, zones, writers and everything, and gives space back.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, Load, SOON};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];
@@ -24,12 +24,8 @@ fn a_volume_of_many_groups_grows_survives_and_shrinks() -> Result<()> {
     cluster.start_with(&TINY)?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
-    let mut load = cluster.client_command("pgbench");
-    let load = load
-        .args(["-n", "-c", "4", "-j", "2", "-T", "30"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let load = Load::start(&cluster, 4)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
 
     let before = groups(&cluster)?;
     cluster.sql("CREATE TABLE big (id int, filler text)")?;
@@ -46,9 +42,7 @@ fn a_volume_of_many_groups_grows_survives_and_shrinks() -> Result<()> {
     ensure!(cluster.sql(SUMS)? == sums, "without a zone the table reads otherwise");
     cluster.borealis(&["az", "restore", "c"])?;
     cluster.wait_until_available()?;
-    let output = load.wait_with_output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "pgbench failed:\n{text}");
+    load.finish()?;
 
     cluster.kill_writer()?;
     ledger.wait_for_more(20, SOON)?;

@@ -30,7 +30,7 @@ fn a_copy_leaves_a_full_disk_by_itself_if_it_may() -> Result<()> {
     ensure!(control["heat"].is_null(), "{control}");
     cluster.start()?;
     cluster.connect()?;
-    let ledger = Ledger::start(&cluster, 1)?;
+    let ledger = Ledger::start_in_background(&cluster, 1)?;
     std::thread::sleep(A_WHILE);
     ensure!(segments(&cluster, "storage-7")? == Some(0), "it was turned off");
     ensure!(segments(&cluster, "storage-1")? == Some(1), "it was turned off");

@@ -3,18 +3,14 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, Load, SOON};
 
 #[test]
 fn a_node_two_nodes_and_a_zone_may_die_under_load() -> Result<()> {
     let cluster = Cluster::up("losses", &[])?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
-    let mut load = cluster.client_command("pgbench");
-    let load = load
-        .args(["-n", "-c", "4", "-j", "2", "-T", "18"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let load = Load::start(&cluster, 4)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
 
     cluster.borealis(&["kill", "storage-1"])?;
     ledger.wait_for_more(50, SOON)?;
@@ -28,13 +24,7 @@ fn a_node_two_nodes_and_a_zone_may_die_under_load() -> Result<()> {
     cluster.borealis(&["az", "restore", "b"])?;
     cluster.wait_until_available()?;
 
-    let output = load.wait_with_output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "pgbench failed:\n{text}");
-    ensure!(
-        text.contains("number of failed transactions: 0"),
-        "pgbench reports failures:\n{text}"
-    );
+    load.finish()?;
     ledger.settle(&cluster)?;
     Ok(())
 }
@@ -82,7 +72,7 @@ const READS_MAX: Duration = Duration::from_secs(60);
 /// A node that hangs keeps its connections, so nothing says that it is gone.
 #[test]
 fn a_zone_stands_still_and_reads_end_in_time() -> Result<()> {
-    let cluster = Cluster::up_alone("standstill", &["shared_buffers=1MB", "borealis.overlay_size=1MB"])?;
+    let cluster = Cluster::up("standstill", &["shared_buffers=1MB", "borealis.overlay_size=1MB"])?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
     let names = ["storage-1", "storage-2"];
     for name in names {
@@ -98,7 +88,7 @@ fn a_zone_stands_still_and_reads_end_in_time() -> Result<()> {
     ensure!(rows == "400", "{rows}");
     let took = began.elapsed();
     eprintln!("read with a zone that stands still in {took:?}");
-    ensure!(took < READS_MAX, "reads took {took:?}");
+    test_support::assert_within("reading", took, READS_MAX);
     for name in names {
         cluster.borealis(&["start", name])?;
     }

@@ -33,7 +33,7 @@ fn loaded(name: &str, arguments: &[&str]) -> Result<(Cluster, Ledger, String)> {
     let sums = cluster.sql(SUMS)?;
     let groups = cluster.status_with("groups", |status| status["volume"]["groups"].as_u64())?;
     ensure!(3 <= groups, "{groups} groups");
-    let ledger = Ledger::start(&cluster, 2)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
     ledger.wait_for_more(20, SOON)?;
     Ok((cluster, ledger, sums))
 }

@@ -144,7 +144,7 @@ fn damage_at_rest_is_found_told_and_mended_under_load() -> Result<()> {
     let said = cluster.borealis(&["storage", "scrub", "--all", "--wait"])?;
     ensure!(said.matches("nothing is damaged").count() == 6, "{said}");
 
-    let ledger = Ledger::start(&cluster, 2)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
     for (name, damage) in DAMAGE {
         let mut attempts = 0;
         // A layer that is merged away just now is nobody's any more, and whatever becomes of it.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, Load, SOON};
 
 /// Waits until every copy counts, and `name` holds so many.
 fn wait_until_whole(cluster: &Cluster, name: &str, segments: u64) -> Result<()> {
@@ -31,12 +31,8 @@ fn copies_move_under_load_and_nothing_is_lost() -> Result<()> {
     let cluster = Cluster::up("storage-nodes", &[])?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "3"])?;
-    let mut load = cluster.client_command("pgbench");
-    let load = load
-        .args(["-n", "-c", "2", "-T", "8"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let load = Load::start(&cluster, 2)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
     let storage = cluster.directory().join("storage");
 
     // No node of zone b can take its copy: said, with the way out, and kept.
@@ -49,13 +45,7 @@ fn copies_move_under_load_and_nothing_is_lost() -> Result<()> {
     );
     cluster.borealis(&["storage", "add", "--zone", "b"])?;
     wait_until_whole(&cluster, "storage-7", 1)?;
-    let output = load.wait_with_output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "pgbench failed:\n{text}");
-    ensure!(
-        text.contains("number of failed transactions: 0"),
-        "pgbench reports failures:\n{text}"
-    );
+    load.finish()?;
 
     // It comes back to nothing that is its own, and is a spare.
     cluster.borealis(&["start", "storage-3"])?;

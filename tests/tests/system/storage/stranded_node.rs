@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, Load, SOON};
 
 /// Journal that a node keeps for copies that are away.
 const JOURNAL_BYTES: u64 = 8 << 20;
@@ -51,11 +51,12 @@ fn content(cluster: &Cluster) -> Result<String> {
 
 #[test]
 fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> Result<()> {
-    let cluster = Cluster::up_full("stranded", &["shared_buffers=1MB", "borealis.overlay_size=1MB"])?;
+    let mut cluster = Cluster::prepare("stranded", &["shared_buffers=1MB", "borealis.overlay_size=1MB"])?;
+    cluster.start_with(&["--segments", "full", "--readers", "0"])?;
     configure_all(&cluster)?;
     cluster.sql("CREATE EXTENSION amcheck; CREATE TABLE filled (number bigint PRIMARY KEY, what text)")?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
 
     // Both are away while more log goes by than any journal keeps.
     cluster.borealis(&["stop", SLEEPER])?;
@@ -70,11 +71,7 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
         ))?;
         begin = end;
     }
-    let mut load = cluster.client_command("pgbench");
-    let load = load
-        .args(["-n", "-c", "2", "-T", "12"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()?;
+    let load = Load::start(&cluster, 2)?;
 
     cluster.borealis(&["start", SLEEPER])?;
     cluster.wait_for("status to say that it is stranded", LIMIT, |cluster| {
@@ -97,13 +94,7 @@ fn a_stranded_and_a_wiped_node_become_whole_from_the_layers_of_their_peers() -> 
         }
     }
     ledger.wait_for_more(20, SOON)?;
-    let output = load.wait_with_output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "pgbench failed:\n{text}");
-    ensure!(
-        text.contains("number of failed transactions: 0"),
-        "pgbench reports failures:\n{text}"
-    );
+    load.finish()?;
     ledger.settle(&cluster)?;
     for name in [SLEEPER, WIPED] {
         cluster.wait_for(&format!("{name} to be whole"), LIMIT, |cluster| {

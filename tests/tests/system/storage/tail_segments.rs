@@ -1,7 +1,7 @@
 //! A volume of three full segments and three tails: what each kind survives without, and what a tail costs.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON};
+use system_tests::{Cluster, Ledger, Load, SOON};
 
 /// One in each zone, like the full ones.
 const TAILS: [&str; 3] = ["storage-2", "storage-4", "storage-6"];
@@ -51,12 +51,8 @@ fn a_volume_with_tails_survives_what_six_full_copies_do() -> Result<()> {
     cluster.configure_storage(|config| config["journal_retained_bytes_max"] = JOURNAL_BYTES.into())?;
     cluster.sql("CREATE EXTENSION amcheck")?;
     cluster.pgbench(&["-i", "-q", "-s", "5"])?;
-    let mut load = cluster.client_command("pgbench");
-    let load = load
-        .args(["-n", "-c", "4", "-j", "2", "-T", "20"])
-        .stdout(std::process::Stdio::piped())
-        .spawn()?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let load = Load::start(&cluster, 4)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
 
     // A full copy, then every tail: the three full ones go on alone.
     cluster.borealis(&["kill", "storage-3"])?;
@@ -81,8 +77,7 @@ fn a_volume_with_tails_survives_what_six_full_copies_do() -> Result<()> {
     ledger.wait_for_more(50, SOON)?;
     cluster.borealis(&["az", "restore", "b"])?;
     wait_until_nobody_is_missing(&cluster)?;
-    let output = load.wait_with_output()?;
-    ensure!(output.status.success(), "pgbench failed: {output:?}");
+    load.finish()?;
 
     // A full copy is away for longer than journals reach back. Tails keep what it lacks, and let it go when it has it.
     cluster.borealis(&["stop", "storage-1"])?;

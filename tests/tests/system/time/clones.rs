@@ -80,7 +80,7 @@ fn clones_have_every_row_whatever_becomes_of_their_originals_and_of_the_nodes() 
 
 #[test]
 fn a_clone_has_the_settings_but_neither_the_password_nor_the_jobs_of_its_original() -> Result<()> {
-    let mut cluster = Cluster::up("clone-own", &[])?;
+    let mut cluster = Cluster::up_without_reader("clone-own", &[])?;
     cluster.script("ALTER SYSTEM SET work_mem = '9MB';\nCREATE TABLE t AS SELECT 1 AS n;\n")?;
     let before = cluster.sql("SELECT clock_timestamp()")?;
     cluster.sql("UPDATE t SET n = 2")?;

@@ -1,0 +1,64 @@
+//! The features that `make test AREA=name` selects.
+
+use anyhow::{Context, Result};
+
+/// One feature's tests: the module of this name in the system tests, if there is one, and all tests of some packages.
+pub struct Area {
+    pub name: &'static str,
+    /// The last component of each package's directory, separated by spaces.
+    packages: &'static str,
+}
+
+const AREAS: &[Area] = &[
+    Area::new("backup", "archive object-store"),
+    Area::new("chaos", "chaos differential"),
+    Area::new("failover", "compute control-plane node-link supervision"),
+    Area::new(
+        "mariadb",
+        "mariadb compute-mariadb innodb-log innodb-redo mariadb-library mariadb-messages",
+    ),
+    Area::new("network", "proxy slate"),
+    Area::new("operations", "borealis owned-settings packaging telemetry"),
+    Area::new("pooling", "proxy"),
+    Area::new(
+        "postgresql",
+        "compute-postgresql page-cache pg-extension replication-protocol skeleton suites",
+    ),
+    Area::new("readers", "compute"),
+    Area::new("redo", "oracle recorded redo wal"),
+    Area::new("sessions", "file-passing proxy slate"),
+    Area::new("simulation", "sim specification"),
+    Area::new(
+        "storage",
+        "engine io node-core page-store quorum segment storage-node units volume wire-format",
+    ),
+    Area::new("time", "timeline"),
+    Area::new(
+        "tools",
+        "bench fuzz pgrx-pg-config shipped-library stock support tests xtask",
+    ),
+];
+
+impl Area {
+    const fn new(name: &'static str, packages: &'static str) -> Area {
+        Area { name, packages }
+    }
+
+    /// The error lists the areas.
+    pub fn named(name: &str) -> Result<&'static Area> {
+        AREAS.iter().find(|area| area.name == name).with_context(|| {
+            let names = Vec::from_iter(AREAS.iter().map(|area| area.name));
+            format!("there is no area {name:?}; choose one of: {}", names.join(", "))
+        })
+    }
+
+    /// An area that contains all tests of a package. A package without one is an error, so that the table stays complete.
+    pub fn of_package(package: &str) -> Result<&'static Area> {
+        let area = AREAS.iter().find(|area| area.has_package(package));
+        area.with_context(|| format!("the tests of {package} belong to no area: add it to {}", file!()))
+    }
+
+    pub fn has_package(&self, package: &str) -> bool {
+        self.packages.split(' ').any(|own| own == package)
+    }
+}
