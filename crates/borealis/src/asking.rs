@@ -33,15 +33,17 @@ pub fn instance_status_blocking(layout: &Layout, name: &str) -> Option<InstanceS
 
 /// The same, without blocking.
 pub async fn instance_status(layout: &Layout, name: &str) -> Option<InstanceStatus> {
-    let ask = async {
-        let (mut stream, mut text) = (
-            tokio::net::UnixStream::connect(layout.status_socket(name)).await.ok()?,
-            String::new(),
-        );
-        stream.read_to_string(&mut text).await.ok()?;
-        serde_json::from_str(&text).ok()
-    };
-    tokio::time::timeout(ANSWER_LIMIT, ask).await.ok()?
+    tokio::time::timeout(ANSWER_LIMIT, instance_status_without_timeout(layout, name))
+        .await
+        .ok()?
+}
+
+/// The same, waiting for as long as the instance takes.
+pub async fn instance_status_without_timeout(layout: &Layout, name: &str) -> Option<InstanceStatus> {
+    let mut stream = tokio::net::UnixStream::connect(layout.status_socket(name)).await.ok()?;
+    let mut text = String::new();
+    stream.read_to_string(&mut text).await.ok()?;
+    serde_json::from_str(&text).ok()
 }
 
 /// Who this command is to storage nodes.

@@ -24,6 +24,7 @@ mod command;
 mod engine_name;
 mod engines;
 mod files;
+mod frozen;
 mod heartbeat;
 mod help;
 mod layout;

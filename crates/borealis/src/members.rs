@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use compute::status::InstanceState;
+use compute::status::{InstanceState, InstanceStatus};
 use control_plane::message::Instance;
 use proxy::Members;
 use tokio::sync::watch;
@@ -12,7 +12,7 @@ use crate::layout::{Cluster, InstanceEntry, Layout};
 
 /// Between two looks at the cluster.
 pub const PAUSE: Duration = Duration::from_millis(100);
-/// A reader that lags more gets no new clients.
+/// A reader that lags more gets no new clients while a fresher instance exists.
 pub const LAG_MS_MAX: u64 = 30_000;
 
 /// Keeps the proxy informed, for ever. `falls_back`: the writer stands in while no reader is available.
@@ -44,13 +44,13 @@ async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members
         .filter(|entry| !entry.retired)
         .map(|entry| (entry, ask(entry)))
         .collect();
-    let mut available = Vec::new();
+    let mut answers = Vec::new();
     for (entry, answer) in asked {
-        if matches!(answer.await, Ok(Some(status)) if status.state == InstanceState::Available && status.lag_ms <= Some(LAG_MS_MAX))
-        {
-            available.push(entry);
+        if let Ok(Some(status)) = answer.await {
+            answers.push((entry, status));
         }
     }
+    let available = eligible(&answers);
     let members = |port: u16, is_member: &dyn Fn(&InstanceEntry) -> bool| {
         let chosen = available.iter().filter(|entry| is_member(entry));
         Members {
@@ -72,4 +72,56 @@ async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members
         .iter()
         .map(|endpoint| members(endpoint.port, &|entry| endpoint.members.has(&entry.name)));
     custom.chain(reader).collect()
+}
+
+/// The instances that may get new clients. If none is fresh, those that have lost their writer keep reads available.
+fn eligible<'a>(answers: &[(&'a InstanceEntry, InstanceStatus)]) -> Vec<&'a InstanceEntry> {
+    let (mut fresh, mut without_writer) = (Vec::new(), Vec::new());
+    for (entry, status) in answers {
+        let is_available = status.state == InstanceState::Available;
+        // Only a writer has no lag. A reader that was named the writer serves reads until it has opened the volume.
+        if is_available && status.lag_ms.is_none_or(|lag| lag <= LAG_MS_MAX) {
+            fresh.push(*entry);
+        } else if status.hears_writer == Some(false) && (is_available || !entry.reader) {
+            without_writer.push(*entry);
+        }
+    }
+    if fresh.is_empty() { without_writer } else { fresh }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stale_reader_gets_clients_only_if_it_has_no_writer_and_no_instance_is_fresher() {
+        let entry = |port, reader| InstanceEntry {
+            name: String::new(),
+            port,
+            reader,
+            retired: false,
+            tier: None,
+        };
+        let status = |state, lag_ms, hears_writer| InstanceStatus {
+            state,
+            lag_ms,
+            hears_writer,
+            ..InstanceStatus::default()
+        };
+        let (writer, reader) = (entry(1, false), entry(2, true));
+        let ports = |of_writer, lag_ms, hears_writer| {
+            let answers = [
+                (&writer, status(of_writer, None, None)),
+                (
+                    &reader,
+                    status(InstanceState::Available, Some(lag_ms), Some(hears_writer)),
+                ),
+            ];
+            eligible(&answers).iter().map(|entry| entry.port).collect::<Vec<_>>()
+        };
+        assert_eq!(ports(InstanceState::Available, LAG_MS_MAX, false), [1, 2]);
+        assert_eq!(ports(InstanceState::Available, LAG_MS_MAX + 1, false), [1]);
+        assert_eq!(ports(InstanceState::Starting, LAG_MS_MAX + 1, false), [2]);
+        assert!(ports(InstanceState::Starting, LAG_MS_MAX + 1, true).is_empty());
+    }
 }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use node_link::keepalive::{PING, take_pings};
 use node_link::{Addresses, Caller, Credentials, NodeLink, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -101,15 +102,17 @@ async fn serve(listener: TcpListener, node: Node) {
     handshake::admit(&mut stream).await.expect("it listens");
     let mut buffer = bytes::BytesMut::new();
     loop {
-        while let Some((number, request)) = handshake::take_request(&mut buffer).expect("a request") {
+        if take_pings(&mut buffer) {
+            stream.write_all(PING).await.expect("the instance reads");
+        }
+        if let Some((number, request)) = handshake::take_request(&mut buffer).expect("a request") {
             let Some(response) = node.answer(&request) else {
                 continue;
             };
             for part in encode_response(number, &response) {
                 stream.write_all(&part).await.expect("the instance reads");
             }
-        }
-        if stream.read_buf(&mut buffer).await.expect("the instance sends") == 0 {
+        } else if stream.read_buf(&mut buffer).await.expect("the instance sends") == 0 {
             return;
         }
     }

@@ -77,6 +77,7 @@ pub(crate) async fn run<'a, D: Database>(
             let status = &mut *status.borrow_mut();
             status.state = InstanceState::Starting;
             (status.postmaster_pid, status.lag_ms, status.replay_lsn) = (None, None, None);
+            status.hears_writer = None;
         }
         let mut ended = match promoted {
             Ok((held, promotion)) => {
@@ -198,7 +199,8 @@ async fn watch_over(
             return Err(lapsed(replay.position()));
         }
         let silence = subscription.silence.borrow();
-        status.lag_ms = silence.is_none().then_some(replay.lag_us() / 1000);
+        status.lag_ms = Some(subscription.lag().as_millis() as u64);
+        status.hears_writer = Some(silence.is_none());
         status.durable_lsn = Some(subscription.durable.get().lsn.to_string());
         status.replay_lsn = Some(replay.position().to_string());
         status.epoch = Some(subscription.source.epoch.get().raw());

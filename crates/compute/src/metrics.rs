@@ -9,8 +9,11 @@ telemetry::metrics! {
     pub INSTANCE;
     /// Whether PostgreSQL runs and its log is shipped (1).
     pub(crate) AVAILABLE: Sampled = Sampled::gauge("instance_available", &[]);
-    /// Of a reader that hears the writer: the age of the oldest durable log that it has not replayed.
+    /// Of a reader: the age of the oldest durable log that it has not replayed, and at least the time for which it has heard no
+    /// writer.
     pub(crate) LAG_SECONDS: Sampled = Sampled::seconds("instance_reader_lag_seconds", &[]);
+    /// Of a reader: whether it receives the writer's log (1) or not (0).
+    pub(crate) HEARS_WRITER: Sampled = Sampled::gauge("instance_reader_hears_writer", &[]);
     /// The epoch of the reign.
     pub(crate) EPOCH: Sampled = Sampled::gauge("instance_epoch", &[]);
     /// Reigns that began: each takes an epoch, opens the volume and starts a PostgreSQL.

@@ -10,8 +10,12 @@ use tokio::time::sleep;
 use crate::database::{Database, Standby, VolumeEnd};
 use crate::ended::Ended;
 use crate::pages::PageSource;
+use crate::pauses::Stage;
 use crate::process::{Held, Process};
 use crate::shipping::TICK;
+
+/// The pause between two attempts to open the volume.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Holds the volume and promotes `standby`. `before` is where it has read pages so far.
 pub(crate) async fn promote<D: Database>(
@@ -21,9 +25,19 @@ pub(crate) async fn promote<D: Database>(
 ) -> Result<(Held, <D::Standby as Standby>::Promotion), Ended> {
     // A new writer has the settings of today. The server reads them while the volume is opened.
     standby.reload()?;
-    let (mut held, promotion) = process
-        .hold(async |end: VolumeEnd<'_>| standby.first_flush(end.opened))
-        .await?;
+    let (mut held, promotion) = loop {
+        match process
+            .hold(async |end: VolumeEnd<'_>| standby.first_flush(end.opened))
+            .await
+        {
+            // The quorum was lost after the agent had checked it. A new server could not start either, and this one serves reads.
+            Err(Ended::Broken(why)) if process.stage.get() == Stage::Opening => {
+                tracing::warn!(%why, "reader.promote: it serves reads until the volume can be opened");
+                sleep(RETRY_PAUSE).await;
+            }
+            held => break held?,
+        }
+    };
     process.status.borrow_mut().activity = format!("promoting {}", D::NAME);
     let promoting = async {
         standby

@@ -23,6 +23,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         floor,
         cache,
         lag_ms,
+        hears_writer,
         ..
     } = &*status.borrow();
     scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
@@ -32,6 +33,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         &[],
         lag_ms.map(|lag| lag.saturating_mul(1_000_000)),
     );
+    scrape.set_known(&metrics::HEARS_WRITER, &[], hears_writer.map(u64::from));
     for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
         // A reader does not know.
         let holds = (*role != Some(Role::Reader)).then_some(u64::from(*quorum == Quorum::Ok));

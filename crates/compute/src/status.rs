@@ -83,9 +83,13 @@ pub struct InstanceStatus {
     /// Of a reader: how far it has replayed the log.
     #[serde(default)]
     pub replay_lsn: Option<String>,
-    /// Of a reader that hears the writer: the age of the oldest durable log that it has not replayed.
+    /// Of a reader: the age of the oldest durable log that it has not replayed, and at least the time for which it has heard no
+    /// writer.
     #[serde(default)]
     pub lag_ms: Option<u64>,
+    /// Of a reader whose server runs: whether it receives the writer's log.
+    #[serde(default)]
+    pub hears_writer: Option<bool>,
     /// Log received from the server and not durable yet, in bytes.
     pub in_flight_bytes: u64,
     /// Bytes of all relation forks in the volume.

@@ -307,6 +307,15 @@ impl Subscription<'_> {
         }
     }
 
+    /// How stale this reader's data may be. While it hears no writer, anything may have been committed since it last did.
+    pub(crate) fn lag(&self) -> Duration {
+        let replay_lag = Duration::from_micros(self.replay.lag_us());
+        match *self.silence.borrow() {
+            Some(_) => replay_lag.max(self.heard_at.get().elapsed()),
+            None => replay_lag,
+        }
+    }
+
     /// Whether a fault that was asked for holds replay up just now.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stall.get().is_some_and(|(until, percent)| {

@@ -25,6 +25,8 @@ const GATHERING_MAX: Duration = Duration::from_millis(15);
 const GATHERING_UNUSED: Duration = Duration::from_millis(60);
 /// An orderly failover is over so long after each of its steps began, or does not come.
 const FAILOVER_WITHIN: Duration = Duration::from_secs(5);
+/// An older report no longer tells a reader's lag, so its age is added.
+const REPORT_AGE_US_MAX: u64 = 2_000_000;
 
 /// Shared by the page broker, which asks, and the feed or the subscription, which tells.
 pub struct Topology {
@@ -107,6 +109,8 @@ impl Topology {
                        heard_at_us,
                        standing,
                    }: &Participant| {
+            let age_us = crate::system::now_us().unsigned_abs().saturating_sub(*heard_at_us);
+            let silence_us = if REPORT_AGE_US_MAX < age_us { age_us } else { 0 };
             json!({
                 "name": name,
                 "session": session,
@@ -114,7 +118,7 @@ impl Topology {
                 "durable": standing.durable.raw(),
                 "replayed": standing.replayed.raw(),
                 "hold": standing.hold.raw(),
-                "lag_us": standing.lag_us,
+                "lag_us": standing.lag_us.saturating_add(silence_us),
                 "feedback": standing.feedback,
                 "pages_read": standing.pages_read,
                 "processor_permille": standing.processor_permille,

@@ -31,6 +31,9 @@ pub enum ControlError {
     /// The descriptor was changed meanwhile, or a later epoch was taken.
     #[error("the volume is at epoch {} and revision {} now", .0.epoch, .0.revision)]
     Refused(StoredVolume),
+    /// Another instance has the writer's role.
+    #[error("{0} is the writer")]
+    OtherWriter(String),
 }
 
 /// A client. Every question has a connection of its own: they are rare.
@@ -71,6 +74,7 @@ impl Client {
         match answer {
             ControlAnswer::Failed(what) => Err(ControlError::Failed(what)),
             ControlAnswer::Refused(volume) => Err(ControlError::Refused(volume)),
+            ControlAnswer::OtherWriter(name) => Err(ControlError::OtherWriter(name)),
             answer => Ok(answer),
         }
     }
@@ -93,7 +97,7 @@ impl Client {
         Ok(serde_json::from_str(&answer)?)
     }
 
-    async fn volume(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {
+    pub(crate) async fn volume(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {
         match self.ask(request).await? {
             ControlAnswer::Volume(volume) => Ok(volume),
             other => Err(other_answer(&other)),
@@ -117,9 +121,16 @@ impl Client {
         self.volume(&ControlRequest::Create { epoch, descriptor }).await
     }
 
-    /// Takes the next epoch.
+    /// Takes the next epoch for a cluster that is being created; [`ControlError::OtherWriter`] once it has a writer.
     pub async fn take_epoch(&self) -> Result<StoredVolume, ControlError> {
         self.volume(&ControlRequest::TakeEpoch).await
+    }
+
+    /// Takes the next epoch for this instance; [`ControlError::OtherWriter`] if it has been replaced, and [`ControlError::Refused`] if
+    /// another request came in between.
+    pub async fn take_epoch_as(&self, writer: &str) -> Result<StoredVolume, ControlError> {
+        let (writer, after) = (writer.to_owned(), self.read().await?.epoch);
+        self.volume(&ControlRequest::TakeEpochAs { writer, after }).await
     }
 
     /// Replaces the descriptor. An unreachable process may have done it: read before the next step.
@@ -145,9 +156,14 @@ impl Client {
         }
     }
 
-    /// Names the writer.
-    pub async fn set_writer(&self, name: String, address: String) -> Result<(), ControlError> {
-        self.ask(&ControlRequest::SetWriter { name, address }).await.map(|_| ())
+    /// Names the writer; [`ControlError::OtherWriter`] if an instance other than itself and the one that it `replaces` is named.
+    pub async fn set_writer(&self, name: &str, address: &str, replaces: Option<&str>) -> Result<(), ControlError> {
+        let request = ControlRequest::SetWriter {
+            name: name.to_owned(),
+            address: address.to_owned(),
+            replaces: replaces.map(str::to_owned),
+        };
+        self.ask(&request).await.map(drop)
     }
 
     /// Says that a storage node is there.

@@ -39,6 +39,15 @@ pub(crate) struct Cluster<'a> {
     prefix: String,
 }
 
+/// The outcome of a request for an epoch or for the writer's role.
+#[derive(Debug)]
+pub(crate) enum Claim {
+    Granted,
+    /// Another epoch was taken since the request was made.
+    Outdated,
+    OtherWriter(String),
+}
+
 /// A name that sorts by its number.
 fn numbered(prefix: &str, number: u64) -> String {
     format!("{prefix}{number:020}")
@@ -164,13 +173,22 @@ impl Cluster<'_> {
         change.replace_text(&self.key(DESCRIPTOR), descriptor)
     }
 
-    pub(crate) fn take_epoch(&self) -> Result<(), StoreError> {
+    /// Takes the epoch that follows `after`, unless an instance other than `writer` is named.
+    pub(crate) fn take_epoch(&self, writer: Option<&str>, after: u64) -> Result<Claim, StoreError> {
         self.store.change(|change| {
+            if let Some(named) = change.text(&self.key(WRITER_NAME))?
+                && writer != Some(&named)
+            {
+                return Ok(Claim::OtherWriter(named));
+            }
+            if change.number(&self.key(EPOCH))? != after {
+                return Ok(Claim::Outdated);
+            }
             // Earlier builds counted in the first cluster's entry.
             let epoch = change.number(EPOCHS_GIVEN)?.max(change.number(EPOCH)?) + 1;
             change.set_number(EPOCHS_GIVEN, epoch)?;
             change.set_number(&self.key(EPOCH), epoch)?;
-            change.count(&self.key(REVISION)).map(drop)
+            change.count(&self.key(REVISION)).map(|_| Claim::Granted)
         })
     }
 
@@ -303,10 +321,26 @@ impl Cluster<'_> {
         Ok(name.zip(address).map(|(name, address)| Instance { name, address }))
     }
 
-    pub(crate) fn set_writer(&self, name: &str, address: &str) -> Result<(), StoreError> {
+    /// Names the writer, unless an instance other than itself and the one that it `replaces` is named.
+    pub(crate) fn set_writer(&self, name: &str, address: &str, replaces: Option<&str>) -> Result<Claim, StoreError> {
+        // Every start of a writer repeats its claim, which needs no sync.
+        if self
+            .writer()?
+            .is_some_and(|named| named.name == name && named.address == address)
+        {
+            return Ok(Claim::Granted);
+        }
         self.store.change(|change| {
+            if let Some(named) = change.text(&self.key(WRITER_NAME))?
+                && named != name
+                && replaces != Some(&named)
+            {
+                return Ok(Claim::OtherWriter(named));
+            }
             change.replace_text(&self.key(WRITER_NAME), name)?;
-            change.replace_text(&self.key(WRITER_ADDRESS), address).map(drop)
+            change
+                .replace_text(&self.key(WRITER_ADDRESS), address)
+                .map(|_| Claim::Granted)
         })
     }
 

@@ -22,8 +22,15 @@ pub enum ControlRequest {
         #[serde(rename = "record")]
         descriptor: String,
     },
-    /// Take the next epoch: from now on only its holder changes the descriptor.
+    /// Take the next epoch for a cluster that has no writer yet: from now on only its holder changes the descriptor.
     TakeEpoch,
+    /// Take the next epoch, unless another instance is the writer or another epoch was taken meanwhile.
+    TakeEpochAs {
+        /// The instance that asks.
+        writer: String,
+        /// The taken epoch as it has read it. A restarted instance keeps its name, so this stops its predecessor's late request.
+        after: u64,
+    },
     /// Replace the descriptor, if it is still at this revision and this epoch is the taken one.
     CompareAndSwap {
         /// Whose change it is.
@@ -34,12 +41,14 @@ pub enum ControlRequest {
         #[serde(rename = "record")]
         descriptor: String,
     },
-    /// Name the instance that is to be the writer.
+    /// Name the instance that is to be the writer, unless a third one is named.
     SetWriter {
         /// Its name.
         name: String,
         /// Where its PostgreSQL listens.
         address: String,
+        /// The writer that it takes over from.
+        replaces: Option<String>,
     },
     /// Who is the writer?
     Writer,
@@ -343,6 +352,8 @@ pub enum ControlAnswer {
     Volume(StoredVolume),
     /// The descriptor was changed meanwhile, or another epoch was taken: nothing was done.
     Refused(StoredVolume),
+    /// Another instance, the one of this name, is the writer: nothing was done.
+    OtherWriter(String),
     /// The writer, if one was named.
     Writer(Option<Instance>),
     /// The storage nodes.

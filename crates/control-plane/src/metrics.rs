@@ -12,8 +12,8 @@ telemetry::metrics! {
         "read", "plan", "create", "take_epoch", "compare_and_swap", "set_writer", "writer", "heartbeat", "storage",
         "wish", "forget_storage", "set_retention", "cluster", "fork", "histories"
     ]);
-    /// Changes that were not made, since the descriptor was changed meanwhile or another epoch is taken: plans, creations and
-    /// compare-and-swaps that came too late.
+    /// Changes that were not made, since the descriptor was changed meanwhile or another epoch is taken: plans, creations,
+    /// compare-and-swaps, and requests for an epoch or the writer's role that came too late.
     pub(crate) CONFLICTS: Counter = Counter::new("control_conflicts_total");
     /// Requests that failed, since the store cannot be read or written, or since they could not be understood.
     pub(crate) FAILURES: Counter = Counter::new("control_requests_failed_total");
@@ -38,7 +38,7 @@ pub(crate) fn count(request: &ControlRequest) {
         ControlRequest::Read => 0,
         ControlRequest::Plan { .. } => 1,
         ControlRequest::Create { .. } => 2,
-        ControlRequest::TakeEpoch => 3,
+        ControlRequest::TakeEpoch | ControlRequest::TakeEpochAs { .. } => 3,
         ControlRequest::CompareAndSwap { .. } => 4,
         ControlRequest::SetWriter { .. } => 5,
         ControlRequest::Writer => 6,

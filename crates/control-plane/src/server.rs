@@ -12,9 +12,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Claim, Cluster};
 use crate::config::ControlConfig;
-use crate::message::{ControlAnswer, ControlRequest, StorageWish};
+use crate::message::{ControlAnswer, ControlRequest, StorageWish, StoredVolume};
 use crate::metrics::{self, CONFLICTS, CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
 use crate::sampling;
@@ -88,7 +88,7 @@ pub(crate) async fn serve(
         && *address != writer.address
     {
         tracing::info!(name = %writer.name, %address, "writer.set: it listens elsewhere now");
-        store.first_cluster().set_writer(&writer.name, address)?;
+        store.first_cluster().set_writer(&writer.name, address, None)?;
     }
     let registry = RefCell::new(Registry::load(&store, config)?);
     let state = Rc::new(State { store, registry });
@@ -189,23 +189,21 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
         ControlRequest::Read => outcome(true),
         ControlRequest::Plan { plan } => outcome(cluster.plan(&plan)?),
         ControlRequest::Create { epoch, descriptor } => outcome(cluster.create(epoch, &descriptor)?),
-        ControlRequest::TakeEpoch => {
-            cluster.take_epoch()?;
-            let answer = outcome(true)?;
-            if let ControlAnswer::Volume(volume) = &answer {
-                tracing::info!(epoch = volume.epoch, "epoch.take");
-            }
-            Ok(answer)
-        }
+        ControlRequest::TakeEpoch => take_epoch(cluster, None, cluster.read()?.epoch),
+        ControlRequest::TakeEpochAs { writer, after } => take_epoch(cluster, Some(&writer), after),
         ControlRequest::CompareAndSwap {
             epoch,
             revision,
             descriptor,
         } => outcome(cluster.compare_and_swap(epoch, revision, &descriptor)?),
-        ControlRequest::SetWriter { name, address } => {
-            cluster.set_writer(&name, &address)?;
-            tracing::info!(%name, %address, "writer.set");
-            Ok(ControlAnswer::Done)
+        ControlRequest::SetWriter {
+            name,
+            address,
+            replaces,
+        } => {
+            let claim = cluster.set_writer(&name, &address, replaces.as_deref())?;
+            tracing::info!(%name, %address, ?claim, "writer.set");
+            Ok(answer_claim(claim, cluster.read()?))
         }
         ControlRequest::Writer => Ok(ControlAnswer::Writer(cluster.writer()?)),
         ControlRequest::Heartbeat(heartbeat) => {
@@ -254,6 +252,23 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
         ControlRequest::Discarded => Ok(ControlAnswer::Discarded(store.discarded()?)),
         ControlRequest::ForgetDiscarded { number } => store.forget_discarded(number).map(|()| ControlAnswer::Done),
     }
+}
+
+fn take_epoch(cluster: &Cluster<'_>, writer: Option<&str>, after: u64) -> Result<ControlAnswer, StoreError> {
+    let claim = cluster.take_epoch(writer, after)?;
+    let volume = cluster.read()?;
+    tracing::info!(epoch = volume.epoch, writer, ?claim, "epoch.take");
+    Ok(answer_claim(claim, volume))
+}
+
+fn answer_claim(claim: Claim, volume: StoredVolume) -> ControlAnswer {
+    let refusal = match claim {
+        Claim::Granted => return ControlAnswer::Volume(volume),
+        Claim::Outdated => ControlAnswer::Refused(volume),
+        Claim::OtherWriter(name) => ControlAnswer::OtherWriter(name),
+    };
+    CONFLICTS.increment();
+    refusal
 }
 
 /// A cluster that was removed gets no entries again, whoever still asks for it.

@@ -128,6 +128,14 @@ impl Change<'_> {
         Ok(self.texts.get(name).map_err(database)?.is_some())
     }
 
+    pub(crate) fn text(&self, name: &str) -> Result<Option<String>, StoreError> {
+        Ok(self
+            .texts
+            .get(name)
+            .map_err(database)?
+            .map(|text| text.value().to_owned()))
+    }
+
     /// Answers with the text that was there.
     pub(crate) fn replace_text(&mut self, name: &str, text: &str) -> Result<Option<String>, StoreError> {
         let before = self.texts.insert(name, text).map_err(database)?;

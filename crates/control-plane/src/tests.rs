@@ -82,13 +82,56 @@ async fn only_the_holder_of_the_taken_epoch_changes_the_descriptor() {
 }
 
 #[tokio::test]
+async fn late_requests_of_a_deposed_writer_do_not_harm_its_successor() {
+    with_server(&folder("deposed"), async |client: Client| {
+        make_volume(&client).await;
+        client
+            .set_writer("old", "127.0.0.1:1", None)
+            .await
+            .expect("the first writer");
+        for _ in 0..2 {
+            client
+                .set_writer("new", "127.0.0.1:2", Some("old"))
+                .await
+                .expect("a failover may be repeated");
+        }
+        let taken = client.take_epoch_as("new").await.expect("an epoch");
+        for late in [
+            client.take_epoch_as("old").await.map(drop),
+            client.take_epoch().await.map(drop),
+            client.set_writer("old", "127.0.0.1:3", None).await,
+            client.set_writer("third", "127.0.0.1:4", Some("old")).await,
+        ] {
+            assert!(
+                matches!(&late, Err(ControlError::OtherWriter(name)) if name == "new"),
+                "{late:?}"
+            );
+        }
+        let of_earlier_process = crate::message::ControlRequest::TakeEpochAs {
+            writer: "new".to_owned(),
+            after: 1,
+        };
+        assert!(matches!(
+            client.volume(&of_earlier_process).await,
+            Err(ControlError::Refused(_))
+        ));
+        assert_eq!(client.writer().await.unwrap().unwrap().address, "127.0.0.1:2");
+        let swapped = client
+            .compare_and_swap(taken.epoch, taken.revision, "next".to_owned())
+            .await;
+        swapped.expect("the successor still holds its epoch");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn what_it_answered_is_there_after_a_restart() {
     let folder = folder("restart");
     with_server(&folder, async |client: Client| {
         make_volume(&client).await;
         client.take_epoch().await.expect("an epoch");
         client
-            .set_writer("instance-1".to_owned(), "127.0.0.1:5500".to_owned())
+            .set_writer("instance-1", "127.0.0.1:5500", None)
             .await
             .expect("a writer");
     })

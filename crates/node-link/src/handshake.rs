@@ -17,6 +17,7 @@ use wire_format::message::{Hello, HelloAnswer, HelloProof};
 use wire_format::{CodecError, Request, Response};
 
 use crate::credentials::Credentials;
+use crate::keepalive::take_pings;
 use crate::proof::{End, Meeting, Side};
 
 /// A piece of memory that is read into while a frame is on its way.
@@ -190,13 +191,14 @@ pub async fn read_more(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Bytes
 
 /// The next answer in `buffer`, with the number of its request.
 pub fn take_response(buffer: &mut BytesMut) -> io::Result<Option<(u64, Response)>> {
+    take_pings(buffer);
     match take_frame(buffer, FRAME_BYTES_MAX).map_err(invalid)? {
         Some(frame) => decode_response(frame).map(Some).map_err(invalid),
         None => Ok(None),
     }
 }
 
-/// The next request in `buffer`, with its number.
+/// The next request in `buffer`, with its number. The node calls [`take_pings`] first, and answers them.
 pub fn take_request(buffer: &mut BytesMut) -> io::Result<Option<(u64, Request)>> {
     match take_frame(buffer, FRAME_BYTES_MAX).map_err(invalid)? {
         Some(frame) => frame::decode_request(frame).map(Some).map_err(invalid),

@@ -6,6 +6,7 @@
 mod caller;
 mod credentials;
 pub mod handshake;
+pub mod keepalive;
 pub mod link;
 mod outbox;
 mod proof;

@@ -1,7 +1,7 @@
 //! One connection to a storage node, kept up for as long as the reign lasts.
 //!
-//! A link reconnects by itself, with a pause that grows. It never resends: its owner hears `Disconnected` and
-//! decides.
+//! A link reconnects by itself, with a pause that grows, when its connection breaks or a ping goes unanswered. It never resends: its
+//! owner hears `Disconnected` and decides.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,6 +18,7 @@ use wire_format::{Request, Response};
 
 use crate::caller::Caller;
 use crate::handshake::{greet, read_more, request_frame, take_response};
+use crate::keepalive::{self, Action, Keepalive, PING};
 
 /// Messages waiting to be written to one node; a link that cannot keep up is cut and starts over.
 const QUEUE_MESSAGES_MAX: usize = 4096;
@@ -112,6 +113,8 @@ impl NodeLink {
             node: node.to_owned(),
             recorded: recorded.to_owned(),
             queue,
+            pings: link.outgoing.downgrade(),
+            keepalive: Keepalive::new(),
             connected,
             bytes_sent,
             on_event: Box::new(on_event),
@@ -176,6 +179,8 @@ struct LinkTask {
     node: String,
     recorded: String,
     queue: mpsc::Receiver<Outgoing>,
+    pings: mpsc::WeakSender<Outgoing>,
+    keepalive: Keepalive,
     connected: Rc<Cell<bool>>,
     bytes_sent: Rc<Cell<u64>>,
     on_event: Box<dyn Fn(LinkEvent)>,
@@ -218,7 +223,7 @@ impl LinkTask {
     async fn connect(&self) -> io::Result<TcpStream> {
         let address = self.caller.addresses.of(&self.node, &self.recorded);
         let mut stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+        keepalive::configure(&stream)?;
         greet(&mut stream, &self.caller.credentials).await?;
         Ok(stream)
     }
@@ -228,6 +233,8 @@ impl LinkTask {
         let (mut reader, mut writer) = stream.into_split();
         let waiting: Waiting = Rc::default();
         let on_event = &self.on_event;
+        // The greeting counts.
+        let has_received = Cell::new(true);
         let reading = async {
             let mut buffer = BytesMut::new();
             loop {
@@ -240,6 +247,7 @@ impl LinkTask {
                     }
                 }
                 read_more(&mut reader, &mut buffer).await?;
+                has_received.set(true);
             }
         };
         let queue = &mut self.queue;
@@ -285,7 +293,27 @@ impl LinkTask {
         tokio::select! {
             ended = reading => ended,
             ended = writing => ended,
+            error = ping_until_silent(&mut self.keepalive, &has_received, &self.pings) => Err(error),
         }
+    }
+}
+
+async fn ping_until_silent(
+    keepalive: &mut Keepalive,
+    has_received: &Cell<bool>,
+    pings: &mpsc::WeakSender<Outgoing>,
+) -> io::Error {
+    loop {
+        match keepalive.tick(has_received.take()) {
+            Action::Wait => {}
+            Action::Ping => {
+                let frame = [Bytes::from_static(PING), Bytes::new()];
+                // If the queue is full, the answers to its requests serve the same purpose.
+                drop(pings.upgrade().map(|queue| queue.try_send(Outgoing::Post { frame })));
+            }
+            Action::Reconnect => return io::Error::new(io::ErrorKind::TimedOut, "the node does not answer pings"),
+        }
+        tokio::time::sleep(keepalive::TICK).await;
     }
 }
 
@@ -375,6 +403,22 @@ mod tests {
             let mut arrived = vec![0; expected.len()];
             stream.read_exact(&mut arrived).await.expect("the link sends");
             assert!(arrived == expected);
+        });
+    }
+
+    #[test]
+    fn a_link_pings_and_reconnects_once_the_node_is_silent() {
+        on_one_thread(async {
+            let (link, happened, mut stream) = standing_still().await;
+            let listener = TcpListener::bind(stream.local_addr().unwrap()).await.unwrap();
+            stream.read_exact(&mut [0; PING.len()]).await.expect("a ping");
+            stream.write_all(PING).await.unwrap();
+            let mut unanswered = Vec::new();
+            stream.read_to_end(&mut unanswered).await.expect("the link gives up");
+            assert_eq!(unanswered, PING);
+            happened.notified().await;
+            assert!(!link.is_connected());
+            listener.accept().await.expect("the link reconnects");
         });
     }
 

@@ -3,9 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use node_core::reads::is_read;
+use node_link::keepalive::{self, PING, take_pings};
 use node_link::{Credentials, handshake};
+use tokio::io::AsyncWriteExt;
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -123,7 +125,7 @@ async fn welcome(
     credentials: &Credentials,
     places: Arc<Semaphore>,
 ) -> io::Result<Caller> {
-    stream.set_nodelay(true)?;
+    keepalive::configure(&stream)?;
     let greeting = async {
         let name = handshake::meet(&mut stream, credentials).await?;
         let Ok(place) = places.try_acquire_owned() else {
@@ -160,6 +162,9 @@ impl Caller {
     async fn first_request(mut self) -> io::Result<Connection> {
         let mut buffer = BytesMut::new();
         let first = loop {
+            if take_pings(&mut buffer) {
+                self.stream.write_all(PING).await?;
+            }
             match handshake::take_request(&mut buffer)? {
                 Some(first) => break first,
                 None => handshake::read_more(&mut self.stream, &mut buffer).await?,
@@ -260,9 +265,17 @@ async fn answer_all(
                 // The threads are gone: the node ends.
                 return Ok(());
             }
-            next = handshake::take_request(&mut buffer)?;
+            next = next_request(&mut buffer, &answers)?;
         }
         handshake::read_more(&mut reader, &mut buffer).await?;
-        next = handshake::take_request(&mut buffer)?;
+        next = next_request(&mut buffer, &answers)?;
     }
+}
+
+/// Takes the next request off `buffer`, and answers the pings before it.
+fn next_request(buffer: &mut BytesMut, answers: &Answers) -> io::Result<Option<(u64, Request)>> {
+    if take_pings(buffer) {
+        answers.queue([Bytes::from_static(PING), Bytes::new()]);
+    }
+    handshake::take_request(buffer)
 }

@@ -125,7 +125,7 @@ pub(crate) async fn ask(
         None => {
             let address = caller.addresses.of(&peer.node, &peer.address);
             let mut stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
+            node_link::keepalive::configure(&stream)?;
             handshake::greet(&mut stream, &caller.credentials).await?;
             stream
         }

@@ -10,6 +10,7 @@ mod listener;
 mod process;
 mod processors;
 mod restart;
+mod scheduling;
 
 pub use home::Home;
 pub use leftovers::{kill_until_gone, working_for, working_in};

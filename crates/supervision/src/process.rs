@@ -19,7 +19,7 @@ pub struct Process {
 }
 
 /// State, parent and start time of a process.
-fn stat(pid: u32) -> Option<(char, u32, u64)> {
+pub(crate) fn stat(pid: u32) -> Option<(char, u32, u64)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The command's name stands in parentheses and may hold anything.
     let (_, rest) = text.rsplit_once(')')?;

@@ -10,6 +10,7 @@ use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 
+use crate::frozen;
 use crate::layout::{Cluster, Layout};
 use crate::role::REPLACED;
 use crate::setup::arrival::mark_storage_running;
@@ -81,6 +82,8 @@ pub(crate) struct Component {
     /// It is to stay down.
     pub(crate) stopped: bool,
     pub(crate) paused: bool,
+    /// Why the watchdog considers it unresponsive, if it does.
+    pub(super) unresponsive: Option<String>,
     process: Option<Process>,
     /// Only if this agent started it.
     child: Option<Child>,
@@ -108,7 +111,8 @@ impl Component {
             kind,
             name: name.to_owned(),
             stopped,
-            paused: process.is_some_and(|process| process.is_stopped()),
+            paused: frozen::is_paused(layout, name),
+            unresponsive: None,
             process,
             child: None,
             rule: RestartRule::default(),
@@ -143,6 +147,7 @@ impl Component {
         }
         if self.process.is_some() && !self.is_alive() {
             self.process = None;
+            self.unresponsive = None;
             self.paused = false;
             self.rule.died(now);
             let lived = now.saturating_sub(self.started);

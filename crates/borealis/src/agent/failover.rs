@@ -16,17 +16,16 @@ use units::{ByteCount, Lsn};
 use wire_format::feed::Drain;
 
 use super::Agent;
+use super::metrics::{PROMOTIONS, PROMOTIONS_WITHHELD};
+use super::write_quorum::{self, CONTROL_HINT, CONTROL_LIMIT, CONTROL_POLL};
 use crate::asking::instance_status;
 use crate::layout::{Cluster, InstanceEntry, USUAL_TIER};
-use crate::setup;
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
+use crate::{frozen, setup};
 
-/// How long the control process may be away during a failover.
-const CONTROL_LIMIT: Duration = Duration::from_secs(5);
 /// The old writer waits so long before it starts as a reader, which would take the processor from the promotion.
 const PROMOTION_FIRST: Duration = Duration::from_millis(300);
-const POLL: Duration = Duration::from_millis(20);
 /// A reader with more log to replay would take longer than a new writer takes to start.
 pub const BEHIND_MAX: ByteCount = ByteCount(64 << 20);
 
@@ -36,6 +35,8 @@ pub(super) async fn by_order(agent: &RefCell<Agent>, to: &str) -> Result<Answer>
         bail!("a failover is under way already\nhint:  `borealis status` shows it");
     }
     let failing_over = async {
+        let layout = agent.borrow().layout.clone();
+        write_quorum::require(&layout).await?;
         let candidate = match to {
             // Only a new server inherits the unlogged tables that an orderly end has left.
             "" if has_stopped_writer(&agent.borrow().cluster) => None,
@@ -60,8 +61,14 @@ pub(super) async fn by_order(agent: &RefCell<Agent>, to: &str) -> Result<Answer>
 }
 
 /// The writer has died, and [`Agent::failing_over`] keeps it down. If no reader takes over, it starts again.
+///
+/// Without a write quorum the readers stay readers. The restarted writer waits for the quorum, or rebuilds it.
 pub(super) async fn after_death(agent: &RefCell<Agent>) {
-    if let Some(reader) = best_reader(agent).await
+    let layout = agent.borrow().layout.clone();
+    if let Err(why) = write_quorum::require(&layout).await {
+        PROMOTIONS_WITHHELD.increment();
+        tracing::warn!("writer.failover: no reader is promoted: {why:#}");
+    } else if let Some(reader) = best_reader(agent).await
         && let Err(error) = to_reader(agent, &reader).await
     {
         tracing::error!("writer.failover: {error:#}");
@@ -157,6 +164,15 @@ async fn named_reader(agent: &RefCell<Agent>, name: &str) -> Result<InstanceEntr
 
 async fn require_fit(agent: &RefCell<Agent>, name: &str) -> Result<InstanceStatus> {
     ensure!(runs(&agent.borrow(), name), "{name} is stopped or paused");
+    let process = agent
+        .borrow()
+        .components
+        .iter()
+        .find(|one| one.name == name)
+        .and_then(|one| one.process());
+    if let Some(why) = process.and_then(frozen::describe) {
+        bail!("{name} is unresponsive: {why}");
+    }
     let layout = agent.borrow().layout.clone();
     let status = instance_status(&layout, name)
         .await
@@ -185,6 +201,7 @@ async fn to_reader(agent: &RefCell<Agent>, reader: &InstanceEntry) -> Result<()>
 fn change_roles(agent: &mut Agent, writer: &str) -> Result<()> {
     let old = agent.cluster.writer().map(|old| old.name.clone()).unwrap_or_default();
     tracing::warn!(old, writer, "writer.failover");
+    PROMOTIONS.increment();
     for instance in agent.cluster.instances.iter_mut().filter(|instance| !instance.retired) {
         instance.reader = instance.name != writer;
     }
@@ -245,14 +262,17 @@ async fn name_writer(control: &Client, entry: &InstanceEntry) -> Result<()> {
     let address = format!("127.0.0.1:{}", entry.port);
     let deadline = Instant::now() + CONTROL_LIMIT;
     loop {
-        match control.set_writer(entry.name.clone(), address.clone()).await {
+        let naming = async {
+            let current = control.writer().await?.map(|writer| writer.name);
+            control.set_writer(&entry.name, &address, current.as_deref()).await
+        };
+        match naming.await {
             Ok(()) => return Ok(()),
             Err(error) if deadline < Instant::now() => {
-                let hint = "hint:  `borealis start control` starts it, `borealis logs control` shows what is wrong";
-                bail!("without the control process no writer can be named: {error}\n{hint}");
+                bail!("without the control process no writer can be named: {error}\n{CONTROL_HINT}");
             }
             Err(error) => tracing::warn!(%error, "writer.set"),
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(CONTROL_POLL).await;
     }
 }

@@ -5,12 +5,16 @@ mod birth;
 mod clusters;
 mod collection;
 mod component;
+pub mod config;
+mod detector;
 pub mod failover;
 mod left;
 pub mod metrics;
 mod orders;
 mod readers;
 mod storage;
+mod watchdog;
+mod write_quorum;
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -251,6 +255,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     });
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
+    tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(left::run(agent.clone()));
     loop {
@@ -346,6 +351,8 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
         scrape.set(&metrics::DAEMON_UP, &labels, u64::from(component.is_alive()));
         let is_failing = component.is_failing(agent.began.elapsed());
         scrape.set(&metrics::DAEMON_FAILING, &labels, u64::from(is_failing));
+        let is_unresponsive = component.unresponsive.is_some();
+        scrape.set(&metrics::DAEMON_UNRESPONSIVE, &labels, u64::from(is_unresponsive));
         scrape.set(&metrics::DAEMON_STARTS, &labels, component.starts);
     }
 }

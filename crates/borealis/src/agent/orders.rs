@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::{Agent, backup, failover, readers, storage};
 use crate::asking::instance_status;
 use crate::engine_name::Facts;
+use crate::frozen;
 use crate::surface::daemon::{Kind, Listed};
 use crate::surface::order::{Answer, Order, Verb};
 
@@ -69,6 +70,10 @@ pub(super) fn list(agent: &Agent) -> Vec<Listed> {
         pid: component.process().map(|process| process.pid()),
         paused: component.paused,
         stopped: component.stopped,
+        unresponsive: component
+            .process()
+            .and_then(frozen::describe)
+            .or(component.unresponsive.clone()),
         failing: component.is_failing(agent.began.elapsed()),
     };
     agent.components.iter().map(listed).collect()
@@ -221,6 +226,13 @@ async fn pause(agent: &Shared, name: &str) -> Result<Answer> {
 }
 
 fn set_paused(agent: &mut Agent, name: &str, paused: bool) {
+    // A full disk must not prevent a pause.
+    if let Err(error) = frozen::record_pause(&agent.layout, name, process(agent, name).filter(|_| paused)) {
+        tracing::error!(
+            name,
+            "pause.record: the next agent will not know of this change: {error:#}"
+        );
+    }
     for component in agent.components.iter_mut().filter(|component| component.name == name) {
         component.paused = paused;
     }

@@ -90,7 +90,7 @@ fn followers_count(layout: &Layout) -> Result<usize> {
     let rests = |name: &str| listed.iter().any(|one| one.name == name && (one.stopped || one.paused));
     let follows = |name: &str| loop {
         let status = instance_status_blocking(layout, name).unwrap_or_default();
-        let follows = status.state == InstanceState::Available && status.lag_ms.is_some();
+        let follows = status.state == InstanceState::Available && status.hears_writer == Some(true);
         if follows || FOLLOWING_LIMIT < began.elapsed() {
             return follows;
         }

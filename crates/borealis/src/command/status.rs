@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result};
-use compute::status::{InstanceState, InstanceStatus, Role};
+use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
 use units::{Lsn, SegmentId, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;
@@ -15,6 +15,7 @@ use wire_format::message::NodeStatus;
 
 use crate::asking::{ask_node, credentials, descriptor, instance_status};
 use crate::command::ask_agent;
+use crate::frozen;
 use crate::layout::{Cluster, Layout, USUAL_TIER};
 use crate::surface::backup::Unfetched;
 use crate::surface::daemon::{Listed, State};
@@ -48,7 +49,7 @@ impl Known<'_> {
     }
 
     async fn collect(&self) -> Result<Status> {
-        let (instances, writer) = self.instances().await;
+        let (mut instances, writer) = self.instances().await;
         let durable = writer
             .as_ref()
             .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
@@ -88,6 +89,14 @@ impl Known<'_> {
                 ..own.unwrap_or_default()
             });
         }
+        let quorum = quorums(descriptor.as_ref(), &counting, missing);
+        if descriptor.is_some() && quorum.write == Quorum::Lost {
+            let is_opening = |one: &&mut Instance| (one.role, one.state) == (Some(Role::Writer), State::Starting);
+            instances
+                .iter_mut()
+                .filter(is_opening)
+                .for_each(|writer| writer.state = State::WaitingForQuorum);
+        }
         let serving = self.cluster.instances.iter().filter(|instance| !instance.retired);
         let urls = serving.map(|instance| Ok((instance.name.clone(), self.layout.url(instance.port)?)));
         let custom = self
@@ -101,7 +110,7 @@ impl Known<'_> {
                 engine: self.cluster.engine,
                 groups: descriptor.as_ref().map_or(0, |descriptor| descriptor.groups.len()),
                 segments: descriptor.as_ref().map(|descriptor| descriptor.segments),
-                quorum: quorums(descriptor.as_ref(), &counting, missing),
+                quorum,
                 ..writer.map(volume_of).unwrap_or_default()
             },
             storage,
@@ -137,7 +146,7 @@ impl Known<'_> {
             let listed = self.daemon(&entry.name);
             let told = match listed {
                 None if entry.retired => continue,
-                Some(listed) if listed.paused => None,
+                Some(listed) if listed.paused || listed.unresponsive.is_some() => None,
                 _ => instance_status(self.layout, &entry.name).await,
             };
             let is_writer = self.cluster.writer().is_some_and(|writer| writer.name == entry.name);
@@ -151,7 +160,11 @@ impl Known<'_> {
             let own = told
                 .filter(|told| told.role.zip(role).is_none_or(|(told, role)| told == role))
                 .map(instance_of);
+            let why_unresponsive = listed
+                .filter(|listed| !listed.paused)
+                .and_then(|listed| listed.unresponsive.clone());
             instances.push(Instance {
+                activity: why_unresponsive.or_else(|| own.as_ref()?.activity.clone()),
                 name: entry.name.clone(),
                 role,
                 promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
@@ -175,7 +188,7 @@ impl Known<'_> {
         for node in &self.first.storage {
             let lives = self
                 .daemon(&node.name)
-                .is_some_and(|one| one.pid.is_some() && !one.paused);
+                .is_some_and(|one| one.pid.is_some() && !one.paused && one.unresponsive.is_none());
             let (credentials, port) = (credentials.clone(), lives.then_some(node.port));
             asked.push(tokio::spawn(async move {
                 ask_node(&credentials, port?, &Request::Status).await
@@ -198,6 +211,7 @@ fn instance_of(told: InstanceStatus) -> Instance {
         },
         replay_lsn: told.replay_lsn,
         lag_ms: told.lag_ms,
+        hears_writer: told.hears_writer,
         pages_read: Some(told.pages_read),
         cache: told.cache,
         activity: Some(told.activity),
@@ -312,17 +326,26 @@ fn quorums(descriptor: Option<&VolumeDescriptor>, counting: &BTreeSet<SegmentId>
 
 /// The daemons that live without an agent.
 fn left_behind(layout: &Layout) -> Result<Vec<Listed>> {
+    let home = layout.home();
     let mut living = super::up::living(layout)?;
     if !layout.is_home() {
         let is_common = |(name, _): &(String, _)| super::serves_all_clusters(name);
-        living.extend(super::up::living(&layout.home())?.into_iter().filter(is_common));
+        living.extend(super::up::living(&home)?.into_iter().filter(is_common));
     }
     Ok(living
         .into_iter()
         .map(|(name, process)| Listed {
-            name,
             pid: Some(process.pid()),
-            paused: process.is_stopped(),
+            paused: frozen::is_paused(
+                if super::serves_all_clusters(&name) {
+                    &home
+                } else {
+                    layout
+                },
+                &name,
+            ),
+            unresponsive: frozen::describe(process),
+            name,
             stopped: false,
             failing: false,
         })

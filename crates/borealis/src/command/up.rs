@@ -23,6 +23,7 @@ use rustix::process::Signal;
 use supervision::Process;
 
 use super::reader;
+use crate::agent::config::AgentConfig;
 use crate::asking::instance_status_blocking;
 use crate::command::ask_agent;
 use crate::command::values::ReplaceAfter;
@@ -108,6 +109,11 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         .try_for_each(|restoring| restoring.bring_settings(layout))?;
     engines::of(engine).check_settings(layout, environment.as_ref().map(|(_, text)| text.as_str()))?;
     environment::keep(layout, environment)?;
+    if let Some(ReplaceAfter { seconds }) = arguments.failure_timeout {
+        AgentConfig::store_failure_timeout(layout, seconds)?;
+    }
+    // The agent could only log a mistake in the file.
+    AgentConfig::load(layout)?;
     if arguments.replace_after.is_some() || arguments.heat.is_some() {
         setup::configure_control(layout, |config| {
             if let Some(ReplaceAfter { seconds }) = arguments.replace_after {

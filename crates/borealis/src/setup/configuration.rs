@@ -52,7 +52,7 @@ pub(super) fn read<T: DeserializeOwned>(layout: &Layout, name: &str) -> Result<T
 }
 
 /// Keeps a daemon's settings.
-pub(super) fn store<T: Serialize>(layout: &Layout, name: &str, settings: &T) -> Result<()> {
+pub fn store<T: Serialize>(layout: &Layout, name: &str, settings: &T) -> Result<()> {
     write_atomically(&layout.config_file(name), &serde_json::to_vec_pretty(settings)?)
 }
 

@@ -32,6 +32,9 @@ pub struct Listed {
     pub stopped: bool,
     /// It was started and died young, several times in a row.
     pub failing: bool,
+    /// Why it is considered frozen or hung, if it is.
+    #[serde(default)]
+    pub unresponsive: Option<String>,
 }
 
 /// How a daemon is, in one word.
@@ -41,6 +44,10 @@ pub enum State {
     Available,
     CatchingUp,
     Starting,
+    /// A writer that cannot open the volume until enough storage nodes are back.
+    WaitingForQuorum,
+    /// It is alive, but frozen or hung.
+    Unresponsive,
     Paused,
     #[default]
     Stopped,
@@ -54,6 +61,7 @@ impl State {
             (None, _) => State::Stopped,
             (Some(listed), _) if listed.paused => State::Paused,
             (Some(listed), _) if listed.stopped => State::Stopped,
+            (Some(listed), _) if listed.unresponsive.is_some() => State::Unresponsive,
             (Some(listed), Some(own)) if listed.pid.is_some() => own,
             (Some(listed), _) if listed.failing => State::Failed,
             (Some(_), _) => State::Starting,
@@ -72,6 +80,7 @@ mod tests {
             paused,
             stopped,
             failing,
+            unresponsive: None,
         }
     }
 

@@ -145,6 +145,8 @@ pub struct Instance {
     pub metrics: Option<String>,
     pub replay_lsn: Option<String>,
     pub lag_ms: Option<u64>,
+    /// Whether a reader receives the writer's log. While it does not, its lag grows with the silence.
+    pub hears_writer: Option<bool>,
     pub promotion_tier: u8,
     pub pages_read: Option<u64>,
     pub cache: Option<CacheStatus>,

@@ -30,6 +30,9 @@ pub struct UpArguments {
     /// Silence after which a storage node's copies are made anew: 90s, 10m, 2h, never [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = replace_after)]
     pub(super) replace_after: Option<ReplaceAfter>,
+    /// Replace an instance that is frozen for this long: 10s, never [default: as before, or 2s]
+    #[arg(long, value_name = "TIME", value_parser = replace_after)]
+    pub(super) failure_timeout: Option<ReplaceAfter>,
     /// Whether copies move away from full and slow disks by themselves: on, off [default: on]
     #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
     pub(super) heat: Option<bool>,

@@ -1,0 +1,128 @@
+//! Feeds the [failure detector](super::detector), and kills a daemon that has failed. The agent then handles that like any crash.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use compute::status::{InstanceState, InstanceStatus};
+use compute::task::Task;
+use rustix::process::Signal;
+use supervision::Process;
+use tokio::sync::oneshot;
+
+use super::Agent;
+use super::component::Component;
+use super::config::AgentConfig;
+use super::detector::{Detector, INTERVAL, Observation};
+use super::metrics::FAILURES_DETECTED;
+use crate::asking::instance_status_without_timeout;
+use crate::frozen;
+use crate::layout::Layout;
+use crate::surface::daemon::Kind;
+
+/// Daemons without a standby get this multiple of the failure timeout: restarting the proxy disconnects clients.
+const NO_STANDBY_FACTOR: u32 = 5;
+
+/// Watches the daemons of all clusters for as long as the agent runs.
+pub(super) async fn run(first: Rc<RefCell<Agent>>) {
+    let mut watches: BTreeMap<u32, Watch> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let mut previous = std::mem::take(&mut watches);
+        for agent in super::all(&first) {
+            let agent = &mut *agent.borrow_mut();
+            // A shutdown has its own time limit.
+            let is_stopping = agent.going_down || agent.switching;
+            for component in &mut agent.components {
+                component.unresponsive = None;
+                let is_exempt = is_stopping || component.stopped || component.paused;
+                if let Some(process) = component.process().filter(|_| !is_exempt) {
+                    let mut watch = previous.remove(&process.pid()).unwrap_or_default();
+                    watch.examine(&agent.layout, component, process);
+                    watches.insert(process.pid(), watch);
+                }
+            }
+        }
+    }
+}
+
+/// The watchdog's state for one process.
+#[derive(Default)]
+struct Watch {
+    detector: Detector,
+    /// The health check in flight. It has no timeout, so that a late answer still counts.
+    health_check: Option<(oneshot::Receiver<Option<InstanceStatus>>, Task)>,
+    /// The database server, if the instance was available at its last answer.
+    server: Option<Process>,
+}
+
+impl Watch {
+    fn examine(&mut self, layout: &Layout, component: &mut Component, process: Process) {
+        let name = &component.name;
+        let is_silent = component.kind == Kind::Instance && self.poll_silence(layout, name);
+        let (frozen, was_unresponsive) = (frozen::find(process), self.detector.is_unresponsive());
+        self.detector.observe(match &frozen {
+            Some(frozen) => Observation::Frozen {
+                pid: frozen.process.pid(),
+                cpu_time: frozen.process.cpu_time(),
+            },
+            None if is_silent => Observation::Silent {
+                is_asleep: process.is_asleep(),
+                cpu_time: process.cpu_time(),
+            },
+            None => Observation::Healthy,
+        });
+        if !self.detector.is_unresponsive() {
+            return;
+        }
+        let why = frozen.map_or("it does not answer health checks".to_owned(), |frozen| {
+            frozen.to_string()
+        });
+        if !was_unresponsive {
+            tracing::warn!(cluster = layout.name(), name, "process.unresponsive: {why}");
+        }
+        if let Some(failure) = timeout_of(layout, component.kind).and_then(|timeout| self.detector.failure(timeout)) {
+            tracing::error!(cluster = layout.name(), name, ?failure, "process.kill: {why}");
+            FAILURES_DETECTED.add(failure as usize, 1);
+            self.detector = Detector::default();
+            if let Err(error) = process.signal_tree(Signal::KILL) {
+                tracing::error!(name, %error, "process.kill");
+            }
+        }
+        component.unresponsive = Some(why);
+    }
+
+    /// Whether the instance owes an answer. Sends the next health check once the last one is over.
+    fn poll_silence(&mut self, layout: &Layout, name: &str) -> bool {
+        match self.health_check.as_mut().map(|(answer, _)| answer.try_recv()) {
+            // Between two servers an instance blocks legitimately, for example while it checks the settings.
+            Some(Err(oneshot::error::TryRecvError::Empty)) => {
+                return self.server.is_some_and(|server| server.is_alive());
+            }
+            Some(Ok(Some(status))) if status.state == InstanceState::Available => {
+                self.server = status.postmaster_pid.and_then(Process::of);
+            }
+            _ => self.server = None,
+        }
+        let ((sender, answer), layout, name) = (oneshot::channel(), layout.clone(), name.to_owned());
+        let task = Task::spawn(async move { drop(sender.send(instance_status_without_timeout(&layout, &name).await)) });
+        self.health_check = Some((answer, task));
+        false
+    }
+}
+
+/// The failure timeout for this kind of daemon, or `None` if it is never killed.
+fn timeout_of(layout: &Layout, kind: Kind) -> Option<Duration> {
+    let factor = match kind {
+        Kind::Instance => 1,
+        Kind::Control | Kind::Proxy | Kind::Backup => NO_STANDBY_FACTOR,
+        // The quorum tolerates a silent node, and `--replace-after` decides when its segments are rebuilt.
+        Kind::Storage => return None,
+    };
+    let config = AgentConfig::load(&layout.home()).unwrap_or_else(|error| {
+        tracing::error!("agent.configure: the default failure timeout applies: {error:#}");
+        AgentConfig::default()
+    });
+    config.failure_timeout().map(|timeout| timeout.saturating_mul(factor))
+}
