@@ -70,6 +70,16 @@ impl Cluster {
             .map(drop)
     }
 
+    /// Sets the failure timeout in seconds. With `None`, a test can keep a server's process frozen for as long as it needs.
+    pub fn set_failure_timeout(&self, seconds: Option<u64>) -> Result<()> {
+        let (file, config) = (
+            self.directory().join("config/agent.json"),
+            serde_json::json!({"failure_timeout_seconds": seconds}),
+        );
+        std::fs::write(file.with_extension("new"), config.to_string())?;
+        Ok(std::fs::rename(file.with_extension("new"), file)?)
+    }
+
     /// The names of the readers, as the cluster's own file says.
     pub fn readers(&self) -> Result<Vec<String>> {
         let file: Value = serde_json::from_slice(&std::fs::read(self.directory().join("cluster.json"))?)?;

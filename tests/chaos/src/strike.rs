@@ -185,7 +185,9 @@ impl<'a> Hand<'a> {
             Fault::ProxyKilled => Ok(self.try_order(&["kill", "proxy"])),
             Fault::AgentKilled => self.kill_agent(),
             Fault::Failover => {
-                self.fail_over()?;
+                if !self.fail_over()? {
+                    return Ok(Done::Missed("no write quorum".to_owned()));
+                }
                 Ok(Done::So(format!("to {}", self.writer()?)))
             }
             Fault::Zombie => {
@@ -193,7 +195,10 @@ impl<'a> Hand<'a> {
                 if let Done::Missed(why) = self.pause(number, &old) {
                     return Ok(Done::Missed(why));
                 }
-                self.fail_over()?;
+                if !self.fail_over()? {
+                    self.start_again(&old)?;
+                    return Ok(Done::So(format!("refused without a write quorum, so {old} goes on")));
+                }
                 Ok(Done::So(format!("{old} sleeps, {} takes over", self.writer()?)))
             }
             Fault::Everything => {

@@ -29,15 +29,17 @@ impl Hand<'_> {
     }
 
     /// The command ends when the new writer writes. Where that may wait for the end of a fault, it is enough that it is named.
-    pub(super) fn fail_over(&self) -> Result<()> {
+    /// `false`: it was refused for want of a write quorum.
+    pub(super) fn fail_over(&self) -> Result<bool> {
         if !self.may_lack_quorum() {
-            return self.must(&["failover"]);
+            return self.must(&["failover"]).map(|()| true);
         }
         let (old, started) = (self.writer()?, Instant::now());
         loop {
             match self.order_within(&["failover"], NAMING_LIMIT) {
-                Ok(_) => return Ok(()),
-                Err(_) if self.writer()? != old => return Ok(()),
+                Ok(_) => return Ok(true),
+                Err(_) if self.writer()? != old => return Ok(true),
+                Err(said) if said.contains("no write quorum") => return Ok(false),
                 Err(said) if PATIENCE < started.elapsed() => bail!("borealis failover: {said}"),
                 Err(_) => std::thread::sleep(POLL),
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use mariadb_tests::{Address, Ledger, SMALLEST_POOL, Session, Stock, checked, kills, replace_writer, sql, up};
-use system_tests::{SOON, SmallDisk};
+use system_tests::{SOON, SmallDisk, signal};
 
 use crate::error_of;
 
@@ -130,6 +130,24 @@ fn a_writer_that_sleeps_through_a_failover_acknowledges_nothing_and_its_clients_
     assert!(error_of(direct.answer()).contains("ERROR 2013"));
     assert_eq!(address.sql("SELECT n FROM shop.t ORDER BY n")?, "1\n4");
     Ok(())
+}
+
+#[test]
+fn a_frozen_server_or_instance_process_is_restarted_and_no_commit_is_lost() -> Result<()> {
+    let cluster = up("m-frozen", &[SMALLEST_POOL], &[])?;
+    let ledger = Ledger::start(&Address::of(cluster.url())?)?;
+    ledger.next_commit()?;
+    for victim in ["pid", "process_pid"] {
+        let (epoch, writer) = (cluster.epoch()?, cluster.available("instance-1", "writer")?);
+        signal("-STOP", &writer[victim].to_string())?;
+        let detected = cluster.wait_for("the next writer", SOON, |cluster| Ok(epoch < cluster.epoch()?))?;
+        test_support::assert_within(
+            "the next commit",
+            detected + ledger.next_commit()?,
+            Duration::from_secs(5),
+        );
+    }
+    ledger.check().map(drop)
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Writer failures, failure detection and the promotion of a reader.
 
 mod control_process;
+mod frozen;
 mod lost_quorum;
 mod promotion;
 mod restarts;
 mod starts;
 mod warm_start;
+mod without_quorum;

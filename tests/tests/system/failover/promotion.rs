@@ -23,7 +23,7 @@ fn wait_until_whole(cluster: &Cluster, ledger: &Ledger) -> Result<Vec<&'static s
         let follows = |name: &&str| {
             instances
                 .iter()
-                .any(|one| one["name"] == *name && one["lag_ms"].is_u64())
+                .any(|one| one["name"] == *name && one["hears_writer"] == true)
         };
         Some(INSTANCES.into_iter().filter(follows).collect::<Vec<_>>()).filter(|readers| is_whole && readers.len() == 2)
     })

@@ -27,6 +27,7 @@ fn a_writer_that_has_lost_a_wal_file_is_followed_by_another() -> Result<()> {
     cluster.sql("CREATE TABLE t (n int); INSERT INTO t VALUES (1)")?;
     let (epoch, mut wire) = (cluster.epoch()?, Wire::open(cluster.url())?);
     let walsender = cluster.sql("SELECT pid FROM pg_stat_replication")?;
+    cluster.set_failure_timeout(None)?;
     signal("-STOP", &walsender)?;
     // The walsender has its present file open, and would not miss that one.
     cluster.sql("SELECT pg_logical_emit_message(false, 'some', 'log'), pg_switch_wal()")?;

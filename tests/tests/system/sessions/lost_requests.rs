@@ -167,6 +167,7 @@ fn a_client_hears_whether_its_commit_came_through() -> Result<()> {
         ];
         let walsender = cluster.sql("SELECT pid FROM pg_stat_replication")?;
         let mut wires = Vec::new();
+        cluster.set_failure_timeout(None)?;
         signal("-STOP", &walsender)?;
         for (before, request, _) in &cases {
             let mut wire = Wire::open(cluster.url())?;
@@ -211,7 +212,7 @@ fn a_query_that_waits_for_a_page_is_lost_with_its_instance_process_like_any_othe
     let cluster = with_table("lost-reads")?;
     let storage = |verb| (1..=6).try_for_each(|node| cluster.borealis(&[verb, &format!("storage-{node}")]).map(drop));
     cluster.script("INSERT INTO t SELECT generate_series(1, 5000); VACUUM t;")?;
-    for order in [&["kill", "instance-1"][..], &["failover"]] {
+    for order in [&["kill", "instance-1"], &["kill", "writer"]] {
         let mut wires = (0..8).map(|_| Wire::open(cluster.url())).collect::<Result<Vec<_>>>()?;
         cluster.sql("SELECT borealis_evict_all()")?;
         storage("pause")?;
