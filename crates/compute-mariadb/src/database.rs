@@ -17,6 +17,7 @@ use compute::system::now_us;
 use compute::task::Task;
 use compute::{Ended, broken};
 use innodb_log::LogFile;
+use mariadb_messages::maintenance::FIRST_REQUEST;
 use mariadb_messages::{DATA, Setup, socket};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
@@ -27,6 +28,7 @@ use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
 use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
+use crate::maintenance::{APPLIED_OPTIONS, account};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
 use crate::reserve::Reserve;
@@ -77,6 +79,12 @@ impl MariaDb {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
         make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.is_further))?;
+        make_file(&folder.join(APPLIED_OPTIONS))?.write_all(settings.options.as_bytes())?;
+        match std::fs::read_to_string(&config.password_file) {
+            Ok(password) => make_file(&folder.join(FIRST_REQUEST))?
+                .write_all(account::creation_request(password.trim()).as_bytes())?,
+            Err(error) => tracing::warn!(%error, "password.read: `borealis password reset` makes a new one"),
+        }
         let setup = Setup {
             first_lsn: log.first_lsn(),
             log_file_bytes: log.file_bytes(),

@@ -77,11 +77,9 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
             .filter(|line| !line.contains("@current_hostname"));
         statements.write_all(lines.collect::<String>().as_bytes())?;
     }
-    // Without SUPER nobody makes commits return before they are durable.
     writeln!(
         statements,
-        "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ACCOUNT}@'%' WITH GRANT OPTION;\n\
-         REVOKE SUPER ON *.* FROM {ACCOUNT}@'%';",
+        "\nFLUSH PRIVILEGES;\nCREATE USER {};\nGRANT ALL ON *.* TO {ACCOUNT}@'%' WITH GRANT OPTION;",
         config.account_with_password()?
     )?;
     let output = Command::new(SERVER)

@@ -11,6 +11,7 @@
 //! | `reserve` | what the instance does when that disk is full |
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
 //! | `comparison` | redo against the pages that InnoDB would write |
+//! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `process` | `mariadbd`, and what it says |
 
 mod changes;
@@ -21,6 +22,7 @@ mod directory;
 mod flush;
 mod import;
 mod local;
+pub mod maintenance;
 mod pages;
 mod process;
 pub mod programs;

@@ -102,7 +102,7 @@ pub(crate) fn owned_arguments() -> impl Iterator<Item = &'static str> {
 }
 
 /// One name for all ways to spell a setting, and whether that spelling switches it off.
-fn plain_name(spelled: &str) -> (String, bool) {
+pub(crate) fn plain_name(spelled: &str) -> (String, bool) {
     let name = spelled.to_ascii_lowercase().replace('-', "_");
     let name = name.strip_prefix("loose_").unwrap_or(&name);
     match ["skip_", "disable_"].iter().find_map(|off| name.strip_prefix(off)) {
@@ -126,6 +126,8 @@ pub fn refusal(spelled: &str) -> Option<&'static str> {
 pub struct Settings {
     /// What people have set, as one file.
     own: Vec<u8>,
+    /// The same with all inclusions, as lines `--name[=value]`.
+    pub(crate) options: String,
     pub(crate) log_file_bytes: u64,
     /// `loose_borealis_compare_pages`.
     pub(crate) compares: bool,
@@ -189,6 +191,7 @@ impl Settings {
         }
         Ok(Settings {
             own,
+            options: options.to_owned(),
             log_file_bytes,
             compares,
             needs_certificate: encrypts && !has_certificate,

@@ -14,6 +14,7 @@
 //! | `data_directory`, `inheritance` | the skeleton on disk, and what one data directory leaves to the next |
 //! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
 //! | `postgresql`, `postgresql_log`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
+//! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `replication` | the connection to the walsender |
 //! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
 
@@ -32,6 +33,7 @@ mod last_page;
 mod launched;
 mod log_end;
 pub mod log_export;
+pub mod maintenance;
 mod memory;
 mod postgresql;
 mod postgresql_log;

@@ -32,9 +32,9 @@ const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// still ending, is in the way for a moment only.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(10);
 /// As long as a role's name may be: PostgreSQL's library puts the bootstrap superuser's into its place.
-const USER_BYTES: usize = 63;
+pub(crate) const USER_BYTES: usize = 63;
 /// Asks PostgreSQL's library to let the log shipper in. PostgreSQL itself does not know the option.
-const LET_IN: (&str, &str) = ("_pq_.borealis", "log_shipper");
+pub(crate) const LET_IN: (&str, &str) = ("_pq_.borealis", "log_shipper");
 /// SQLSTATE `cannot_connect_now`: "the database system is starting up".
 const CANNOT_CONNECT_NOW: &str = "57P03";
 /// SQLSTATE `undefined_object`.

@@ -59,7 +59,7 @@ pub(crate) const PRELOAD: &str = "shared_preload_libraries";
 const LIBRARY: &str = "borealis";
 
 /// Ours first, then what users name, once each. Names are separated by commas and may be quoted (`SplitDirectoriesString`).
-fn preloaded(users: &str) -> String {
+pub(crate) fn preloaded(users: &str) -> String {
     let mut names = vec![LIBRARY.to_owned()];
     let mut is_quoted = false;
     let separates = |letter: char| {

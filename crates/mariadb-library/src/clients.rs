@@ -9,7 +9,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, BorrowedFd, IntoRawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, Once, PoisonError};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
@@ -19,6 +20,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use crate::calls::{self, errno_of, told};
 use crate::handles::Handle;
 use crate::instance::{instance, locked};
+use crate::maintenance;
 use crate::pages::WAS_READ;
 
 /// After a connection could not be accepted, such as for want of file descriptors.
@@ -34,6 +36,7 @@ struct Waiting {
 }
 
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);
+static FIRST_CLIENT: Once = Once::new();
 static WAITING: Mutex<Option<Waiting>> = Mutex::new(None);
 static TAKEN: Condvar = Condvar::new();
 
@@ -56,12 +59,16 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
         if let Err(error) = begun.and_then(|lines| without_signals(move || take_clients(&lines, port))) {
             calls::end(format_args!("the endpoint's clients cannot be taken: {error}"));
         }
+        let begun = UnixListener::bind(instance.setup.folder.join(mariadb_messages::maintenance::SOCKET));
+        if let Err(error) = begun.and_then(|listener| without_signals(move || maintenance::serve(&listener))) {
+            calls::end(format_args!("maintenance requests cannot be served: {error}"));
+        }
     }
     listened
 }
 
 /// Starts a thread that gets no signals: MariaDB waits for them in a thread of its own.
-fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     // SAFETY: both sets are valid as zeros, and this thread gets its mask back.
     unsafe {
         let (mut all, mut before) = (std::mem::zeroed(), std::mem::zeroed());
@@ -69,7 +76,7 @@ fn without_signals(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
         libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut before);
         let spawned = std::thread::Builder::new().name("borealis".to_owned()).spawn(work);
         libc::pthread_sigmask(libc::SIG_SETMASK, &before, std::ptr::null_mut());
-        spawned.map(drop)
+        spawned
     }
 }
 
@@ -116,6 +123,7 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) {
         return accepted;
     }
+    FIRST_CLIENT.call_once(before_first_client);
     // SAFETY: it was opened just now.
     let peer = rustix::net::getpeername(unsafe { BorrowedFd::borrow_raw(accepted) });
     let peer = peer.ok().flatten().and_then(|peer| SocketAddr::try_from(peer).ok());
@@ -130,6 +138,14 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
         libc::getpeername(waiting.client.as_raw_fd(), address, length);
     }
     told(admit(waiting, flags).map_err(|error| errno_of(&error)), -1)
+}
+
+fn before_first_client() {
+    let Some(instance) = instance() else { return };
+    let thread = without_signals(|| maintenance::run_first_request(&instance.setup.folder));
+    if !thread.is_ok_and(|thread| thread.join().is_ok()) {
+        calls::complain("the administrator's account was not checked: its thread failed");
+    }
 }
 
 fn admit(Waiting { client, mut line, .. }: Waiting, flags: c_int) -> io::Result<c_int> {

@@ -8,7 +8,8 @@
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
-//! | `calls` | the functions that were replaced |
+//! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
+//! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
 //! - A sync returns when the volume has every change before it, or never: without its instance MariaDB ends at once.
@@ -21,9 +22,12 @@ mod contents;
 mod handles;
 mod instance;
 mod log;
+mod maintenance;
 mod names;
 mod pages;
 mod paths;
+mod protected_settings;
+mod symbols;
 
 use mariadb_messages::Setup;
 use rustix::process::{Signal, set_parent_process_death_signal};
@@ -43,6 +47,7 @@ extern "C" fn begin() {
         std::env::remove_var("LD_PRELOAD");
         std::env::remove_var(Setup::VARIABLE);
     }
+    protected_settings::install();
     // An instance that has died before this takes no connection.
     let begun = set_parent_process_death_signal(Some(Signal::KILL)).map_err(std::io::Error::from);
     if let Err(error) = begun.and_then(|()| instance::connect(setup)) {

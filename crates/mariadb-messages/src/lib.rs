@@ -6,6 +6,7 @@
 //! Invariant: decoders are total.
 
 mod frame;
+pub mod maintenance;
 mod setup;
 
 pub use frame::{FRAME_BYTES_MAX, Unreadable, is_path, split_frame};

@@ -97,8 +97,9 @@ fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
     for (statement, said) in [
         (compressed, "refuses to write tables with ROW_FORMAT=COMPRESSED"),
         ("CREATE TABLE shop.e (n INT) ENCRYPTED = YES", "Wrong create options"),
-        ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "SUPER"),
-        ("SET GLOBAL innodb_log_file_size = 8388608", "SUPER"),
+        ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "read only variable"),
+        ("SET GLOBAL innodb_checksum_algorithm = crc32", "read only variable"),
+        ("SET GLOBAL innodb_log_file_size = 8388608", "ERROR 1501"),
     ] {
         assert!(error_of(sql(&cluster, statement)).contains(said), "{statement}");
     }
@@ -106,11 +107,6 @@ fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
     std::fs::write(data.join("shop/u.ibd"), [1; 4 << 14])?;
     error_of(sql(&cluster, "ALTER TABLE shop.u IMPORT TABLESPACE"));
 
-    // An owner who takes SUPER all the same.
-    sql(
-        &cluster,
-        "UPDATE mysql.global_priv SET priv = JSON_SET(priv, '$.access', (1 << 39) - 1) WHERE user = 'admin'; FLUSH PRIVILEGES",
-    )?;
     error_of(sql(
         &cluster,
         &format!("SET GLOBAL innodb_read_only_compressed = OFF; {compressed}"),

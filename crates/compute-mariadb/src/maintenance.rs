@@ -1,0 +1,30 @@
+//! What an operator asks of a running MariaDB. Everything here blocks.
+
+pub mod account;
+mod live_settings;
+mod session;
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use wire_format::feed::Drain;
+
+pub(crate) use live_settings::APPLIED_OPTIONS;
+pub use live_settings::LiveSettings;
+pub use session::Session;
+
+const TRANSACTIONS: &str =
+    "SELECT trx_mysql_thread_id, trx_started FROM information_schema.innodb_trx WHERE trx_mysql_thread_id <> 0";
+/// InnoDB refreshes that table only when it has not been read for 100 ms.
+const TRANSACTIONS_POLL: Duration = Duration::from_millis(120);
+
+/// Waits a few seconds for the transactions that are running now.
+pub fn drain(session: &Session) -> io::Result<()> {
+    let (began, mut running) = (Instant::now(), session.run(&[TRANSACTIONS])?);
+    while !running.is_empty() && began.elapsed() < Drain::Finish.limit() {
+        std::thread::sleep(TRANSACTIONS_POLL);
+        let now = session.run(&[TRANSACTIONS])?;
+        running.retain(|transaction| now.contains(transaction));
+    }
+    Ok(())
+}

@@ -1,0 +1,248 @@
+//! The settings files compared with a running MariaDB, which never reads them again by itself.
+//!
+//! `mariadbd --help --verbose` parses the files as a start would, and prints every resulting value. A reload passes the changed ones
+//! to `SET GLOBAL`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use compute::files;
+use mariadb_messages::DATA;
+
+use super::session::{Session, literal};
+use crate::local::make_file;
+use crate::process::path_argument;
+use crate::programs::SERVER;
+use crate::settings::{self, FILE, Settings, plain_name};
+
+/// In an instance's folder: the options that the server started with, and those that reloads have applied since.
+pub(crate) const APPLIED_OPTIONS: &str = "temporary/applied-options";
+const DYNAMIC: &str = "SELECT LOWER(variable_name), variable_type FROM information_schema.system_variables
+                       WHERE read_only = 'NO' AND variable_scope <> 'SESSION ONLY'";
+/// MariaDB does not start unless it can read these.
+const FILE_SETTINGS: [&str; 4] = ["ssl_cert", "ssl_key", "ssl_ca", "init_file"];
+/// How `--help` prints a null value.
+const NO_VALUE: &str = "(No default value)";
+
+/// For each setting, its lines `--name[=value]`.
+type Options = BTreeMap<String, String>;
+/// For each setting, its value as `--help` prints it.
+type Values = BTreeMap<String, String>;
+
+/// The settings of one instance.
+pub struct LiveSettings {
+    directory: PathBuf,
+    folder: PathBuf,
+    is_further: bool,
+    session: Session,
+    /// The changes that `SET GLOBAL` refused in the last reload.
+    refused: BTreeSet<String>,
+}
+
+impl LiveSettings {
+    /// For the instance in `folder` of the cluster in `directory`.
+    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool) -> LiveSettings {
+        LiveSettings {
+            session: Session::of(&folder),
+            refused: BTreeSet::new(),
+            directory,
+            folder,
+            is_further,
+        }
+    }
+
+    /// Fails if MariaDB would not start with the files. A server that is down has nothing to lose, and reports errors by itself.
+    pub fn check(&self) -> io::Result<()> {
+        let checked = self.read().and_then(|settings| self.values(&settings));
+        match checked.and_then(|values| self.check_references(&values)) {
+            Err(error) if error.kind() != io::ErrorKind::NotConnected => Err(io::Error::other(format!(
+                "MariaDB does not start with these settings:\n{error}\nhint:  correct {}",
+                self.directory.join(FILE).display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies the changes that MariaDB takes while it runs. A setting that was removed gets its default.
+    pub fn reload(&mut self) -> io::Result<()> {
+        let settings = self.read()?;
+        let (mut applied, wanted) = (self.applied()?, by_name(&settings.options));
+        let (values, types) = (self.values(&settings)?, self.dynamic_types()?);
+        self.refused.clear();
+        for name in changed(&applied, &wanted) {
+            let statement = types
+                .get(&name)
+                .zip(values.get(&name))
+                .map(|(kind, value)| assignment(&name, kind, value));
+            match statement.map(|statement| self.session.run(&[&statement])) {
+                Some(Ok(_)) => {
+                    applied.insert(name.clone(), wanted.get(&name).cloned().unwrap_or_default());
+                    continue;
+                }
+                Some(Err(error)) if error.kind() != io::ErrorKind::InvalidInput => return Err(error),
+                Some(Err(error)) => tracing::warn!(name, %error, "settings.reload: the change needs a restart"),
+                None => {}
+            }
+            self.refused.insert(name);
+        }
+        fs::write(
+            self.folder.join(APPLIED_OPTIONS),
+            applied.into_values().collect::<String>(),
+        )
+    }
+
+    /// The names of the changed settings that no reload applies, in alphabetical order.
+    pub fn pending_restart(&self) -> io::Result<Vec<String>> {
+        let mut names = changed(&self.applied()?, &by_name(&self.read()?.options));
+        if !names.is_empty() {
+            let types = self.dynamic_types()?;
+            names.retain(|name| !types.contains_key(name) || self.refused.contains(name));
+        }
+        Ok(names.into_iter().collect())
+    }
+
+    fn read(&self) -> io::Result<Settings> {
+        let text = settings::text(&self.directory, None);
+        text.and_then(|text| Settings::read(&self.directory, text))
+            .map_err(io::Error::other)
+    }
+
+    fn applied(&self) -> io::Result<Options> {
+        Ok(by_name(&fs::read_to_string(self.folder.join(APPLIED_OPTIONS))?))
+    }
+
+    fn dynamic_types(&self) -> io::Result<BTreeMap<String, String>> {
+        let rows = self.session.run(&[DYNAMIC])?;
+        let pairs = rows.iter().filter_map(|row| row.split_once('\t'));
+        Ok(pairs.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect())
+    }
+
+    fn values(&self, settings: &Settings) -> io::Result<Values> {
+        // The settings of a plugin are unknown unless it is loaded.
+        let plugins = self
+            .session
+            .run(&["SELECT CONCAT('--plugin-load-add=', name, '=', dl) FROM mysql.plugin"])?;
+        let scratch = self.folder.join("trial");
+        files::make(&scratch)?;
+        make_file(&scratch.join(FILE))?.write_all(&settings.file(self.is_further))?;
+        let output = Command::new(SERVER)
+            .arg(path_argument("defaults-file", &scratch.join(FILE)))
+            .arg(path_argument("datadir", &scratch))
+            .args(plugins)
+            .args(["--help", "--verbose"])
+            .current_dir(&self.directory)
+            .stdin(Stdio::null())
+            .output();
+        files::remove(&scratch)?;
+        let output = output?;
+        let log = String::from_utf8_lossy(&output.stderr);
+        // A wrong value for a plugin such as InnoDB leaves the exit code at 0.
+        if !output.status.success() || log.contains("Parsing options for plugin") {
+            let errors: Vec<&str> = log
+                .lines()
+                .filter_map(|line| Some(line.split_once("[ERROR] ")?.1))
+                .collect();
+            return Err(io::Error::other(if errors.is_empty() {
+                log.trim().to_owned()
+            } else {
+                errors.join("\n")
+            }));
+        }
+        Ok(parse_values(&String::from_utf8_lossy(&output.stdout)))
+    }
+
+    /// Checks the files, the storage engine and the time zone that settings name. `--help` does not look them up.
+    fn check_references(&self, values: &Values) -> io::Result<()> {
+        let value = |name: &str| {
+            values
+                .get(name)
+                .filter(|value| !["", NO_VALUE].contains(&value.as_str()))
+        };
+        for (name, path) in FILE_SETTINGS.iter().filter_map(|name| Some((name, value(name)?))) {
+            File::open(self.folder.join(DATA).join(path))
+                .map_err(|error| io::Error::other(format!("{name} = {path}: {error}")))?;
+        }
+        if let Some(zone) = value("default_time_zone") {
+            self.session.run(&[&format!("SET time_zone = {}", literal(zone))])?;
+        }
+        // An engine that only the next start loads has an option of its own name.
+        if let Some(engine) = value("default_storage_engine").filter(|engine| value(&engine.to_lowercase()).is_none()) {
+            self.session
+                .run(&[&format!("SET default_storage_engine = {}", literal(engine))])?;
+        }
+        Ok(())
+    }
+}
+
+fn by_name(lines: &str) -> Options {
+    let mut options = Options::new();
+    for option in lines.lines().filter_map(|line| line.strip_prefix("--")) {
+        let (spelled, value) = option.split_at(option.find('=').unwrap_or(option.len()));
+        *options.entry(plain_name(spelled).0).or_default() += &format!("--{}{value}\n", spelled.replace('-', "_"));
+    }
+    options
+}
+
+fn changed(before: &Options, after: &Options) -> BTreeSet<String> {
+    let names = before.keys().chain(after.keys());
+    names
+        .filter(|name| before.get(*name) != after.get(*name))
+        .cloned()
+        .collect()
+}
+
+/// Reads the table at the end of `--help --verbose`.
+fn parse_values(help: &str) -> Values {
+    let table = help.lines().skip_while(|line| !line.starts_with("-----")).skip(1);
+    let pairs = table
+        .take_while(|line| !line.is_empty())
+        .filter_map(|line| line.split_once(' '));
+    pairs
+        .map(|(name, value)| (name.replace('-', "_"), value.trim_start().to_owned()))
+        .collect()
+}
+
+/// `name` and `kind` come from `information_schema.system_variables`.
+fn assignment(name: &str, kind: &str, value: &str) -> String {
+    let is_number = (kind.contains("INT") || kind == "DOUBLE") && value.parse::<f64>().is_ok();
+    match value {
+        NO_VALUE => format!("SET GLOBAL {name} = DEFAULT"),
+        "TRUE" | "FALSE" if kind == "BOOLEAN" => format!("SET GLOBAL {name} = {value}"),
+        _ if is_number => format!("SET GLOBAL {name} = {value}"),
+        _ => format!("SET GLOBAL {name} = {}", literal(value)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn added_removed_and_negated_settings_are_changes_and_another_spelling_is_none() {
+        let before = by_name("--max-connections=9\n--wait_timeout=1\n--general_log\n");
+        let after = by_name("--skip-general-log\n--max_connections=9\n--log_bin=a-b\n");
+        assert_eq!(
+            Vec::from_iter(changed(&before, &after)),
+            ["general_log", "log_bin", "wait_timeout"]
+        );
+        assert_eq!(by_name(&after.values().cloned().collect::<String>()), after);
+    }
+
+    #[test]
+    fn values_keep_their_type_and_text_stays_text() {
+        let values = parse_values("  --help\n------ ---\ninit-connect   a 'b\nlong-query-time 0.5\n\nTo see");
+        assert_eq!(values.len(), 2);
+        assert_eq!(
+            assignment("a", "VARCHAR", &values["init_connect"]),
+            "SET GLOBAL a = _utf8mb4 x'61202762'"
+        );
+        assert_eq!(
+            assignment("a", "DOUBLE", &values["long_query_time"]),
+            "SET GLOBAL a = 0.5"
+        );
+        assert_eq!(assignment("a", "VARCHAR", "1"), "SET GLOBAL a = _utf8mb4 x'31'");
+    }
+}

@@ -1,0 +1,29 @@
+//! What an operator asks of a running PostgreSQL. Everything here blocks, and works only within the instance process.
+
+pub mod account;
+mod pending_restart;
+mod session;
+mod trial_start;
+
+use std::io;
+
+use wire_format::broker::drain_login;
+use wire_format::feed::Drain;
+
+use crate::config::InstanceConfig;
+pub use pending_restart::PendingRestart;
+use session::Session;
+pub use trial_start::trial_start;
+
+/// Makes the server read its settings files again. Sessions that begin afterwards have the new values.
+pub fn reload(config: &InstanceConfig) -> io::Result<()> {
+    Session::open(config)?.execute("SELECT pg_reload_conf()")
+}
+
+/// Lets running transactions end and then holds new ones, as before a planned failover.
+pub fn drain(config: &InstanceConfig) -> io::Result<()> {
+    for step in [Drain::Finish, Drain::Hold] {
+        Session::log_in(config, drain_login(step), &[("replication", "true")])?;
+    }
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! Runs the instance's statements with all privileges and without an account, through the SQL service that MariaDB offers to plugins.
+//!
+//! Source: include/mysql/service_sql.h of MariaDB 10.11.
+
+use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+use std::io::{self, Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
+use std::time::Duration;
+
+use mariadb_messages::maintenance::{FAILURE, FIRST_REQUEST, SEPARATOR, SUCCESS};
+
+use crate::calls;
+use crate::symbols::find;
+
+/// The pause after a failed connection, for example when file descriptors have run out.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+type Connection = *mut c_void;
+type ResultSet = *mut c_void;
+
+/// The beginning of `sql_service_st`.
+#[repr(C)]
+struct SqlService {
+    init: unsafe extern "C" fn(Connection) -> Connection,
+    connect_local: unsafe extern "C" fn(Connection) -> Connection,
+    _connect_and_errno: [usize; 2],
+    error: unsafe extern "C" fn(Connection) -> *const c_char,
+    query: unsafe extern "C" fn(Connection, *const u8, c_ulong) -> c_int,
+    _row_counts: [usize; 2],
+    store_result: unsafe extern "C" fn(Connection) -> ResultSet,
+    free_result: unsafe extern "C" fn(ResultSet),
+    fetch_row: unsafe extern "C" fn(ResultSet) -> *const *const c_char,
+    close: unsafe extern "C" fn(Connection),
+    _options_lengths_and_character_set: [usize; 3],
+    fields_count: unsafe extern "C" fn(ResultSet) -> c_uint,
+}
+
+/// Answers one request on each connection. It needs a thread that is not MariaDB's.
+pub(crate) fn serve(listener: &UnixListener) {
+    for stream in listener.incoming() {
+        if let Err(error) = stream.and_then(answer) {
+            calls::complain(format_args!("a maintenance request was not answered: {error}"));
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+}
+
+/// Runs the request that the instance has left in its folder. It needs a thread that is not MariaDB's.
+pub(crate) fn run_first_request(folder: &Path) {
+    if let Err(error) = std::fs::read(folder.join(FIRST_REQUEST)).and_then(|request| run(&request)) {
+        calls::complain(format_args!("the administrator's account was not checked: {error}"));
+    }
+}
+
+fn answer(mut stream: UnixStream) -> io::Result<()> {
+    let mut request = Vec::new();
+    stream.read_to_end(&mut request)?;
+    let reply = match run(&request) {
+        Ok(rows) => format!("{rows}{SUCCESS}"),
+        Err(error) => format!("{error}{FAILURE}"),
+    };
+    stream.write_all(reply.as_bytes())
+}
+
+/// Runs statements in one session, up to the first error.
+fn run(request: &[u8]) -> io::Result<String> {
+    // SAFETY: the symbols have these types in mysqld.h, my_pthread.h and service_sql.h. This thread is registered with MariaDB for
+    // as long as its connection is open.
+    unsafe {
+        if find::<c_int>(c"mysqld_server_started").read_volatile() == 0 || find::<bool>(c"abort_loop").read_volatile() {
+            return Err(io::Error::other("MariaDB is starting or stopping"));
+        }
+        let enter = std::mem::transmute::<*mut c_void, extern "C" fn() -> c_char>(find(c"my_thread_init"));
+        let leave = std::mem::transmute::<*mut c_void, extern "C" fn()>(find(c"my_thread_end"));
+        let service = &*find::<SqlService>(c"sql_service_handler");
+        if enter() != 0 {
+            return Err(io::ErrorKind::OutOfMemory.into());
+        }
+        let connection = (service.init)(std::ptr::null_mut());
+        let rows = if connection.is_null() || (service.connect_local)(connection).is_null() {
+            Err(io::Error::other("MariaDB opens no local session"))
+        } else {
+            let statements = request.split(|byte| char::from(*byte) == SEPARATOR);
+            statements
+                .map(|statement| query(service, connection, statement))
+                .collect()
+        };
+        (service.close)(connection);
+        leave();
+        rows
+    }
+}
+
+/// Returns a line for each row, with tabs between its fields.
+///
+/// # Safety
+/// `connection` must be open, and belong to this thread.
+unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) -> io::Result<String> {
+    // SAFETY: these are the calls of MariaDB's C client. A row has one pointer for each field, to a C string or null, and lives until
+    // its result is freed.
+    unsafe {
+        let text = |field: &*const c_char| {
+            if field.is_null() {
+                "NULL".into()
+            } else {
+                CStr::from_ptr(*field).to_string_lossy()
+            }
+        };
+        // The parser reads one byte beyond the statement.
+        let terminated = [statement, b"\0"].concat();
+        if (service.query)(connection, terminated.as_ptr(), statement.len() as c_ulong) != 0 {
+            return Err(io::Error::other(text(&(service.error)(connection))));
+        }
+        let (result, mut rows) = ((service.store_result)(connection), String::new());
+        if result.is_null() {
+            return Ok(rows);
+        }
+        loop {
+            let row = (service.fetch_row)(result);
+            if row.is_null() {
+                break;
+            }
+            let fields = std::slice::from_raw_parts(row, (service.fields_count)(result) as usize);
+            rows += &fields.iter().map(text).collect::<Vec<_>>().join("\t");
+            rows.push('\n');
+        }
+        (service.free_result)(result);
+        Ok(rows)
+    }
+}

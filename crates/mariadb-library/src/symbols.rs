@@ -1,0 +1,15 @@
+//! What `mariadbd` exports to its plugins.
+
+use std::ffi::CStr;
+
+use crate::calls;
+
+/// The address of a symbol. A server that lacks it is ended.
+pub(crate) fn find<T>(name: &CStr) -> *mut T {
+    // SAFETY: the name is a C string.
+    let address = unsafe { libc::dlsym(libc::RTLD_DEFAULT, name.as_ptr()) };
+    if address.is_null() {
+        calls::end(format_args!("this MariaDB does not export {name:?}"));
+    }
+    address.cast()
+}

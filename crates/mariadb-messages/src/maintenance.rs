@@ -1,0 +1,12 @@
+//! SQL that the library runs for the instance. A connection carries one request and one reply, each up to the end of its stream.
+
+/// Where the library takes requests, in an instance's folder.
+pub const SOCKET: &str = "sockets/maintenance";
+/// A request that the library runs before MariaDB accepts its first client, in an instance's folder.
+pub const FIRST_REQUEST: &str = "temporary/first-request";
+/// Between the statements of a request.
+pub const SEPARATOR: char = '\0';
+/// Ends a reply that has a line for each row, with tabs between its fields.
+pub const SUCCESS: char = '\x06';
+/// Ends a reply that is an error message.
+pub const FAILURE: char = '\x15';
