@@ -1,4 +1,4 @@
-//! A real S3 server, MinIO, on loopback, and a relay in front of it that is slow or fails.
+//! A real S3 server on loopback, and a relay in front of it that is slow or fails.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -22,52 +22,74 @@ pub const SECRET: &str = "a/secret+of=the-tests";
 pub struct Server {
     process: Child,
     address: String,
+    /// A path, and the status of its response once the server is ready.
+    readiness: (&'static str, u16),
     _ports: Ports,
 }
 
 impl Server {
-    /// With the bucket `backups`, which is a folder to it.
+    /// A server with the bucket `backups` in `folder/data`: `s3s-fs`, or MinIO in long runs if it is installed.
     pub fn start(folder: &Path) -> Result<Server> {
-        let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/s3-server/bin/minio");
-        let program = if installed.exists() {
-            installed
-        } else {
-            PathBuf::from("minio")
-        };
-        std::fs::create_dir_all(folder.join("data/backups"))?;
-        let ports = Ports::take();
-        let address = format!("127.0.0.1:{}", ports.endpoint());
-        let process = Command::new(program)
-            .args(["server", "--quiet", "--address", &address])
-            .arg(folder.join("data"))
+        if test_support::is_long() && Command::new(program("minio")).arg("--version").output().is_ok() {
+            return Server::start_minio(folder);
+        }
+        let (ports, mut command) = (Ports::take(), Command::new(program("s3s-fs")));
+        command.args(["--host", "127.0.0.1", "--port", &ports.endpoint().to_string()]);
+        command.args(["--access-key", KEY, "--secret-key", SECRET]);
+        Server::spawn(command, folder, ports, ("/backups", 403))
+            .context("start s3s-fs: `make dependencies` installs it")
+    }
+
+    /// The same with MinIO. Benchmarks need it, because `s3s-fs` is built without optimisation.
+    pub fn start_minio(folder: &Path) -> Result<Server> {
+        let (ports, mut command) = (Ports::take(), Command::new(program("minio")));
+        command
+            .args([
+                "server",
+                "--quiet",
+                "--address",
+                &format!("127.0.0.1:{}", ports.endpoint()),
+            ])
             .env("HOME", folder)
             .envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)])
             .envs([
                 ("MINIO_UPDATE", "off"),
                 ("MINIO_BROWSER", "off"),
                 ("MINIO_CALLHOME_ENABLE", "off"),
-            ])
-            .stdout(Stdio::null())
-            .spawn()
-            .context("start minio: `make dependencies` installs it")?;
+            ]);
+        Server::spawn(command, folder, ports, ("/minio/health/cluster", 200)).context("start minio: put it on PATH")
+    }
+
+    fn spawn(mut command: Command, folder: &Path, ports: Ports, readiness: (&'static str, u16)) -> Result<Server> {
+        std::fs::create_dir_all(folder.join("data/backups"))?;
         Ok(Server {
-            process,
-            address,
+            process: command.arg(folder.join("data")).stdout(Stdio::null()).spawn()?,
+            address: format!("127.0.0.1:{}", ports.endpoint()),
+            readiness,
             _ports: ports,
         })
     }
 
     /// Until it answers.
     pub fn wait_until_ready(&self, cluster: &Cluster) -> Result<()> {
-        let is_ready = |_: &Cluster| Ok(get(&self.address, "/minio/health/cluster")?.0 == 200);
+        let (path, status) = self.readiness;
+        let is_ready = |_: &Cluster| Ok(get(&self.address, path)?.0 == status);
         cluster.wait_for("the server", SOON, is_ready).map(drop)
     }
+}
+
+/// The program that `cargo xtask` has installed, or else the one on `PATH`.
+fn program(name: &str) -> PathBuf {
+    let installed = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../target/s3-server/bin")
+        .join(name);
+    if installed.exists() { installed } else { name.into() }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
         if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
-            eprintln!("end minio: {error}");
+            eprintln!("end the S3 server: {error}");
         }
     }
 }
@@ -171,11 +193,22 @@ impl Relay {
     }
 }
 
+/// Hides the developer's AWS and proxy variables from a command.
+pub fn isolate(command: &mut Command) -> &mut Command {
+    for (name, _) in std::env::vars_os() {
+        let uppercase = name.to_string_lossy().to_uppercase();
+        if uppercase.starts_with("AWS_") || uppercase.ends_with("_PROXY") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// A command with credentials, and with nothing that the environment may say of another server.
 pub fn command(cluster: &Cluster, arguments: &[&str], (endpoint, secret): (&str, &str)) -> Command {
     let mut command =
         cluster.borealis_command(&[arguments, &["--endpoint", endpoint, "--region", "us-east-1"]].concat());
-    command.env_remove("AWS_SESSION_TOKEN");
+    isolate(&mut command);
     command.envs([("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", secret)]);
     command
 }

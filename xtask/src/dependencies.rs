@@ -5,6 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+/// Where the tests' S3 servers are installed. Debian packages none.
+const S3_SERVER_FOLDER: &str = "target/s3-server";
+/// The newest `s3s-fs` that the workspace's oldest Rust builds.
+const S3_SERVER_VERSION: &str = "0.13.0-alpha.3";
+
 struct Need {
     what: &'static str,
     /// Present if any of these exists.
@@ -76,6 +81,16 @@ const TESTS: &[Need] = &[
         what: "valgrind, with which instructions are counted",
         files: &["/usr/bin/valgrind"],
         package: "valgrind",
+    },
+    Need {
+        what: "ip, with which tests connect from another network namespace",
+        files: &["/usr/bin/ip", "/bin/ip"],
+        package: "iproute2",
+    },
+    Need {
+        what: "openssl, for the tests of TLS",
+        files: &["/usr/bin/openssl"],
+        package: "openssl",
     },
 ];
 
@@ -212,18 +227,49 @@ pub fn install() -> Result<()> {
     install_s3_server()
 }
 
-/// MinIO, in whose buckets tests make backups. Debian has no such server; conda-forge's build goes below `target`.
+/// The same, and MinIO if it can be installed.
+pub fn install_for_long_tests() -> Result<()> {
+    install()?;
+    if let Err(error) = install_minio() {
+        println!("{error:#}; the tests use s3s-fs instead");
+    }
+    Ok(())
+}
+
+/// What a program prints for `--version`; `None`: it is not installed.
+fn version_of(program: &str) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Builds `s3s-fs`. Only its hash functions are optimised, which keeps the build short.
 fn install_s3_server() -> Result<()> {
-    const FOLDER: &str = "target/s3-server";
-    let is_there = |program: &str| Command::new(program).arg("--version").output().is_ok();
-    if is_there("minio") || is_there(&format!("{FOLDER}/bin/minio")) {
+    if version_of(&format!("{S3_SERVER_FOLDER}/bin/s3s-fs")).is_some_and(|text| text.contains(S3_SERVER_VERSION)) {
         return Ok(());
     }
-    if !is_there("micromamba") {
-        println!("missing: MinIO, for the tests of backups in a bucket: put `minio` or `micromamba` on PATH");
+    let mut arguments = vec!["install", "s3s-fs", "--version", S3_SERVER_VERSION, "--locked"];
+    arguments.extend(["--features", "binary", "--debug", "--root", S3_SERVER_FOLDER]);
+    for setting in [
+        "profile.dev.debug=false",
+        "profile.dev.debug-assertions=false",
+        "profile.dev.package.md-5.opt-level=3",
+        "profile.dev.package.sha2.opt-level=3",
+    ] {
+        arguments.extend(["--config", setting]);
+    }
+    crate::steps::run(&[], "cargo", &arguments)
+}
+
+/// Installs conda-forge's build of MinIO.
+fn install_minio() -> Result<()> {
+    let link = format!("{S3_SERVER_FOLDER}/bin/minio");
+    if version_of("minio").or_else(|| version_of(&link)).is_some() {
         return Ok(());
     }
-    println!("installing MinIO into {FOLDER}");
+    version_of("micromamba").context("neither `minio` nor `micromamba` is on PATH")?;
+    // micromamba needs a folder of its own.
+    let folder = format!("{S3_SERVER_FOLDER}/minio");
+    println!("installing MinIO into {folder}");
     let status = Command::new("micromamba")
         .args([
             "create",
@@ -235,13 +281,14 @@ fn install_s3_server() -> Result<()> {
             "minio-server",
             "--prefix",
         ])
-        .arg(std::path::absolute(FOLDER)?)
+        .arg(std::path::absolute(folder)?)
         .status()
         .context("run micromamba")?;
     if !status.success() {
         bail!("micromamba could not install MinIO ({status})");
     }
-    Ok(())
+    std::fs::create_dir_all(format!("{S3_SERVER_FOLDER}/bin"))?;
+    std::os::unix::fs::symlink("../minio/bin/minio", &link).with_context(|| format!("create {link}"))
 }
 
 /// What the program and its package need.
@@ -257,7 +304,7 @@ pub fn install_for_fresh() -> Result<()> {
 /// What the program and the bench need. The bench says in its report what could not be had of its own.
 pub fn install_for_bench() -> Result<()> {
     install_all(&[PROGRAM])?;
-    if let Err(error) = install_all(&[BENCH]) {
+    if let Err(error) = install_all(&[BENCH]).and(install_minio()) {
         println!("{error:#}; the bench goes on without");
     }
     Ok(())

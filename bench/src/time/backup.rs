@@ -23,7 +23,7 @@ const FETCH_LIMIT: Duration = Duration::from_secs(1800);
 
 pub(super) fn run(scale: u32) -> Result<String> {
     let folder = new_directory("bench-bucket");
-    let server = Server::start(&folder)?;
+    let server = Server::start_minio(&folder)?;
     let url = Relay::with_delay(DELAY).start(&server)?;
     let mut restores =
         "| restore, 30 ms a request | first query, s | a page that is not here, median, ms | `pgbench` meanwhile, a second | \

@@ -1,9 +1,8 @@
 //! Snapshots on their way to other stores and other people.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use object_store::{Links, Patient, Store};
+use object_store::{Links, Patience, Patient, Route, Store};
 
 use crate::catalog::Catalog;
 use crate::envelope::Object;
@@ -97,13 +96,13 @@ pub fn share_snapshot(
 }
 
 /// The plan behind such a URL, and a store that has its objects.
-pub fn open_share(link: &str, authorities: Option<&Path>) -> Result<(Plan, Box<dyn Store>), ArchiveError> {
+pub fn open_share(link: &str, route: Route<'_>, patience: Patience) -> Result<(Plan, Box<dyn Store>), ArchiveError> {
     const NAME: &str = "the snapshot";
-    let first = Patient::new(Links::new(NAME, link, authorities)?);
+    let first = Patient::new(Links::new(NAME, link, route)?, patience);
     let Share { plan, links } = decode(NAME, present(&first, NAME)?)?;
-    let mut store = Links::new(NAME, link, authorities)?;
+    let mut store = Links::new(NAME, link, route)?;
     for (name, link) in plan.objects().zip(links) {
         store.add(name.text(), link)?;
     }
-    Ok((plan, Box::new(Patient::new(store))))
+    Ok((plan, Box::new(Patient::new(store, patience))))
 }

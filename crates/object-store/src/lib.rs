@@ -3,30 +3,45 @@
 //! Invariants:
 //! - An object is there whole or not at all, is durable once it is said to be made, and is never overwritten.
 //! - Credentials and signatures stand in no error, and go to no other server than the one that a person named.
+//! - An [`Access`] alone decides which servers are contacted. This crate reads no environment variable, and has no fallback to
+//!   the instance metadata service.
 
+mod access;
+mod credentials;
+mod failure;
 mod folder;
-mod http;
 mod links;
 mod location;
 mod patient;
+mod profile;
+mod response;
 mod s3;
-mod signature;
 mod store;
+mod tls;
+mod transport;
 
+pub use access::{Access, Account, CredentialSource, Credentials, Encryption, Proxy, Route};
 pub use folder::Folder;
 pub use links::Links;
-pub use location::{Access, Credentials, Location};
-pub use patient::Patient;
-pub use s3::Bucket;
-pub use signature::LINK_SECONDS_MAX;
+pub use location::Location;
+pub use patient::{Patience, Patient};
+pub use profile::{Profile, ProfileFile};
+pub use s3::{Bucket, LINK_SECONDS_MAX};
 pub use store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
 
 impl Location {
-    /// The store that lies there. Nothing is asked yet.
+    /// Opens the store for a daemon. No request is sent yet.
     pub fn open(&self, access: &Access) -> Result<Box<dyn Store>, StoreError> {
+        self.open_with(access, Patience::DAEMON)
+    }
+
+    /// Opens the store with another retry policy.
+    pub fn open_with(&self, access: &Access, patience: Patience) -> Result<Box<dyn Store>, StoreError> {
         Ok(match self {
             Location::Folder(folder) => Box::new(Folder::new(folder)),
-            Location::Bucket { bucket, prefix } => Box::new(Patient::new(Bucket::new(bucket, prefix, access)?)),
+            Location::Bucket { bucket, prefix } => {
+                Box::new(Patient::new(Bucket::new(bucket, prefix, access)?, patience))
+            }
         })
     }
 }

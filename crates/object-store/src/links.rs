@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::Path;
 
 use bytes::Bytes;
+use http::header::RANGE;
+use s3_client::client::HttpRequestBody;
 
-use crate::http::{Client, range_header};
+use crate::access::Route;
+use crate::response::{self, S3Service};
 use crate::store::{Creation, Store, StoreError, Trouble};
+use crate::transport::{self, Client};
 
 /// Objects of one server, each behind a URL of its own.
 pub struct Links {
-    client: Client,
+    service: S3Service,
     /// Scheme, host and port.
     server: String,
     links: BTreeMap<String, String>,
@@ -19,9 +22,9 @@ pub struct Links {
 
 impl Links {
     /// A store of the one object behind `link`, under this name.
-    pub fn new(name: &str, link: &str, authorities: Option<&Path>) -> Result<Links, StoreError> {
+    pub fn new(name: &str, link: &str, route: Route<'_>) -> Result<Links, StoreError> {
         Ok(Links {
-            client: Client::new(link, authorities)?,
+            service: S3Service(Client::new(&transport::parse_url("the link", link)?, route)?),
             server: link.split_inclusive('/').take(3).collect(),
             links: [(name.to_owned(), link.to_owned())].into(),
         })
@@ -38,6 +41,22 @@ impl Links {
         self.links.insert(name, link);
         Ok(())
     }
+
+    fn read(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
+        let Some(link) = self.links.get(name) else {
+            return Ok(None);
+        };
+        let mut request = http::Request::get(transport::parse_url("the link", link)?.as_str());
+        if let Some(range) = range {
+            request = request.header(RANGE, format!("bytes={}-{}", range.start, range.end - 1));
+        }
+        let request = request.body(HttpRequestBody::empty());
+        let request = request.map_err(|error| StoreError::invalid(format!("the link is invalid: {error}")))?;
+        let service = self.service.clone();
+        let content =
+            transport::block_on(async move { service.send(request).await.map(|response| response.into_body()) });
+        response::object(content).map_err(|error| error.during(&format!("read {name} by its link")))
+    }
 }
 
 fn only_read<T>() -> Result<T, StoreError> {
@@ -46,20 +65,11 @@ fn only_read<T>() -> Result<T, StoreError> {
 
 impl Store for Links {
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
-        let Some(link) = self.links.get(name) else {
-            return Ok(None);
-        };
-        let what = format!("read {name} by its link");
-        self.client.ask(&what, ("GET", link), &Vec::new(), None)?.object(&what)
+        self.read(name, None)
     }
 
     fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
-        let Some(link) = self.links.get(name) else {
-            return Ok(None);
-        };
-        let what = format!("read {name} by its link");
-        let answer = self.client.ask(&what, ("GET", link), &range_header(&range), None)?;
-        answer.range(&what, range)
+        self.read(name, Some(range))
     }
 
     fn create(&self, _: &str, _: &Bytes) -> Result<Creation, StoreError> {

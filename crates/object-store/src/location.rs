@@ -1,10 +1,12 @@
-//! Where a store lies, and what it takes to get in.
+//! The URL of a store.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+
+const PREFIX_PUNCTUATION: &str = "-_.=+@,:!~()";
 
 /// A store's URL. It has no secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,6 +23,33 @@ pub enum Location {
     },
 }
 
+impl Location {
+    /// Whether both URLs name one store, possibly through symbolic links or `..`.
+    pub fn is_same(&self, other: &Location) -> bool {
+        match (self, other) {
+            (Location::Folder(one), Location::Folder(other)) => resolve(one) == resolve(other),
+            _ => self == other,
+        }
+    }
+
+    /// Whether this is a folder in `directory`, possibly through symbolic links or `..`.
+    pub fn is_inside(&self, directory: &Path) -> bool {
+        matches!(self, Location::Folder(folder) if resolve(folder).starts_with(resolve(directory)))
+    }
+}
+
+/// The canonical form of an absolute path whose last components need not exist yet.
+fn resolve(path: &Path) -> PathBuf {
+    path.components().fold(PathBuf::new(), |mut resolved, component| {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
+        }
+        resolved.canonicalize().unwrap_or(resolved)
+    })
+}
+
 impl FromStr for Location {
     type Err = String;
 
@@ -30,14 +59,20 @@ impl FromStr for Location {
         }
         let rest = text.strip_prefix("s3://");
         let rest = rest.ok_or("a store is s3://BUCKET/PREFIX or file:///FOLDER, with three slashes")?;
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-        let is_fit = |part: &str| part.chars().all(is_plain) && !["", ".", ".."].contains(&part);
+        let consists_of = |part: &str, punctuation: &str| {
+            let is_allowed = |letter: char| letter.is_alphanumeric() || punctuation.contains(letter);
+            part.chars().all(is_allowed) && !["", ".", ".."].contains(&part)
+        };
         let mut parts = rest.trim_end_matches('/').split('/');
-        if !parts.clone().all(is_fit) {
-            return Err("bucket and prefix have letters, digits, dots, dashes and underscores between slashes".into());
+        let bucket = parts.next().filter(|name| name.is_ascii() && consists_of(name, "-_."));
+        let bucket = bucket.ok_or("a bucket's name consists of letters, digits, dots, dashes and underscores")?;
+        if !parts.clone().all(|part| consists_of(part, PREFIX_PUNCTUATION)) {
+            return Err(format!(
+                "a prefix consists of letters, digits and {PREFIX_PUNCTUATION} between single slashes"
+            ));
         }
         Ok(Location::Bucket {
-            bucket: parts.next().unwrap_or_default().to_owned(),
+            bucket: bucket.to_owned(),
             prefix: parts.map(|part| format!("{part}/")).collect(),
         })
     }
@@ -66,40 +101,6 @@ impl From<Location> for String {
     }
 }
 
-/// How a bucket is reached. A folder needs nothing of it.
-#[derive(Clone, Default, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Access {
-    /// Such as `https://s3.example.com:9000`; `None`: Amazon's server of the region.
-    pub endpoint: Option<String>,
-    /// What requests are signed for; `None`: `us-east-1`.
-    pub region: Option<String>,
-    /// Whether the bucket stands in the path, not in the host's name; `None`: it does where an endpoint is named.
-    pub path_style: Option<bool>,
-    /// A file of the certificates that vouch for the server; `None`: the system's.
-    pub authorities: Option<PathBuf>,
-    /// Who asks.
-    pub credentials: Option<Credentials>,
-}
-
-/// An access key.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Credentials {
-    /// Its name.
-    pub key: String,
-    /// What requests are signed with.
-    pub secret: String,
-    /// What goes with a key that is good for a while only.
-    pub token: Option<String>,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Credentials")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,7 +111,9 @@ mod tests {
         assert_eq!(spelled("s3://backups/shop/1/").unwrap(), "s3://backups/shop/1");
         assert_eq!(spelled("s3://backups").unwrap(), "s3://backups");
         assert_eq!(spelled("file:///mnt//a b/").unwrap(), "file:///mnt/a b");
+        assert_eq!(spelled("s3://backups/env=prod").unwrap(), "s3://backups/env=prod");
         for wrong in [
+            "s3://a/b?region=c",
             "/mnt",
             "file://mnt",
             "s3://",
@@ -120,5 +123,20 @@ mod tests {
         ] {
             assert!(!spelled(wrong).expect_err(wrong).contains("hush"));
         }
+    }
+
+    #[test]
+    fn folders_are_compared_after_resolving_links() {
+        let root = std::env::temp_dir().join(format!("borealis-location-{}", std::process::id()));
+        let (cluster, folder) = (root.join("cluster"), |path| Location::Folder(root.join(path)));
+        std::fs::create_dir_all(cluster.join("logs")).unwrap();
+        std::os::unix::fs::symlink(cluster.join("logs"), root.join("link")).unwrap();
+        for inside in ["cluster/new", "link/../new", "missing/../cluster/new"] {
+            assert!(folder(inside).is_inside(&cluster), "{inside}");
+            assert!(folder(inside).is_same(&folder("cluster/new")), "{inside}");
+        }
+        assert!(!folder("cluster/../new").is_inside(&cluster));
+        assert!(!folder("link/../new").is_same(&folder("new")));
+        std::fs::remove_dir_all(root).unwrap();
     }
 }

@@ -1,25 +1,32 @@
-//! A store in a bucket of a server that speaks S3.
+//! A store in an S3 bucket, on top of the `object_store` library.
 
 use std::ops::Range;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use reqwest::Url;
+use s3_client::aws::{AmazonS3, AmazonS3Builder, Checksum};
+use s3_client::list::{PaginatedListOptions, PaginatedListStore};
+use s3_client::path::Path;
+use s3_client::signer::Signer;
+use s3_client::{ObjectStore, ObjectStoreExt, PutMode};
 
-use crate::http::{Answer, Client, elements, range_header};
-use crate::location::{Access, Credentials};
-use crate::signature::{self, Pairs, Signer};
-use crate::store::{Creation, Store, StoreError, Trouble};
+use crate::access::{Access, Encryption};
+use crate::credentials::Keyring;
+use crate::failure::{Failure, ObjectState};
+use crate::response::{self, S3Service};
+use crate::store::{Creation, Store, StoreError};
+use crate::transport::{self, Client};
 
-/// The objects below a prefix.
+/// No server accepts a signed URL for longer.
+pub const LINK_SECONDS_MAX: u64 = 7 * 86_400;
+
+/// The objects below a prefix. Each request is attempted once.
 pub struct Bucket {
-    client: Client,
-    credentials: Credentials,
-    region: String,
-    /// `http` or `https`.
-    scheme: String,
+    library: AmazonS3,
+    keyring: Arc<Keyring>,
     host: String,
-    /// The path of the bucket itself, with a slash at its end.
-    root: String,
     bucket: String,
     prefix: String,
 }
@@ -27,136 +34,221 @@ pub struct Bucket {
 impl Bucket {
     /// `prefix` is empty, or ends with a slash.
     pub fn new(bucket: &str, prefix: &str, access: &Access) -> Result<Bucket, StoreError> {
-        let unfit = |what: &str| StoreError::new(Trouble::Access, what);
-        let credentials = access.credentials.clone().ok_or_else(|| {
-            unfit("a bucket needs credentials: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --credentials FILE")
-        })?;
-        let region = access.region.as_deref().unwrap_or("us-east-1");
-        if region.is_empty()
-            || !region
-                .chars()
-                .all(|letter| letter.is_ascii_alphanumeric() || letter == '-')
-        {
-            return Err(unfit("a region has letters, digits and dashes, such as eu-central-1"));
+        let url = bucket_url(bucket, access)?;
+        let keyring = Arc::new(Keyring::new(access)?);
+        let mut builder = transport::library(S3Service(Client::new(&url, access.route())?))
+            .with_credentials(keyring.clone())
+            .with_bucket_name(bucket)
+            .with_region(access.signing_region())
+            // In this mode the library takes the endpoint for the URL of the bucket itself.
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(url.as_str().trim_end_matches('/'))
+            .with_disable_bulk_delete(true);
+        if access.checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
-        let usual = format!("https://s3.{region}.amazonaws.com");
-        let endpoint = access.endpoint.as_deref().unwrap_or(&usual).trim_end_matches('/');
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.:[]".contains(letter);
-        let is_fit = |(scheme, host): &(&str, &str)| ["http", "https"].contains(scheme) && host.chars().all(is_plain);
-        let (scheme, host) = (endpoint.split_once("://").filter(is_fit))
-            .ok_or_else(|| unfit("an endpoint is https://HOST or http://HOST, with a port if need be"))?;
-        // No certificate is good for a bucket with a dot as a part of the host's name.
-        let path_style = access
-            .path_style
-            .unwrap_or(access.endpoint.is_some() || bucket.contains('.'));
-        let (host, root) = match path_style {
-            true => (host.to_owned(), format!("/{bucket}/")),
-            false => (format!("{bucket}.{host}"), "/".to_owned()),
-        };
+        if let Some(encryption) = &access.encryption {
+            builder = with_encryption(builder, encryption);
+        }
         Ok(Bucket {
-            client: Client::new(endpoint, access.authorities.as_deref())?,
-            credentials,
-            region: region.to_owned(),
-            scheme: scheme.to_owned(),
-            host,
-            root,
+            library: builder
+                .build()
+                .map_err(|error| StoreError::invalid(error.to_string()))?,
+            keyring,
+            host: url.authority().to_owned(),
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
         })
     }
 
-    fn signer(&self) -> Signer<'_> {
-        Signer {
-            credentials: &self.credentials,
-            region: &self.region,
-            host: &self.host,
-            now: SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(0, |now| now.as_secs()),
+    fn path(&self, name: &str) -> Result<Path, StoreError> {
+        Path::parse(format!("{}{name}", self.prefix)).map_err(|error| StoreError::invalid(error.to_string()))
+    }
+
+    fn request<T, F>(&self, verb: &str, name: &str, request: impl FnOnce(AmazonS3, Path) -> F) -> Result<T, Failure>
+    where
+        T: Send + 'static,
+        F: Future<Output = s3_client::Result<T>> + Send + 'static,
+    {
+        self.keyring.renew()?;
+        transport::block_on(request(self.library.clone(), self.path(name)?)).map_err(|Failure { error, object }| {
+            let error = error.during(&format!(
+                "{verb} s3://{}/{}{name} at {}",
+                self.bucket, self.prefix, self.host
+            ));
+            Failure { error, object }
+        })
+    }
+}
+
+fn bucket_url(bucket: &str, access: &Access) -> Result<Url, StoreError> {
+    let region = access.signing_region();
+    if region.is_empty()
+        || !region
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter))
+    {
+        return Err(StoreError::invalid(
+            "a region has letters, digits and dashes, such as eu-central-1",
+        ));
+    }
+    let endpoint = access.endpoint.clone().unwrap_or_else(|| access.amazon_endpoint("s3"));
+    let mut url = transport::parse_url("the endpoint", &endpoint)?;
+    if url.authority().contains('@') || url.query().is_some() || url.fragment().is_some() {
+        return Err(StoreError::invalid(
+            "an endpoint is https://HOST or http://HOST, optionally with a port and a path",
+        ));
+    }
+    // No wildcard certificate matches a host name that begins with a dotted bucket name.
+    if access
+        .path_style
+        .unwrap_or(access.endpoint.is_some() || bucket.contains('.'))
+    {
+        url.set_path(&format!("{}/{bucket}", url.path().trim_end_matches('/')));
+    } else {
+        let host = url.domain().map(|domain| format!("{bucket}.{domain}"));
+        if host.is_none() || url.set_host(host.as_deref()).is_err() {
+            return Err(
+                StoreError::invalid("the bucket's name cannot be part of this endpoint's host name")
+                    .with_hint("use --path-style on"),
+            );
         }
     }
+    Ok(url)
+}
 
-    fn path(&self, name: &str) -> String {
-        format!("{}{}{name}", self.root, self.prefix)
-    }
-
-    fn what(&self, verb: &str, name: &str) -> String {
-        format!("{verb} s3://{}/{}{name} at {}", self.bucket, self.prefix, self.host)
-    }
-
-    fn ask(
-        &self,
-        what: &str,
-        (method, path): (&str, &str),
-        query: Pairs,
-        headers: Pairs,
-        body: Option<&[u8]>,
-    ) -> Result<Answer, StoreError> {
-        let query = signature::query(query);
-        let headers = (self.signer()).headers(method, path, &query, headers, body.unwrap_or_default());
-        let url = format!("{}://{}{path}?{query}", self.scheme, self.host);
-        self.client
-            .ask(what, (method, url.trim_end_matches('?')), &headers, body)
+fn with_encryption(builder: AmazonS3Builder, encryption: &Encryption) -> AmazonS3Builder {
+    let setting = "aws_server_side_encryption"
+        .parse()
+        .expect("the library has this setting");
+    match encryption {
+        Encryption::Aes256 => builder.with_config(setting, "AES256"),
+        Encryption::Kms { key: None } => builder.with_config(setting, "aws:kms"),
+        Encryption::Kms { key: Some(key) } => builder.with_sse_kms_encryption(key),
     }
 }
 
 impl Store for Bucket {
     fn get(&self, name: &str) -> Result<Option<Bytes>, StoreError> {
-        let what = self.what("read", name);
-        let answer = self.ask(&what, ("GET", &self.path(name)), Vec::new(), Vec::new(), None)?;
-        answer.object(&what)
+        response::object(self.request(
+            "read",
+            name,
+            |s3, path| async move { s3.get(&path).await?.bytes().await },
+        ))
     }
 
     fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
-        let what = self.what("read", name);
-        let answer = self.ask(&what, ("GET", &self.path(name)), Vec::new(), range_header(&range), None)?;
-        answer.range(&what, range)
+        response::object(self.request("read", name, |s3, path| async move { s3.get_range(&path, range).await }))
     }
 
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
-        let what = self.what("write", name);
-        let if_absent = vec![("if-none-match", "*".to_owned())];
-        let answer = self.ask(&what, ("PUT", &self.path(name)), Vec::new(), if_absent, Some(content))?;
-        match answer.status {
-            200 => Ok(Creation::Made),
-            412 => Ok(Creation::Exists),
-            _ => Err(answer.error(&what)),
+        let payload = content.clone().into();
+        let written = self.request("write", name, |s3, path| async move {
+            s3.put_opts(&path, payload, PutMode::Create.into()).await
+        });
+        match written {
+            Ok(_) => Ok(Creation::Made),
+            Err(failure) if failure.object == Some(ObjectState::Exists) => Ok(Creation::Exists),
+            Err(failure) => Err(failure.error),
         }
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        let (what, mut names, mut next) = (self.what("list", folder), Vec::new(), None);
+        let (prefix, mut names, mut page_token) = (format!("{}{folder}/", self.prefix), Vec::new(), None);
         loop {
-            let prefix = format!("{}{folder}/", self.prefix);
-            let mut query = vec![("list-type", "2".to_owned()), ("prefix", prefix)];
-            query.extend(next.take().map(|token| ("continuation-token", token)));
-            let answer = self.ask(&what, ("GET", &self.root), query, Vec::new(), None)?;
-            let text = String::from_utf8_lossy(&answer.body);
-            if answer.status != 200 || !text.contains("</ListBucketResult>") {
-                return Err(answer.error(&what));
-            }
-            let keys = elements(&text, "Key").filter_map(|key| key.strip_prefix(&self.prefix));
-            names.extend(keys.map(str::to_owned));
-            if elements(&text, "IsTruncated").next() != Some("true") {
+            let options = PaginatedListOptions {
+                page_token,
+                ..PaginatedListOptions::default()
+            };
+            let page = self.request("list", folder, |s3, path| async move {
+                s3.list_paginated(Some(&format!("{path}/")), options).await
+            });
+            let page = page.map_err(|failure| failure.error)?;
+            let files = page
+                .result
+                .objects
+                .iter()
+                .filter_map(|object| object.location.as_ref().strip_prefix(&prefix));
+            names.extend(files.map(|file| format!("{folder}/{file}")));
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
                 return Ok(names);
             }
-            let token = elements(&text, "NextContinuationToken").next();
-            next = Some(token.ok_or_else(|| answer.error(&what))?.replace("&amp;", "&"));
         }
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
-        let what = self.what("remove", name);
-        let answer = self.ask(&what, ("DELETE", &self.path(name)), Vec::new(), Vec::new(), None)?;
-        match answer.status {
-            200 | 204 => Ok(()),
-            _ => answer.object(&what).map(drop),
+        match self.request("remove", name, |s3, path| async move { s3.delete(&path).await }) {
+            Err(failure) if failure.object != Some(ObjectState::Absent) => Err(failure.error),
+            _ => Ok(()),
         }
     }
 
+    /// Signs with the credentials of the last request, so it cannot fail once a request has succeeded.
     fn link(&self, name: &str, seconds: u64) -> Option<String> {
-        let path = self.path(name);
-        let query = self.signer().link_query(&path, seconds);
-        Some(format!("{}://{}{path}?{query}", self.scheme, self.host))
+        if self.keyring.current().is_none() {
+            self.keyring.renew().ok()?;
+        }
+        let (s3, path, lifetime) = (
+            self.library.clone(),
+            self.path(name).ok()?,
+            Duration::from_secs(seconds),
+        );
+        let url = transport::block_on(async move { s3.signed_url(http::Method::GET, &path, lifetime).await });
+        url.ok().map(String::from)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bucket_is_in_the_host_name_or_in_the_path() {
+        let url = |bucket, endpoint: Option<&str>, path_style| {
+            let endpoint = endpoint.map(str::to_owned);
+            bucket_url(
+                bucket,
+                &Access {
+                    endpoint,
+                    path_style,
+                    ..Access::default()
+                },
+            )
+            .map(String::from)
+        };
+        for (bucket, endpoint, path_style, expected) in [
+            ("b", None, None, "https://b.s3.us-east-1.amazonaws.com/"),
+            ("a.b", None, None, "https://s3.us-east-1.amazonaws.com/a.b"),
+            ("b", Some("http://[::1]:9000/"), None, "http://[::1]:9000/b"),
+            (
+                "b",
+                Some("https://localhost:443/v1/s3/"),
+                None,
+                "https://localhost/v1/s3/b",
+            ),
+            (
+                "b",
+                Some("https://localhost:9000"),
+                Some(false),
+                "https://b.localhost:9000/",
+            ),
+        ] {
+            assert_eq!(url(bucket, endpoint, path_style).unwrap(), expected);
+        }
+        for wrong in [
+            "localhost:9000",
+            "ftp://localhost",
+            "http://key:hush@localhost",
+            "http://localhost?hush",
+            "http://127.0.0.1",
+        ] {
+            assert!(
+                !url("b", Some(wrong), Some(false))
+                    .expect_err(wrong)
+                    .what
+                    .contains("hush")
+            );
+        }
     }
 }

@@ -50,8 +50,10 @@ pub enum Creation {
 /// Who has to act.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trouble {
-    /// The store does not answer, or asks for patience.
+    /// The store is unreachable, or another server responds in its place.
     Away,
+    /// It responds, but is throttling requests or failing temporarily.
+    Busy,
     /// It does not permit this.
     Denied,
     /// The bucket or the folder is not there.
@@ -70,18 +72,46 @@ pub struct StoreError {
     pub trouble: Trouble,
     /// What was asked, and what came of it.
     pub what: String,
+    /// Advice for this particular cause, which replaces the general advice for `trouble`.
+    hint: Option<&'static str>,
 }
 
 impl StoreError {
     /// One of this kind.
     pub fn new(trouble: Trouble, what: impl Into<String>) -> StoreError {
         let what = what.into();
-        StoreError { trouble, what }
+        StoreError {
+            trouble,
+            what,
+            hint: None,
+        }
+    }
+
+    /// An invalid or incomplete configuration.
+    pub(crate) fn invalid(what: impl Into<String>) -> StoreError {
+        StoreError::new(Trouble::Access, what)
+    }
+
+    pub(crate) fn with_hint(mut self, hint: &'static str) -> StoreError {
+        self.hint = Some(hint);
+        self
+    }
+
+    /// Names the operation that failed.
+    pub(crate) fn during(mut self, operation: &str) -> StoreError {
+        self.what = format!("{operation}: {}", self.what);
+        self
+    }
+
+    /// Whether the same request may succeed later without an operator's help.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.trouble, Trouble::Away | Trouble::Busy)
     }
 
     /// What to do about it.
     pub fn hint(&self) -> &'static str {
-        match self.trouble {
+        self.hint.unwrap_or(match self.trouble {
+            Trouble::Busy => "the store is overloaded or failing: check its health and its request limits",
             Trouble::Away => "see whether the store runs, and whether this host reaches it and trusts its certificate",
             Trouble::Denied => {
                 "check the credentials or the link, this host's clock, and the rights to read, write, list and delete there"
@@ -89,6 +119,6 @@ impl StoreError {
             Trouble::NoPlace => "make the bucket or mount the folder, or correct the URL",
             Trouble::Full => "make room in the store",
             Trouble::Access => "`borealis backup to --help` says how a store is reached",
-        }
+        })
     }
 }

@@ -55,7 +55,7 @@ async fn ask_store<T: Send + 'static>(ask: impl FnOnce() -> Result<T> + Send + '
 fn try_store(layout: &Layout, settings: &BackupSettings) -> Result<String> {
     if let Location::Folder(folder) = &settings.location {
         ensure!(
-            !folder.starts_with(layout.home().directory()),
+            !settings.location.is_inside(layout.home().directory()),
             "{} would be lost together with the cluster\nhint:  name a folder on another disk",
             folder.display()
         );

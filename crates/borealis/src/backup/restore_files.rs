@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use archive::ArchiveError;
-use object_store::Store;
+use object_store::{Patience, Route, Store};
 
 use crate::layout::Layout;
 use crate::surface::backup::Way;
@@ -57,7 +57,17 @@ impl Way {
     pub fn open(&self) -> Result<Box<dyn Store>, ArchiveError> {
         match self {
             Way::Store { location, access } => Ok(location.open(access)?),
-            Way::Link { link, authorities } => Ok(archive::open_share(link, authorities.as_deref())?.1),
+            Way::Link {
+                link,
+                authorities,
+                proxy,
+            } => {
+                let route = Route {
+                    authorities: authorities.as_deref(),
+                    proxy: proxy.as_ref(),
+                };
+                Ok(archive::open_share(link, route, Patience::DAEMON)?.1)
+            }
         }
     }
 

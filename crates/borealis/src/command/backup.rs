@@ -12,7 +12,7 @@ use supervision::Process;
 use units::ByteCount;
 
 use super::moment::{age, shown};
-use super::stores::{AccessArguments, progress};
+use super::stores::{self, AccessArguments, progress};
 use super::{block_on, done, order, values};
 use crate::backup::questions::ask;
 use crate::backup::{NAME, config, explain};
@@ -36,10 +36,12 @@ const POLL: Duration = Duration::from_millis(20);
 pub const HELP: &str = "\
 A process of its own puts the volume into a bucket or a folder, and then what changes; commits never wait for it. Any second of
 the time that is kept can be restored, also when nothing but the store is left. A bucket's credentials come from
-AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or from a file, and are kept in the cluster's directory for its owner alone.
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a file or a profile, and are kept in the cluster's directory for its owner alone.
+With --credential-source they are renewed instead. If the URL is unchanged, omitted options keep their values.
 
 Examples:
   borealis backup to s3://backups/shop --keep 7d
+  borealis backup to s3://backups/shop --credential-source instance --sse kms
   borealis backup to file:///mnt/backups/shop
   borealis backup                           what can be restored, and what fails
   borealis backup verify
@@ -81,31 +83,16 @@ struct ToArguments {
     #[arg(value_name = "URL")]
     location: Location,
     /// For how long every second can be restored, up to 35d [default: as before, or 7d]
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| seconds(text, KEEP_SECONDS_MAX))]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| values::seconds_up_to(text, KEEP_SECONDS_MAX))]
     keep: Option<u64>,
     /// How often what is new is uploaded, up to 1h [default: as before, or 30s]
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| seconds(text, EVERY_SECONDS_MAX))]
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| values::seconds_up_to(text, EVERY_SECONDS_MAX))]
     every: Option<u64>,
     /// Log that is kept while the store is away [default: as before, or a tenth of the smallest disk]
     #[arg(long, value_name = "SIZE", value_parser = backlog)]
     backlog: Option<u64>,
     #[command(flatten)]
     access: AccessArguments,
-}
-
-/// A time of at least a second.
-pub(super) fn seconds(text: &str, seconds_max: u64) -> Result<u64, String> {
-    let (days, hours) = (seconds_max / 86_400, seconds_max / 3600);
-    let most = if 0 < days {
-        format!("{days}d")
-    } else {
-        format!("{hours}h")
-    };
-    let of_days = || text.strip_suffix('d')?.parse::<u64>().ok()?.checked_mul(86_400);
-    let fitting = values::seconds(text)
-        .or_else(of_days)
-        .filter(|seconds| (1..=seconds_max).contains(seconds));
-    fitting.ok_or_else(|| format!("a number with s, m, h or d behind it, up to {most}"))
 }
 
 fn backlog(text: &str) -> Result<u64, String> {
@@ -137,10 +124,15 @@ pub fn run(layout: &Layout, arguments: BackupArguments) -> Result<ExitCode> {
 
 fn begin(layout: &Layout, arguments: ToArguments) -> Result<()> {
     let before = config::load(layout)?.map(|config| config.settings);
-    let (before, location) = (before.as_ref(), &arguments.location);
+    let before = before.as_ref();
+    let (location, access) = arguments.access.reach(layout, Some(&arguments.location))?;
+    stores::warn_if_expiring(&access, "the backup stops");
+    if access.encryption.is_none() && before.is_some_and(|before| before.access.encryption.is_some()) {
+        eprintln!("warning: unlike the previous settings, these request no server-side encryption (--sse)");
+    }
     let settings = BackupSettings {
-        location: location.clone(),
-        access: arguments.access.access(layout, Some(location))?,
+        location,
+        access,
         keep_seconds: (arguments.keep.or(before.map(|before| before.keep_seconds))).unwrap_or(KEEP_SECONDS_USUAL),
         every_seconds: (arguments.every.or(before.map(|before| before.every_seconds))).unwrap_or(EVERY_SECONDS_USUAL),
         backlog_bytes: match arguments.backlog.or(before.map(|before| before.backlog_bytes)) {

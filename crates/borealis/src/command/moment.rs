@@ -1,15 +1,21 @@
 //! Places in time as people write them, and as they are told.
 
+mod clock;
+mod zones;
+
 use jiff::civil::{DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp, ToSpan, ZonedDateTime};
 use timeline::Doubt;
 use units::Lsn;
 
+use super::values;
+use clock::Reading;
+
 const FORMS: &str =
     "a time such as 14:03:07, '2026-12-16 09:00' or 2026-12-16T08:00Z, an age such as 90s, 10m, 2h or 1d, or an LSN";
-/// A time of day that is further ahead than this is yesterday's.
-const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(12);
+/// A time of day that is further ahead than this is yesterday's. A nearer one is more likely a mistake, and is refused.
+const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(3);
 
 /// A place in a cluster's history.
 #[derive(Clone, PartialEq, Debug)]
@@ -25,7 +31,7 @@ pub enum Moment {
     Lsn(Lsn),
 }
 
-/// What `--to` and `--at` take. A time without an offset is local.
+/// What `--to` and `--at` take. A time without an offset or a zone is local.
 pub fn parse(text: &str) -> Result<Moment, String> {
     parse_at(text, &ZonedDateTime::now())
 }
@@ -33,22 +39,16 @@ pub fn parse(text: &str) -> Result<Moment, String> {
 fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
     let text = text.trim();
     let exact = |at| Moment::Time { at, is_twice: false };
-    if text.contains('/') {
-        return text.parse().map(Moment::Lsn).map_err(|_| FORMS.to_owned());
-    }
-    // PostgreSQL prints an offset right behind the time, `date` behind a blank.
-    let joined = text.replace(" +", "+").replace(" -", "-").replace(" UTC", "Z");
-    let moment = if let Ok(at) = joined.parse::<Timestamp>() {
-        exact(at)
-    } else if let Ok(local) = text.parse::<DateTime>() {
-        on_the_clock(local, now.time_zone())?
-    } else if let Some(time) = time_of_day(text) {
-        let today = now.date().to_datetime(time);
-        let is_yesterday = AHEAD_MAX < today.duration_since(now.datetime());
-        on_the_clock(if is_yesterday { today - 1.day() } else { today }, now.time_zone())?
-    } else {
-        let age = text.trim_start_matches('-').parse::<jiff::Span>().map_err(|_| FORMS)?;
+    let moment = if let Ok(lsn) = text.parse() {
+        Moment::Lsn(lsn)
+    } else if let Some(seconds) = text.strip_prefix('@') {
+        exact(Timestamp::from_second(seconds.parse().map_err(|_| FORMS)?).map_err(|_| FORMS)?)
+    } else if let Some(age) = values::span(text).filter(|_| text.starts_with('-') || text.contains(char::is_alphabetic))
+    {
+        // Without a sign or a word, `14:03:07` is a time of day, and `41:03:07` is a typing error.
         exact(now.checked_sub(age.abs()).map_err(|_| FORMS)?.timestamp())
+    } else {
+        of_reading(&Reading::parse(text).ok_or(FORMS)?, now)?
     };
     match moment {
         Moment::Time { at, .. } if now.timestamp() < at => Err(format!("{} is in the future", shown(at))),
@@ -57,16 +57,39 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
     }
 }
 
-/// With a colon: a number alone is neither a time nor an age.
-fn time_of_day(text: &str) -> Option<Time> {
-    let padding = if text.find(':')? == 1 { "0" } else { "" };
-    format!("{padding}{text}").parse().ok()
+fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<Moment, String> {
+    let time = reading.time.unwrap_or(Time::midnight());
+    let written = reading.date.map(|date| date.to_datetime(time));
+    let near = written.map_or(Ok(now.timestamp()), |written| now.time_zone().to_timestamp(written));
+    let near = near.map_err(|_| FORMS)?;
+    let named = reading.zone.map(|name| {
+        let zone = zones::named(name, now.time_zone(), near);
+        zone.ok_or_else(|| format!("{name:?} is not a known, unambiguous time zone: use an offset such as +02, or a name such as Europe/Berlin"))
+    });
+    let named = named.transpose()?;
+    let fixed = reading.offset.map(TimeZone::fixed);
+    let zone = fixed.as_ref().or(named.as_ref()).unwrap_or(now.time_zone());
+    let local = written.unwrap_or_else(|| {
+        let now = zone.to_datetime(now.timestamp());
+        let today = now.date().to_datetime(time);
+        if AHEAD_MAX < today.duration_since(now) {
+            today - 1.day()
+        } else {
+            today
+        }
+    });
+    match (on_the_clock(local, zone)?, reading.offset, &named) {
+        (Moment::Time { at, .. }, Some(offset), Some(named)) if named.to_offset(at) != offset => Err(format!(
+            "the offset {offset} contradicts the time zone: give only one of them"
+        )),
+        (moment, ..) => Ok(moment),
+    }
 }
 
 fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<Moment, String> {
     let candidates = zone.to_ambiguous_timestamp(local);
     let is_twice = match candidates.offset() {
-        AmbiguousOffset::Gap { .. } => return Err(format!("the clocks here skipped {local}")),
+        AmbiguousOffset::Gap { .. } => return Err(format!("the clocks skipped {local}")),
         offset => matches!(offset, AmbiguousOffset::Fold { .. }),
     };
     let at = candidates.later().map_err(|_| FORMS)?;
@@ -143,6 +166,36 @@ mod tests {
             ("2026-12-16 09:00:01.5+02", "2026-12-16T07:00:01.5Z"),
             ("2026-12-16 09:00:01 +0200", "2026-12-16T07:00:01Z"),
             ("2026-12-16 09:00:01 UTC", "2026-12-16T09:00:01Z"),
+            ("14:08:20+02", "2026-12-18T12:08:20Z"),
+            ("14:08:20.5 +5:30", "2026-12-18T08:38:20.5Z"),
+            ("01:00+13", "2026-12-18T12:00:00Z"),
+            ("23:00-08", "2026-12-18T07:00:00Z"),
+            ("11:15 UTC", "2026-12-18T11:15:00Z"),
+            ("11:15z", "2026-12-18T11:15:00Z"),
+            ("18:00", "2026-12-17T17:00:00Z"),
+            ("12:05am", "2026-12-17T23:05:00Z"),
+            ("2026-12-16  9:00:01", "2026-12-16T08:00:01Z"),
+            ("2026/12/16 9:00", "2026-12-16T08:00:00Z"),
+            ("20261216T090001Z", "2026-12-16T09:00:01Z"),
+            ("20261216", "2026-12-15T23:00:00Z"),
+            ("2026-12-16T09", "2026-12-16T08:00:00Z"),
+            ("2026-12-16 UTC", "2026-12-16T00:00:00Z"),
+            ("2026-12-16 09:00:01.123 CET", "2026-12-16T08:00:01.123Z"),
+            ("2026-12-16 09:00:01.123 -03", "2026-12-16T12:00:01.123Z"),
+            ("2026-07-16 09:00 CET", "2026-07-16T08:00:00Z"),
+            ("2026-10-25 02:30 CEST", "2026-10-25T00:30:00Z"),
+            ("2026-07-16 09:00 edt", "2026-07-16T13:00:00Z"),
+            ("2026-07-16 09:00 Europe/London", "2026-07-16T08:00:00Z"),
+            ("2026-12-16T09:00[UTC]", "2026-12-16T09:00:00Z"),
+            ("2026-12-16 09:00:01 +0100 CET", "2026-12-16T08:00:01Z"),
+            ("Thu Jan 16 09:00:01 UTC 2025", "2025-01-16T09:00:01Z"),
+            ("Thu 16 Jan 2025 09:00:01 PM CET", "2025-01-16T20:00:01Z"),
+            ("Thu, 16 Jan 2025 09:00:01 GMT", "2025-01-16T09:00:01Z"),
+            ("@1737018001", "2025-01-16T09:00:01Z"),
+            ("2 Hours ago", "2026-12-18T11:15:00Z"),
+            ("-01:00:00", "2026-12-18T12:15:00Z"),
+            ("PT30M", "2026-12-18T12:45:00Z"),
+            ("30min", "2026-12-18T12:45:00Z"),
             ("10m", "2026-12-18T13:05:00Z"),
             ("-90s", "2026-12-18T13:13:30Z"),
             ("1h 30m", "2026-12-18T11:45:00Z"),
@@ -163,6 +216,24 @@ mod tests {
         assert!(refusal("14:16").contains("in the future"));
         assert!(refusal("2026-03-29 02:30").contains("skipped"));
         for text in [
+            "09:00 IST",
+            "09:00 UTC+2",
+            "09:00 Europe/Nowhere",
+            "09:00 UTC +2",
+            "09:00+02 CET",
+        ] {
+            assert!(refusal(text).contains("time zone"), "{text}");
+        }
+        for text in [
+            "41:03:07",
+            "09:00+02 +03",
+            "09:00 10:00",
+            "13:00 am",
+            "2026-12-16-09:00",
+            "2026-12-16+02",
+            "Fri Jan 16 09:00:01 UTC 2025",
+            "Mon 09:00",
+            "1M",
             "",
             "10",
             "yesterday",

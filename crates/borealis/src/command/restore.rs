@@ -14,7 +14,7 @@ use super::backup::shown_from;
 use super::cluster::{self, MakingArguments};
 use super::done;
 use super::moment::{self, Moment, of_micros, shown};
-use super::stores::{AccessArguments, progress};
+use super::stores::{self, AccessArguments, progress};
 use crate::backup::filling::Filling;
 use crate::backup::questions::ask;
 use crate::backup::{config, explain, random};
@@ -87,7 +87,7 @@ impl StateArguments {
     /// Looks for it in the archive at `from`, or in the cluster's own. Nothing changes here.
     pub(super) fn find(&self, layout: &Layout, from: Option<&str>) -> Result<Found> {
         let (filling, way, origin) = match from {
-            Some("-") => self.find_behind_link(layout)?,
+            Some("-") => self.find_behind_link()?,
             Some(url) if url.starts_with("http") => {
                 let hint = "others can read a command line: name - in its place, and give the link on standard input";
                 return Err(anyhow!("a link is as good as a password\nhint:  {hint}"));
@@ -97,6 +97,9 @@ impl StateArguments {
         let (engine, files) = filling.settings()?;
         engines::of(engine).check_programs()?;
         let way = Some(way).filter(|_| !self.fetch_first && filling.has_large_objects());
+        if let Some(Way::Store { access, .. }) = &way {
+            stores::warn_if_expiring(access, "data that is not fetched yet becomes unreadable");
+        }
         Ok(Found {
             filling,
             way,
@@ -106,7 +109,7 @@ impl StateArguments {
         })
     }
 
-    fn find_behind_link(&self, layout: &Layout) -> Result<(Filling, Way, String)> {
+    fn find_behind_link(&self) -> Result<(Filling, Way, String)> {
         ensure!(
             !self.are_given(),
             "a link gives one state\nhint:  leave --at and --snapshot away"
@@ -114,16 +117,25 @@ impl StateArguments {
         let link = std::io::stdin().lines().next().transpose()?.unwrap_or_default();
         let hint = "hint:  give it what `borealis snapshot share` has printed";
         ensure!(link.trim().starts_with("http"), "standard input has no link\n{hint}");
-        let authorities = self.access.access(layout, None)?.authorities;
-        let (plan, store) = archive::open_share(link.trim(), authorities.as_deref()).map_err(explain)?;
+        let access = self.access.for_link()?;
+        let (plan, store) = archive::open_share(link.trim(), access.route(), stores::PATIENCE).map_err(explain)?;
         let origin = format!("a shared snapshot was at {}", shown(of_micros(plan.cut.at_us)));
         let (store, link) = (store.into(), link.trim().to_owned());
-        Ok((Filling { store, plan }, Way::Link { link, authorities }, origin))
+        let (authorities, proxy) = (access.authorities, access.proxy);
+        Ok((
+            Filling { store, plan },
+            Way::Link {
+                link,
+                authorities,
+                proxy,
+            },
+            origin,
+        ))
     }
 
     fn find_in_store(&self, layout: &Layout, from: Option<Location>) -> Result<(Filling, Way, String)> {
         let (location, access) = self.access.reach(layout, from.as_ref())?;
-        let store: Arc<dyn Store> = location.open(&access).map_err(|error| explain(error.into()))?.into();
+        let store: Arc<dyn Store> = stores::open(&location, &access)?.into();
         self.at.iter().for_each(moment::tell_if_twice);
         let wanted = match (&self.snapshot, &self.at) {
             (Some(name), _) => Wanted::Snapshot(name.clone()),
@@ -145,6 +157,7 @@ impl StateArguments {
             Wanted::Time(at_us) => format!("{location} was at {}", shown(of_micros(at_us))),
             Wanted::Lsn(_) | Wanted::Newest => format!("{location} was at {}", shown(of_micros(plan.cut.at_us))),
         };
+        let access = Box::new(access);
         Ok((Filling { store, plan }, Way::Store { location, access }, origin))
     }
 }

@@ -71,7 +71,7 @@ pub enum SnapshotCommand {
         name: String,
         /// For how long the link is good, up to 7d.
         #[arg(long = "for", value_name = "TIME", default_value = "24h")]
-        #[arg(value_parser = |text: &str| super::backup::seconds(text, LINK_SECONDS_MAX))]
+        #[arg(value_parser = |text: &str| super::values::seconds_up_to(text, LINK_SECONDS_MAX))]
         seconds: u64,
     },
     /// Write a snapshot's tables into a store as CSV or Parquet files, without any work of the writer.
@@ -108,6 +108,10 @@ pub fn run(layout: &Layout, what: SnapshotCommand) -> Result<ExitCode> {
             eprintln!(
                 "until {until} this link gives all data to anybody: `borealis up --restore -` reads it on standard input"
             );
+            let access = config::require(layout)?.settings.access;
+            if access.has_expiring_key() || access.credential_source.is_some() {
+                eprintln!("warning: the link stops working earlier if the temporary credentials that signed it expire");
+            }
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -1,25 +1,33 @@
-//! Numbers as people write them on the command line.
+//! Sizes, durations and other values of options. Every option uses these parsers, and `moment` for points in time.
 
+use jiff::{Span, SpanRelativeTo};
 use volume::retention::WINDOW_MAX;
 
 use crate::layout::Ports;
 
-/// A number of bytes, or of KiB, MiB, GiB or TiB.
+const SIZE_FORMS: &str = "a size such as 512MB, 1.5GiB or 10G";
+
+/// A number of bytes. As in PostgreSQL and MariaDB, all units are powers of 1024. A fraction is rounded down to whole bytes.
 pub fn size(text: &str) -> Result<u64, String> {
-    let digits = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
+    let text = text.trim().to_lowercase();
+    let (number, unit) = text.split_at(
+        text.find(|letter: char| !letter.is_ascii_digit() && letter != '.')
+            .unwrap_or(text.len()),
+    );
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let shift = match unit.trim() {
-        "" | "B" => 0,
-        "KiB" | "kB" => 10,
-        "MiB" | "MB" => 20,
-        "GiB" | "GB" => 30,
-        "TiB" | "TB" => 40,
-        _ => return Err("a number, and B, KiB, MiB, GiB or TiB".to_owned()),
+        "" | "b" | "bytes" if fraction.is_empty() => 0,
+        "k" | "kb" | "ki" | "kib" => 10,
+        "m" | "mb" | "mi" | "mib" => 20,
+        "g" | "gb" | "gi" | "gib" => 30,
+        "t" | "tb" | "ti" | "tib" => 40,
+        _ => return Err(SIZE_FORMS.to_owned()),
     };
-    let number: u64 = number.parse().map_err(|_| "not a number of bytes".to_owned())?;
-    number
-        .checked_mul(1 << shift)
-        .ok_or_else(|| "too many bytes".to_owned())
+    let digits: u64 = format!("{whole}{fraction}").parse().map_err(|_| SIZE_FORMS)?;
+    let bytes = fraction
+        .bytes()
+        .fold(u128::from(digits) << shift, |bytes, _| bytes / 10);
+    bytes.try_into().map_err(|_| "too many bytes".to_owned())
 }
 
 /// Each daemon of a cluster takes two ports, and a new writer takes new ones.
@@ -44,38 +52,70 @@ pub struct ReplaceAfter {
 
 /// What `--replace-after` takes.
 pub fn replace_after(text: &str) -> Result<ReplaceAfter, String> {
-    if text == "never" {
+    if text.trim().eq_ignore_ascii_case("never") {
         return Ok(ReplaceAfter { seconds: None });
     }
     match seconds(text) {
         Some(seconds) if 0 < seconds => Ok(ReplaceAfter { seconds: Some(seconds) }),
-        _ => Err("a number with s, m or h behind it, such as 10m, or never".to_owned()),
+        _ => Err("a duration such as 90s, 30min, 1h30m or 1d, or never".to_owned()),
     }
 }
 
-/// `on` or `off`.
+/// `on` or `off`, or another of PostgreSQL's spellings of a boolean.
 pub fn on_or_off(text: &str) -> Result<bool, String> {
-    match text {
-        "on" => Ok(true),
-        "off" => Ok(false),
+    match text.trim().to_lowercase().as_str() {
+        "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
         _ => Err("on or off".to_owned()),
     }
 }
 
 /// A retention window, in seconds.
 pub fn retention(text: &str) -> Result<u64, String> {
-    let window = if text == "0" { Some(0) } else { seconds(text) };
+    let window = if text.trim() == "0" { Some(0) } else { seconds(text) };
     let fits = |seconds: &u64| *seconds <= WINDOW_MAX.as_secs();
     window
         .filter(fits)
-        .ok_or_else(|| "0, or a number with s, m or h behind it, such as 10m, up to 72h".to_owned())
+        .ok_or_else(|| "0, or a duration such as 90s, 30min, 1h30m or 1d, up to 72h".to_owned())
 }
 
-/// A number with s, m or h behind it.
+/// A duration from one second to `seconds_max`, which is a number of whole hours.
+pub fn seconds_up_to(text: &str, seconds_max: u64) -> Result<u64, String> {
+    let limit = match seconds_max.is_multiple_of(86_400) {
+        true => format!("{}d", seconds_max / 86_400),
+        false => format!("{}h", seconds_max / 3600),
+    };
+    let fitting = seconds(text).filter(|seconds| (1..=seconds_max).contains(seconds));
+    fitting.ok_or_else(|| format!("a duration such as 90s or 30min, in whole seconds from 1s up to {limit}"))
+}
+
+/// A duration in whole seconds. A day has 24 hours; months and years have no fixed length, and are refused.
 pub fn seconds(text: &str) -> Option<u64> {
-    let units = [("s", 1), ("m", 60), ("h", 3600)];
-    let read = |(unit, seconds): (&str, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds);
-    units.into_iter().find_map(read)
+    let duration = span(text)?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    duration
+        .as_secs()
+        .try_into()
+        .ok()
+        .filter(|_| duration.subsec_nanos() == 0)
+}
+
+/// The syntax of all durations and ages: `90s`, `1h30m`, `1.5 Hours`, `7 days`, `PT30M`.
+pub(super) fn span(text: &str) -> Option<Span> {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    // In systemd and Grafana, `1M` is a month. After hours, and in ISO 8601, the letter is unambiguous.
+    let may_be_month = text
+        .split(|letter: char| !letter.is_alphabetic())
+        .any(|unit| unit == "M")
+        && !text.contains(['P', 'p', 'H', 'h']);
+    // jiff would read the thousands separator of `3,600s` as a decimal comma.
+    let may_be_thousands = text
+        .split(',')
+        .skip(1)
+        .any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
+    text.to_lowercase()
+        .parse()
+        .ok()
+        .filter(|_| !may_be_month && !may_be_thousands)
 }
 
 #[cfg(test)]
@@ -116,9 +156,69 @@ mod tests {
         assert_eq!(retention("0"), Ok(0));
         assert_eq!(retention("0s"), Ok(0));
         assert_eq!(retention("10m"), Ok(600));
+        assert_eq!(retention("1d"), Ok(86_400));
         assert_eq!(retention("72h"), Ok(72 * 3600));
-        for wrong in ["73h", "10", "", "never", "-1s", "1d"] {
+        for wrong in ["73h", "10", "", "never", "-1s", "4d"] {
             assert!(retention(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn durations_are_read_as_people_type_them() {
+        for text in [
+            "5400s",
+            "90m",
+            "+90m",
+            "90min",
+            " 90\u{a0}Minutes ",
+            "1h30m",
+            "1H 30M",
+            "1.5h",
+            "01:30:00",
+            "PT90M",
+        ] {
+            assert_eq!(seconds(text), Some(5400), "{text}");
+        }
+        for text in ["1w", "7d", "7days", "168H"] {
+            assert_eq!(seconds_up_to(text, 7 * 86_400), Ok(7 * 86_400), "{text}");
+        }
+        for wrong in [
+            "1M", "1 month", "1y", "1500ms", "1h ago", "1h30", "1:30", "3,600s", "1,000m",
+        ] {
+            assert_eq!(seconds(wrong), None, "{wrong}");
+        }
+        assert!(seconds_up_to("61min", 3600).unwrap_err().ends_with("up to 1h"));
+    }
+
+    #[test]
+    fn sizes_are_powers_of_1024() {
+        for text in [
+            "10G",
+            "10gb",
+            "10GB",
+            "10 GiB",
+            "10Gi",
+            "10240MB",
+            "10485760kB",
+            "10737418240",
+            "10.0G",
+        ] {
+            assert_eq!(size(text), Ok(10 << 30), "{text}");
+        }
+        assert_eq!((size("1.5GB"), size("0.1k"), size("0")), (Ok(3 << 29), Ok(102), Ok(0)));
+        for wrong in [
+            "",
+            "G",
+            ".G",
+            "-1G",
+            "1.5",
+            "1,5G",
+            "1.2.3G",
+            "1e3",
+            "10Gbit",
+            "16777216T",
+        ] {
+            assert!(size(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use object_store::{Access, Location};
+use object_store::{Access, Location, Proxy};
 use serde::{Deserialize, Serialize};
 
 /// What `backup to` says.
@@ -138,12 +138,14 @@ impl From<Time> for String {
 pub enum Way {
     Store {
         location: Location,
-        access: Access,
+        access: Box<Access>,
     },
     /// What `snapshot share` has printed.
     Link {
         link: String,
         authorities: Option<PathBuf>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        proxy: Option<Proxy>,
     },
 }
 

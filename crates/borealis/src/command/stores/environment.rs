@@ -1,0 +1,141 @@
+//! The environment variables and files that AWS's own tools read.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use object_store::{Access, CredentialSource, Credentials, ProfileFile, Proxy};
+
+pub(super) const KEY: &str = "AWS_ACCESS_KEY_ID";
+pub(in crate::command) const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
+pub(in crate::command) const TOKEN: &str = "AWS_SESSION_TOKEN";
+pub(super) const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
+const INSTANCE_METADATA: &str = "http://169.254.169.254";
+const CONTAINER_METADATA: &str = "http://169.254.170.2";
+
+/// The variables of a process.
+pub(super) struct Environment(pub(super) BTreeMap<String, String>);
+
+impl Environment {
+    pub(super) fn of_process() -> Environment {
+        let variables =
+            std::env::vars_os().map(|(name, value)| (name.display().to_string(), value.display().to_string()));
+        Environment(variables.collect())
+    }
+
+    /// A variable that is not blank. It is trimmed, because `.env` files and mounted secrets often add a line end.
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        Some(self.0.get(name)?.trim().to_owned()).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn first(&self, names: &[&str]) -> Option<String> {
+        names.iter().find_map(|name| self.get(name))
+    }
+
+    /// The absolute form of a path: daemons have another working directory. Shells do not expand the `~` of `--option=~/file`.
+    pub(super) fn absolute(&self, path: impl AsRef<Path>) -> Result<PathBuf> {
+        let path = match (path.as_ref().strip_prefix("~"), self.get("HOME")) {
+            (Ok(rest), Some(home)) => Path::new(&home).join(rest),
+            _ => path.as_ref().to_owned(),
+        };
+        std::path::absolute(&path).with_context(|| format!("resolve the path {}", path.display()))
+    }
+
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>> {
+        match (self.get(KEY), self.get(SECRET)) {
+            (Some(key), Some(secret)) => Ok(Some(Credentials {
+                key,
+                secret,
+                token: self.get(TOKEN),
+            })),
+            (None, None) => Ok(None),
+            _ => bail!("only one of {KEY} and {SECRET} is set\nhint:  set both, or neither"),
+        }
+    }
+
+    pub(super) fn profile(&self) -> Option<String> {
+        self.first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"])
+    }
+
+    pub(super) fn credentials_file(&self) -> Result<PathBuf> {
+        self.absolute(
+            self.get("AWS_SHARED_CREDENTIALS_FILE")
+                .as_deref()
+                .unwrap_or("~/.aws/credentials"),
+        )
+    }
+
+    /// The profiles of the user's `credentials` and `config` files, either of which may be absent.
+    pub(super) fn shared_profiles(&self) -> Result<ProfileFile> {
+        let read = |path: PathBuf| match std::fs::read(&path) {
+            Ok(content) => Ok(ProfileFile::parse(&content)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(ProfileFile::default()),
+            Err(error) => Err(error).with_context(|| format!("look for credentials in {}", path.display())),
+        };
+        let config = self.absolute(self.get("AWS_CONFIG_FILE").as_deref().unwrap_or("~/.aws/config"))?;
+        Ok(read(self.credentials_file()?)?.with_fallback(read(config)?))
+    }
+
+    pub(super) fn proxy(&self) -> Option<Proxy> {
+        let get = |name: &str| self.first(&[name, &name.to_uppercase()]);
+        let [http, https] = ["http_proxy", "https_proxy"].map(|name| get(name).or_else(|| get("all_proxy")));
+        (http.is_some() || https.is_some()).then(|| Proxy {
+            http,
+            https,
+            exclusions: get("no_proxy"),
+        })
+    }
+
+    pub(super) fn instance_role(&self) -> Result<CredentialSource> {
+        ensure!(
+            !self
+                .get("AWS_EC2_METADATA_DISABLED")
+                .is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            "AWS_EC2_METADATA_DISABLED forbids --credential-source instance\nhint:  unset it, or use other credentials"
+        );
+        let endpoint = self.first(&["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"]);
+        Ok(CredentialSource::Instance {
+            endpoint: endpoint.unwrap_or_else(|| INSTANCE_METADATA.to_owned()),
+        })
+    }
+
+    pub(super) fn container_role(&self) -> Result<CredentialSource> {
+        let endpoint = match self.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            Some(path) => format!("{CONTAINER_METADATA}/{}", path.trim_start_matches('/')),
+            None => self.require("AWS_CONTAINER_CREDENTIALS_FULL_URI")?,
+        };
+        let token_file = self.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
+        Ok(CredentialSource::Container {
+            endpoint,
+            token_file: token_file.map(|path| self.absolute(path)).transpose()?,
+            token: self.get(CONTAINER_TOKEN),
+        })
+    }
+
+    pub(super) fn web_identity(&self, access: &Access) -> Result<CredentialSource> {
+        // A token for another provider's store must not be sent to Amazon by default.
+        let endpoint = match (
+            self.first(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"]),
+            &access.endpoint,
+        ) {
+            (Some(endpoint), _) => endpoint,
+            (None, Some(_)) => self.require("AWS_ENDPOINT_URL_STS")?,
+            (None, None) => access.amazon_endpoint("sts"),
+        };
+        Ok(CredentialSource::WebIdentity {
+            endpoint,
+            role: self.require("AWS_ROLE_ARN")?,
+            session: self
+                .get("AWS_ROLE_SESSION_NAME")
+                .unwrap_or_else(|| "borealis".to_owned()),
+            token_file: self.absolute(self.require("AWS_WEB_IDENTITY_TOKEN_FILE")?)?,
+        })
+    }
+
+    fn require(&self, name: &str) -> Result<String> {
+        self.get(name).with_context(|| {
+            format!("this --credential-source needs {name}\nhint:  set that variable for this command")
+        })
+    }
+}
