@@ -34,7 +34,7 @@ pub struct Port {
     sock: c_int,
     noblock: bool,
     proto: u32,
-    laddr: pg_sys::SockAddr,
+    pub laddr: pg_sys::SockAddr,
     pub raddr: pg_sys::SockAddr,
     remote_host: *mut c_char,
     remote_hostname: *mut c_char,

@@ -35,6 +35,7 @@ unsafe extern "C" {
     static mut openssl_tls_init_hook: ContextHook;
     pub fn SSL_read(connection: Opaque, into: *mut c_void, bytes: c_int) -> c_int;
     pub fn SSL_write(connection: Opaque, from: *const c_void, bytes: c_int) -> c_int;
+    pub fn SSL_shutdown(connection: Opaque) -> c_int;
     pub fn SSL_get_error(connection: Opaque, result: c_int) -> c_int;
     fn SSL_CTX_set_keylog_callback(context: Opaque, callback: unsafe extern "C" fn(Opaque, *const c_char));
     fn SSL_CTX_set_msg_callback(context: Opaque, callback: MessageCallback);

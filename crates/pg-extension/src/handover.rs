@@ -20,7 +20,7 @@ use wire_format::handover::{Call, Handover, cancel_key};
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
 use crate::lending::{self, SharedBoard};
-use crate::{client_socket, direct_clients, encryption, endpoint, errors, settings};
+use crate::{client_address, client_socket, direct_clients, encryption, endpoint, errors, settings};
 
 const STATUS_OK: c_int = 0;
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
@@ -55,6 +55,7 @@ pub fn install() {
         PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
         CLIENT_AUTHENTICATION_HOOK = Some(after_authentication);
     }
+    client_address::install();
     encryption::install();
     lending::install();
 }
@@ -95,7 +96,9 @@ unsafe extern "C-unwind" fn after_authentication(port: *mut pg_sys::Port, status
     if board.is_none() {
         direct_clients::count_in();
     }
-    let Some(given) = given else { return };
+    let Some(given) = given else {
+        return client_address::report_authenticated();
+    };
     if given.board.is_some() && !IS_RETURNING.load(Ordering::Relaxed) {
         lending::keep_rules();
     }

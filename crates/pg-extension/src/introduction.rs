@@ -1,7 +1,7 @@
 //! The endpoint cannot read the first message of a client with TLS, so this process tells it, before PostgreSQL acts on it.
 //!
 //! A startup message waits here until the endpoint has a seat for its role and database; the process takes none of `max_connections`
-//! before that. A request to cancel a query is the endpoint's if it has lent that client, whose first backend may have another one by now.
+//! before that. The endpoint also carries out cancel requests, because the session may be on another backend or instance.
 //!
 //! Source: postmaster.c (`BackendInitialize`, `ProcessStartupPacket`) of PostgreSQL 15.
 
@@ -12,9 +12,9 @@ use std::os::unix::net::UnixStream;
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
-use wire_format::handover::{CANCEL_REQUEST, Call, CancelKey, STARTUP_BYTES_MAX};
+use wire_format::handover::{CANCEL_REQUEST, Call, STARTUP_BYTES_MAX};
 
-use crate::encryption::{self, Opaque, SSL_write};
+use crate::encryption::{self, Opaque, SSL_shutdown, SSL_write};
 use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
 use crate::{client_socket, endpoint};
 
@@ -34,21 +34,22 @@ pub fn overhear(connection: Opaque, bytes: &[u8]) {
         (8..=STARTUP_BYTES_MAX).contains(&length).then_some(message)
     });
     let Some(message) = whole else { return };
-    let key = message[4..].strip_prefix(&CANCEL_REQUEST.to_be_bytes());
-    let told = match key.map(<[u8; 8]>::try_from) {
-        Some(Ok(key)) => pass_on(CancelKey::from_be_bytes(key)),
-        None if encryption::secrets().is_some() => introduce(connection, &message),
-        _ => Ok(()),
-    };
-    if let Err(error) = told {
+    let is_cancel = message[4..].starts_with(&CANCEL_REQUEST.to_be_bytes());
+    if (is_cancel || encryption::secrets().is_some())
+        && let Err(error) = introduce(connection, &message, is_cancel)
+    {
         pgrx::log!("borealis: the endpoint has not heard of a client with TLS: {error}");
     }
 }
 
 /// As PostgreSQL ends a process that has not touched shared memory yet (`process_startup_packet_die`).
-fn end() -> ! {
-    // SAFETY: a plain end.
-    unsafe { libc::_exit(1) }
+fn end(connection: Opaque) -> ! {
+    // SAFETY: PostgreSQL's own connection, which nothing uses afterwards.
+    unsafe {
+        // Without `close_notify`, libpq reports a cancel request as failed.
+        SSL_shutdown(connection);
+        libc::_exit(1)
+    }
 }
 
 /// The connection of a call that the endpoint has taken.
@@ -59,14 +60,7 @@ fn call(call: Call) -> io::Result<Option<UnixStream>> {
     Ok(endpoint::answer(&stream)?.map(|_| stream))
 }
 
-fn pass_on(key: CancelKey) -> io::Result<()> {
-    match call(Call::Cancel(key))? {
-        Some(_) => end(),
-        None => Ok(()),
-    }
-}
-
-fn introduce(connection: Opaque, startup: &[u8]) -> io::Result<()> {
+fn introduce(connection: Opaque, startup: &[u8], is_cancel: bool) -> io::Result<()> {
     let Some((client, ends)) = client_socket::connection() else {
         return Ok(());
     };
@@ -74,6 +68,10 @@ fn introduce(connection: Opaque, startup: &[u8]) -> io::Result<()> {
         return Ok(());
     };
     stream.write_all(startup)?;
+    if is_cancel {
+        stream.read_to_end(&mut Vec::new())?;
+        end(connection);
+    }
     let mut waits = [
         PollFd::new(&stream, PollFlags::IN),
         PollFd::new(&*client, PollFlags::RDHUP),
@@ -86,13 +84,13 @@ fn introduce(connection: Opaque, startup: &[u8]) -> io::Result<()> {
         waited?;
     }
     if waits[0].revents().is_empty() {
-        end();
+        end(connection);
     }
     let mut refusal = Vec::new();
     if stream.read_to_end(&mut refusal)? != 0 {
         // SAFETY: PostgreSQL's own connection, whose socket takes a short message at once unless the client is gone.
         unsafe { SSL_write(connection, refusal.as_ptr().cast(), refusal.len() as c_int) };
-        end();
+        end(connection);
     }
     Ok(())
 }

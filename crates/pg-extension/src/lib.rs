@@ -59,6 +59,7 @@ mod relation_bytes;
 mod warm_start;
 
 mod builtin_functions;
+mod client_address;
 mod client_places;
 mod client_socket;
 mod compare;

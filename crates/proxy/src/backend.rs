@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 use wire_format::handover::Ends;
 
 use crate::handover::{Handovers, Session, Wanted};
+use crate::origin::Origin;
 use crate::postmaster::Postmasters;
 use crate::startup::{Startup, StartupError};
 
@@ -43,12 +44,14 @@ impl Backend {
         postmasters: &Postmasters,
         instance: &Instance,
         handovers: &Arc<Handovers>,
+        origin: Option<Origin>,
     ) -> io::Result<Backend> {
-        let stream = postmasters.connect(instance).await?;
-        let session = handovers.register(Ends {
+        let stream = postmasters.connect(instance, origin.is_some()).await?;
+        let ends = Ends {
             endpoint: stream.local_addr()?,
             server_port: stream.peer_addr()?.port(),
-        });
+        };
+        let session = handovers.register(ends, origin);
         Ok(Backend {
             stream,
             session,

@@ -3,9 +3,11 @@
 mod lending;
 mod mysql;
 mod party;
+mod remote;
 mod routing;
 
 use std::borrow::Borrow;
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsFd;
@@ -21,12 +23,15 @@ use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::Instant;
 use wire_format::handover::Handover;
 
+use crate::access::Access;
 use crate::backend::{Backend, First};
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
 use crate::handover::{Handovers, Introduced, Login, Wanted};
 use crate::loan::{Loan, Notes};
 use crate::lock::locked;
+use crate::logins::Logins;
 use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, TO_FREE_BACKENDS, refused};
+use crate::origin::Origin;
 use crate::passage::OneWay;
 use crate::pool::{Pools, Seat};
 use crate::postmaster::Postmasters;
@@ -77,6 +82,8 @@ pub(crate) struct Endpoint {
     pub(crate) encrypts: AtomicBool,
     /// Until when the endpoint says by itself that there is no encryption.
     pub(crate) declines_until: std::sync::Mutex<Option<Instant>>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) logins: Arc<Logins>,
     pub(crate) doorway: Doorway,
     /// Clients that were held stand in line here: the first one tries again for all.
     pub(crate) line: Arc<Mutex<()>>,
@@ -107,7 +114,9 @@ impl Endpoint {
         client.set_nodelay(true)?;
         // As PostgreSQL does, who may get this very socket.
         rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
-        let mut startup = next_message(&mut client).await?;
+        let Some(mut startup) = self.first_message(&mut client).await? else {
+            return Ok(None);
+        };
         let (mut declined, mut declined_at, mut held) = (None, None, Duration::ZERO);
         let is_answer_known = locked(&self.declines_until).is_some_and(|until| Instant::now() < until);
         if startup.asks_for_encryption() && has_place && !is_answer_known {
@@ -125,30 +134,31 @@ impl Endpoint {
             }
             drop(place);
             declined_at = Some(Instant::now());
-            startup = decline(&mut client).await?;
+            startup = decline(&mut client, &startup).await?;
             routed.backend.answered += DECLINED.len();
             declined = Some(routed);
         } else if startup.asks_for_encryption() && (is_answer_known || !self.encrypts.load(Ordering::Relaxed)) {
-            startup = decline(&mut client).await?;
+            startup = decline(&mut client, &startup).await?;
         }
         // A query can be cancelled also when every place is taken.
         if !has_place && !startup.is_cancel() {
             return self.refuse(client, &startup, Refusal::without_place()).await;
         }
-        if let Some(key) = startup.cancel_key()
-            && self.handovers.loans.cancel(key).await?
-        {
-            return Ok(None);
-        }
-        if self.spread.is_some() && startup.is_cancel() {
-            // The request does not tell whose session it is. All others ignore it.
-            for instance in self.postmasters.known() {
-                let asked = tokio::time::timeout(CANCEL_LIMIT, self.ask(&startup, &instance, None)).await;
-                if !matches!(asked, Ok(Ok(_))) {
-                    tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
-                }
+        // Before version 17, libpq sends its cancel requests without TLS.
+        if startup.is_cancel() {
+            if self.cancel_lent(&startup).await? {
+                return Ok(None);
             }
-            return Ok(None);
+            // The request starts a PostgreSQL process, as a login does.
+            if let Some(login) = startup.login() {
+                login.start().await;
+            }
+            if self.spread.is_some() {
+                self.broadcast_cancel(&startup).await;
+                return Ok(None);
+            }
+        } else if let Some(refusal) = self.plaintext_refusal(&startup) {
+            return self.refuse(client, &startup, refusal).await;
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
             Found::New(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
@@ -166,6 +176,28 @@ impl Endpoint {
             }
             Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
             Found::Free(..) | Found::Invited(..) => unreachable!("no free backend and no party is without a kin"),
+        }
+    }
+
+    /// Carries out a cancel request. `false`: its key belongs to no client that the endpoint has lent.
+    async fn cancel_lent(&self, request: &Startup) -> io::Result<bool> {
+        match request.cancel_key() {
+            Some(key) => self.handovers.loans.cancel(key).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Sends a cancel request to every instance that may have the session. The others ignore it.
+    async fn broadcast_cancel(&self, request: &Startup) {
+        let instances: HashSet<Instance> = match &self.spread {
+            Some(spread) => spread.available().into_iter().chain(self.postmasters.known()).collect(),
+            None => self.writer.borrow().iter().cloned().collect(),
+        };
+        for instance in instances {
+            let asked = tokio::time::timeout(CANCEL_LIMIT, self.ask(request, &instance, None)).await;
+            if !matches!(asked, Ok(Ok(_))) {
+                tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
+            }
         }
     }
 
@@ -187,7 +219,7 @@ impl Endpoint {
             instance,
             declined,
         };
-        let found = self.find(client, wish).await?;
+        let found = startup.wait_for_server(self.find(client, wish)).await?;
         *held += began.elapsed();
         Ok(found)
     }
@@ -253,7 +285,7 @@ impl Endpoint {
                 SlateFile::new()?,
             );
             loan.unpack(&Parcel::default(), &slate)?;
-            let login = (is_plain && !startup.needs_negotiation()).then(|| Login {
+            let login = (is_plain && startup.can_reuse_backend() && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
                 is_superuser,
             });
@@ -272,7 +304,7 @@ impl Endpoint {
         Ok(None)
     }
 
-    /// A client with TLS before 1.3 is never introduced.
+    /// A client with TLS before 1.3 is introduced only if it sends a cancel request.
     async fn seat_when_introduced(
         &self,
         instance: &Instance,
@@ -287,6 +319,12 @@ impl Endpoint {
             }
         };
         match introduced {
+            Ok(request) if request.startup.is_cancel() => {
+                if !self.cancel_lent(&request.startup).await? {
+                    self.broadcast_cancel(&request.startup).await;
+                }
+                Ok(None)
+            }
             Ok(introduced) => self.seat(instance, introduced).await,
             Err(_) => Ok(None),
         }
@@ -302,7 +340,7 @@ impl Endpoint {
     ) -> Result<Option<(Lent, Loan)>, StartupError> {
         refused(refusal.reason);
         if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
-            decline(&mut client).await?;
+            decline(&mut client, startup).await?;
         }
         startup::refuse(&mut client, refusal.reason.code(), &refusal.text).await?;
         Ok(None)
@@ -310,14 +348,16 @@ impl Endpoint {
 }
 
 /// Tells a client that there is no encryption. Gives what it says then: it goes on in plain, or goes.
-async fn decline(client: &mut TcpStream) -> Result<Startup, StartupError> {
+async fn decline(client: &mut TcpStream, request: &Startup) -> Result<Startup, StartupError> {
     client.write_all(DECLINED).await?;
-    next_message(client).await
+    next_message(client, request.origin.clone()).await
 }
 
-async fn next_message(client: &mut TcpStream) -> Result<Startup, StartupError> {
+async fn next_message(client: &mut TcpStream, origin: Option<Origin>) -> Result<Startup, StartupError> {
     let startup = tokio::time::timeout(STARTUP_LIMIT, Startup::read(client)).await;
-    startup.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
+    let mut startup = startup.map_err(io::Error::from)??;
+    startup.origin = origin;
+    Ok(startup)
 }
 
 /// Passes bytes both ways until the server ends, or wants the client for itself. A client that only ended its own side still

@@ -25,6 +25,7 @@ use wire_format::handover::{
 
 use crate::loan::Loans;
 use crate::lock::locked;
+use crate::origin::Origin;
 use crate::slate_file::SlateFile;
 use crate::startup::Startup;
 
@@ -84,7 +85,7 @@ pub(crate) struct Given {
 pub(crate) struct Borrower {
     pub(crate) given: Given,
     pub(crate) slate: SlateFile,
-    /// `None` if its first client had TLS, asked for another protocol, or had had another backend.
+    /// `None` if its first client had TLS, was not from 127.0.0.1, asked for another protocol, or had had another backend.
     pub(crate) login: Option<Login>,
 }
 
@@ -98,7 +99,10 @@ impl Borrower {
     /// Asks a backend without a client to let in a new one with this startup message. Gives the client's key, and whether it is a
     /// superuser; `None`: the backend is to be retired.
     pub(crate) async fn offer(&mut self, startup: &Startup) -> Option<(CancelKey, bool)> {
-        let login = self.login.as_ref().filter(|login| login.startup == *startup.message());
+        let login = self
+            .login
+            .as_ref()
+            .filter(|login| startup.can_reuse_backend() && login.startup == *startup.message());
         let is_superuser = login?.is_superuser;
         self.given.say(Order::Login.encode(), &[]).await;
         Some((self.given.number_after(OFFERS_LOGIN).await?, is_superuser))
@@ -188,6 +192,7 @@ pub(crate) struct Rejoined {
 }
 
 struct Expected {
+    origin: Option<Origin>,
     wanted: mpsc::Sender<Wanted>,
     is_returning: bool,
     introduced: Option<oneshot::Sender<Introduced>>,
@@ -245,9 +250,10 @@ impl Drop for Session {
 
 impl Handovers {
     /// From now on a backend may ask for the client of this connection.
-    pub(crate) fn register(self: &Arc<Handovers>, ends: Ends) -> Session {
+    pub(crate) fn register(self: &Arc<Handovers>, ends: Ends, origin: Option<Origin>) -> Session {
         let (ask, wanted) = mpsc::channel(1);
         let expected = Expected {
+            origin,
             wanted: ask,
             is_returning: false,
             introduced: None,
@@ -294,6 +300,16 @@ impl Handovers {
         }
     }
 
+    fn origin(&self, ends: Ends) -> Option<Origin> {
+        locked(&self.sessions).get(&ends)?.origin.clone()
+    }
+
+    fn finish_login(&self, ends: Ends) {
+        if let Some(login) = self.origin(ends).and_then(|origin| origin.login) {
+            login.finish();
+        }
+    }
+
     async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
         match hear(&stream).await? {
             (Call::IsReturning(ends), _) => {
@@ -310,16 +326,21 @@ impl Handovers {
                     return stream.write_all(&[NO]).await;
                 };
                 stream.write_all(&[YES]).await?;
-                let startup = Startup::read_any(&mut stream).await.map_err(io::Error::other)?;
+                let mut startup = Startup::read_any(&mut stream).await.map_err(io::Error::other)?;
+                startup.origin = self.origin(ends);
                 let sent = waiting.send(Introduced { startup, stream });
                 sent.map_err(|_| io::Error::other("the client has gone"))
             }
-            (Call::Cancel(key), _) => {
-                stream
-                    .write_all(&[if self.loans.cancel(key).await? { YES } else { NO }])
-                    .await
+            (Call::Addresses(ends), _) => {
+                let Origin { client, endpoint, .. } = self.origin(ends).ok_or(io::ErrorKind::NotFound)?;
+                stream.write_all(format!("{client} {endpoint}").as_bytes()).await
+            }
+            (Call::Authenticated(ends), _) => {
+                self.finish_login(ends);
+                Ok(())
             }
             (Call::Handover(handover), _) => {
+                self.finish_login(handover.ends);
                 let wanted = Wanted { handover, stream };
                 let refused = match locked(&self.sessions).get(&handover.ends) {
                     Some(known) => known

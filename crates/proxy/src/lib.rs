@@ -6,13 +6,16 @@
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy. Clients of MariaDB are held and cut, too, but never taken back (`client/mysql.rs`).
 
+mod access;
 mod backend;
 mod client;
 mod doorway;
 mod handover;
 mod loan;
 mod lock;
+mod logins;
 pub mod metrics;
+mod origin;
 mod passage;
 mod pool;
 mod postmaster;
@@ -21,6 +24,7 @@ mod slate_file;
 mod spread;
 mod startup;
 
+pub use access::{Access, ListenError};
 pub use client::Protocol;
 pub use loan::LentClient;
 pub use spread::Members;
@@ -32,7 +36,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use control_plane::Client;
 use control_plane::message::Instance;
@@ -40,14 +44,15 @@ use serde::{Deserialize, Serialize};
 use slate::Tie;
 use supervision::Daemon;
 use telemetry::metrics::Scrape;
-use tokio::net::TcpListener;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::spread::Spread;
+use access::Listeners;
 use client::Endpoint;
 use handover::Handovers;
 use loan::Loans;
+use logins::Logins;
 use metrics::{ACCEPTED, OPEN, PROXY, Reason, TIED, WRITER_CHANGES, WRITER_UNKNOWN, refused};
 use pool::Pools;
 use postmaster::Postmasters;
@@ -62,6 +67,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 /// Connections beyond `connections_max` that wait to be told so; any more are closed without a word.
 const REFUSALS_MAX: usize = 100;
+/// An endpoint logs at most one address that is not allowed in this time.
+const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(1);
 
 /// The proxy's configuration: its settings, read from `DIR/config/proxy.json`, and beside them what follows from the cluster's
 /// directory and is never written to the file. Unknown keys are refused.
@@ -71,6 +78,9 @@ pub struct ProxyConfig {
     /// Where clients connect. Not a setting.
     #[serde(default, skip_serializing)]
     pub listen: String,
+    /// Remote access. Not a setting.
+    #[serde(skip)]
+    pub access: Arc<Access>,
     /// Socket of the control process. Not a setting.
     #[serde(default, skip_serializing)]
     pub control_socket: PathBuf,
@@ -138,14 +148,6 @@ fn default_hold() -> u64 {
     30_000
 }
 
-/// Why the proxy could not start.
-#[derive(Debug, thiserror::Error)]
-#[error("listen on {address}: {error}")]
-pub struct ListenError {
-    address: String,
-    error: std::io::Error,
-}
-
 /// Serves the cluster endpoint and the `further` ones, and its metrics on their address, until `stop` says so.
 pub fn run(
     config: ProxyConfig,
@@ -162,10 +164,7 @@ async fn serve(
     metrics: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), ListenError> {
-    let listener = TcpListener::bind(&config.listen).await.map_err(|error| ListenError {
-        address: config.listen.clone(),
-        error,
-    })?;
+    let listener = Listeners::bind(&config.listen, &config.access)?;
     tracing::info!(address = %config.listen, "proxy.start");
     let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
     let control = Client::new(&config.control_socket).of_cluster(config.cluster_key.clone());
@@ -183,6 +182,7 @@ async fn serve(
     let retiring = tokio::spawn(pools.clone().retire_after(Duration::from_millis(config.idle_ms_max)));
     let pools = config.handover_socket.as_ref().map(|_| pools);
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
+    let logins = Logins::new(config.connections_max);
     let serve = |listener, spread| {
         let endpoint = Endpoint {
             protocol: config.protocol,
@@ -196,6 +196,8 @@ async fn serve(
             hold: Duration::from_millis(config.hold_ms_max),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),
+            access: config.access.clone(),
+            logins: logins.clone(),
             doorway: Default::default(),
             line: Default::default(),
         };
@@ -203,7 +205,7 @@ async fn serve(
     };
     tokio::select! {
         () = serve(listener, None) => {}
-        () = serve_further(further, &serve) => {}
+        () = serve_further(further, &config.access, &serve) => {}
         never = telemetry::metrics::serve(metrics, PROXY, |scrape| count_ties(&handovers.loans, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
@@ -222,7 +224,8 @@ fn count_ties(loans: &Loans, scrape: &mut Scrape) {
 /// Listens for each further endpoint as long as there is one. Clients that it has let in stay when it goes.
 async fn serve_further<F: Future<Output = ()> + Send + 'static>(
     mut further: watch::Receiver<Vec<Members>>,
-    serve: impl Fn(TcpListener, Option<Spread>) -> F,
+    access: &Access,
+    serve: impl Fn(Listeners, Option<Spread>) -> F,
 ) {
     let (mut tasks, mut listening) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
     loop {
@@ -238,7 +241,7 @@ async fn serve_further<F: Future<Output = ()> + Send + 'static>(
             let Entry::Vacant(entry) = listening.entry(address.clone()) else {
                 continue;
             };
-            match TcpListener::bind(&address).await {
+            match Listeners::bind(&address, access) {
                 Ok(listener) => {
                     entry.insert(tasks.spawn(serve(listener, Some(Spread::new(address, further.clone())))));
                 }
@@ -253,11 +256,12 @@ async fn serve_further<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connections_max: usize) {
+async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connections_max: usize) {
     let places = Arc::new(Semaphore::new(connections_max));
     let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-    let port = listener.local_addr().map_or(0, |address| address.port());
-    let mut rejoining = endpoint.handovers.rejoining(port);
+    // Addresses that are not allowed take nothing that allowed clients need.
+    let (not_allowed, mut next_log) = (Arc::new(Semaphore::new(REFUSALS_MAX)), Instant::now());
+    let mut rejoining = endpoint.handovers.rejoining(listener.port);
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -268,8 +272,8 @@ async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connecti
                 continue;
             }
         };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+        let (stream, address) = match accepted {
+            Ok((stream, peer)) => (stream, peer.ip()),
             Err(error) => {
                 tracing::warn!(%error, "proxy.accept");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -277,6 +281,19 @@ async fn accept_clients(listener: TcpListener, endpoint: Arc<Endpoint>, connecti
             }
         };
         ACCEPTED.increment();
+        if !endpoint.access.admits(address) {
+            if next_log <= Instant::now() {
+                next_log = Instant::now() + REFUSAL_LOG_PAUSE;
+                tracing::warn!(%address, "proxy.refuse: the address is not allowed");
+            }
+            let endpoint = endpoint.clone();
+            let refusing = async move { endpoint.refuse_address(stream, address).await };
+            match not_allowed.clone().try_acquire_owned() {
+                Ok(place) => drop(tokio::spawn(attend(Some(place), refusing))),
+                Err(_) => refused(Reason::NotAllowed),
+            }
+            continue;
+        }
         let place = places.clone().try_acquire_owned().ok();
         let (has_place, endpoint) = (place.is_some(), endpoint.clone());
         match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {

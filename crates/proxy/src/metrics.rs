@@ -15,9 +15,11 @@ telemetry::metrics! {
     /// Connections that wait just now for a backend, since all are taken.
     pub(crate) WAITING: Gauge = Gauge::new("proxy_connections_waiting");
     /// Connections that were refused: all places are taken (`no_place`), so many that nobody was told (`overrun`), there
-    /// was no writer for as long as clients are held (`no_writer`), or no backend for as long as they wait (`no_backend`).
-    pub(crate) REFUSED: CounterBy<4> = CounterBy::new("proxy_connections_refused_total", &["reason"], [
-        "no_place", "overrun", "no_writer", "no_backend"
+    /// was no writer for as long as clients are held (`no_writer`), or no backend for as long as they wait (`no_backend`). A remote
+    /// client's address is not allowed (`not_allowed`) or has too many unauthenticated connections (`too_many_logins`), or the client
+    /// did not use TLS (`no_tls`).
+    pub(crate) REFUSED: CounterBy<7> = CounterBy::new("proxy_connections_refused_total", &["reason"], [
+        "no_place", "overrun", "no_writer", "no_backend", "not_allowed", "too_many_logins", "no_tls"
     ]);
     /// How long a connection waits until a writer takes it.
     pub(crate) HOLD_SECONDS: Histogram<16> = Histogram::seconds("proxy_connection_hold_seconds");
@@ -51,6 +53,9 @@ pub(crate) enum Reason {
     Overrun,
     NoWriter,
     NoBackend,
+    NotAllowed,
+    TooManyLogins,
+    NoTls,
 }
 
 impl Reason {
@@ -58,7 +63,8 @@ impl Reason {
     pub(crate) fn code(self) -> &'static str {
         match self {
             Reason::NoWriter => "57P03",
-            Reason::NoPlace | Reason::Overrun | Reason::NoBackend => "53300",
+            Reason::NoPlace | Reason::Overrun | Reason::NoBackend | Reason::TooManyLogins => "53300",
+            Reason::NotAllowed | Reason::NoTls => "28000",
         }
     }
 }

@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use wire_format::broker::READER_FILE;
 
 use crate::lock::locked;
+use crate::origin::connect_forwarded;
 
 /// Whose sockets were seen where writers listen.
 pub(crate) struct Postmasters {
@@ -43,10 +44,13 @@ impl Postmasters {
     }
 
     /// Connects to a writer that takes clients. An error if it is not there or not ready, or if another program is in its place.
-    pub(crate) async fn connect(&self, instance: &Instance) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(&self, instance: &Instance, is_forwarded: bool) -> io::Result<TcpStream> {
         // A second time if the postmaster is a new one: by then it is known.
         for _ in 0..2 {
-            let stream = TcpStream::connect(&instance.address).await?;
+            let stream = match is_forwarded {
+                true => connect_forwarded(&instance.address).await?,
+                false => TcpStream::connect(&instance.address).await?,
+            };
             let listener = Listener::at(stream.peer_addr()?)?.ok_or(io::ErrorKind::ConnectionReset)?;
             if self.is_known(instance, listener) {
                 stream.set_nodelay(true)?;

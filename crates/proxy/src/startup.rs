@@ -8,6 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP_BYTES_MAX};
 
+use crate::logins::PendingLogin;
+use crate::origin::Origin;
 use crate::seats::Class;
 
 /// 3.0.
@@ -37,6 +39,8 @@ pub(crate) struct Startup {
     code: u32,
     /// The client was let in with it before, and has lost its backend.
     pub(crate) is_returning: bool,
+    /// `None` for a client from 127.0.0.1, and for a returning one, which is not authenticated again.
+    pub(crate) origin: Option<Origin>,
 }
 
 impl Startup {
@@ -69,6 +73,7 @@ impl Startup {
             code: u32::from_be_bytes(*message.get(4..)?.first_chunk()?),
             message: message.into(),
             is_returning: false,
+            origin: None,
         })
     }
 
@@ -82,7 +87,27 @@ impl Startup {
             message: message.into(),
             code: self.code,
             is_returning: true,
+            origin: None,
         }
+    }
+
+    /// The login of a client beyond loopback.
+    pub(crate) fn login(&self) -> Option<&PendingLogin> {
+        self.origin.as_ref()?.login.as_deref()
+    }
+
+    /// Runs a step of the client's login that waits for the server.
+    pub(crate) async fn wait_for_server<T>(&self, step: impl Future<Output = T>) -> T {
+        match self.login() {
+            Some(login) => Box::pin(login.wait_for_server(step)).await,
+            None => step.await,
+        }
+    }
+
+    /// Whether a reused backend may authenticate the client. It matches `pg_hba.conf` against the address of its first client, so
+    /// both must come from 127.0.0.1.
+    pub(crate) fn can_reuse_backend(&self) -> bool {
+        !self.is_returning && self.origin.is_none()
     }
 
     /// Whose query it asks to cancel.

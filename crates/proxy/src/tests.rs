@@ -81,6 +81,8 @@ impl Instances {
             hold: Duration::from_millis(hold_ms),
             encrypts: AtomicBool::new(false),
             declines_until: Default::default(),
+            access: Arc::default(),
+            logins: crate::logins::Logins::new(100),
             doorway: Default::default(),
             line: Default::default(),
         })
@@ -242,6 +244,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     let (stop, stopping) = watch::channel(false);
     let instances = Instances::new("remembered-instances");
     let config = super::ProxyConfig {
+        access: Arc::default(),
         backends_max: None,
         role_backends_max: None,
         database_backends_max: None,

@@ -4,7 +4,7 @@ use crate::layout::{Area, BOX_BYTES};
 use crate::message::HEAD_BYTES;
 use crate::outlook::{Outlook, Tie};
 use crate::patience::Patience;
-use crate::record::Number;
+use crate::record::{Alert, KeyUpdateReader, Number};
 
 /// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
 const ATTEMPTS_MAX: u8 = 5;
@@ -96,7 +96,7 @@ pub(crate) enum Sending {
     /// So many of the outbox's next bytes.
     Data(u16),
     KeyUpdate,
-    End,
+    Alert(Alert),
 }
 
 /// How far TLS is.
@@ -115,6 +115,9 @@ pub(crate) struct Records {
     pub(crate) sent: u32,
     /// The client has asked for a new key.
     pub(crate) owes_update: bool,
+    pub(crate) key_update: KeyUpdateReader,
+    /// An alert has ended the connection, and no further record is read or sent.
+    pub(crate) is_closed: bool,
 }
 
 /// See the module.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use crate::layout::{Area, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SLATE_BYTES, head_at};
 use crate::message::request;
 use crate::outlook::Outlook;
-use crate::record::{self, CONTENT_BYTES_MAX, Content, Number, Secrets};
+use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
 
 /// A goodbye is no longer than this, with TLS or without, unless the client pads it.
 pub const GOODBYE_BYTES_MAX: usize = 32;
@@ -32,7 +32,7 @@ impl Heads {
         for content in messages
             .chunks(CONTENT_BYTES_MAX)
             .map(Content::Data)
-            .chain([Content::End])
+            .chain([Content::Alert(Alert::CLOSE_NOTIFY)])
         {
             key.seal(number, content, &mut records);
             number = number.next();
@@ -42,14 +42,20 @@ impl Heads {
 
     /// Whether an idle client that sends these bytes first says goodbye with them.
     pub fn is_goodbye(&self, first: &mut [u8]) -> bool {
-        let Some(record) = record::wanted_bytes(first).and_then(|wanted| first.get_mut(..wanted)) else {
+        let Some(record) = record::wanted_bytes(first)
+            .ok()
+            .and_then(|wanted| first.get_mut(..wanted))
+        else {
             return matches!(first, [] | [request::TERMINATE, ..]);
         };
         let [number, _] = self.numbers();
         let content = self
             .secrets()
-            .and_then(|secrets| secrets.client_key().open(number, record));
-        matches!(content, Some(Content::End | Content::Data([request::TERMINATE, ..])))
+            .and_then(|secrets| secrets.client_key().open(number, record).ok());
+        matches!(
+            content,
+            Some(Content::Alert(Alert::CLOSE_NOTIFY) | Content::Data([request::TERMINATE, ..]))
+        )
     }
 
     /// The parts of the slate behind them that the next backend needs.

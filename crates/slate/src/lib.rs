@@ -18,7 +18,7 @@ pub mod message;
 mod outlook;
 mod parcel;
 mod patience;
-mod record;
+pub mod record;
 mod session;
 mod slate;
 

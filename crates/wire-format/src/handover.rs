@@ -7,7 +7,7 @@
 //! backend without a client ends with that connection.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 /// The longest line.
@@ -120,6 +120,23 @@ pub struct Ends {
     pub server_port: u16,
 }
 
+/// The endpoint connects from this /24 within loopback for every client whose address is not 127.0.0.1. So a backend knows that it
+/// needs the client's address even when the endpoint does not answer.
+const FORWARDING_NETWORK: [u8; 3] = [127, 66, 79];
+
+/// One of the source addresses for such clients.
+pub fn forwarding_address(index: u8) -> IpAddr {
+    let [first, second, third] = FORWARDING_NETWORK;
+    IpAddr::from([first, second, third, index])
+}
+
+impl Ends {
+    /// Whether the connection comes from a [`forwarding_address`]. Its backend must make [`Call::Addresses`], or end.
+    pub fn is_forwarded(self) -> bool {
+        matches!(self.endpoint.ip().to_canonical(), IpAddr::V4(ip) if ip.octets().starts_with(&FORWARDING_NETWORK))
+    }
+}
+
 /// The backend's pid and secret, as they follow each other in a request to cancel a query.
 pub type CancelKey = u64;
 
@@ -155,9 +172,14 @@ pub enum Call {
     IsReturning(Ends),
     /// This connection's client has TLS that a slate can go on with. After [`YES`] the process sends the client's startup message. The
     /// endpoint closes the connection once the client has a seat, or after the error with which it is refused.
+    ///
+    /// A cancel request over any version of TLS takes the same way. The endpoint closes the connection when it has carried it out.
     Introduce(Ends),
-    /// A client with TLS asks to cancel a query. [`YES`]: the key is that of a lent client, and the endpoint has done it.
-    Cancel(CancelKey),
+    /// Asks for both ends of the client's own connection. The answer is the client's address, a space and the endpoint's address, up
+    /// to the end of the connection. It is empty if the endpoint knows no such client.
+    Addresses(Ends),
+    /// The client of this forwarded connection has logged in, but its socket stays with the endpoint. There is no answer.
+    Authenticated(Ends),
     /// See there.
     Handover(Handover),
     /// The endpoint that lent the client has ended. Its socket and the file of slates come with this line, for the next one to watch. The
@@ -177,7 +199,10 @@ impl fmt::Display for Call {
         match self {
             Call::IsReturning(ends) => writeln!(out, "{GREETING} returning {} {}", ends.endpoint, ends.server_port),
             Call::Introduce(ends) => writeln!(out, "{GREETING} introduce {} {}", ends.endpoint, ends.server_port),
-            Call::Cancel(key) => writeln!(out, "{GREETING} cancel {key}"),
+            Call::Addresses(ends) => writeln!(out, "{GREETING} addresses {} {}", ends.endpoint, ends.server_port),
+            Call::Authenticated(ends) => {
+                writeln!(out, "{GREETING} authenticated {} {}", ends.endpoint, ends.server_port)
+            }
             Call::Handover(Handover {
                 ends,
                 sent,
@@ -215,7 +240,8 @@ impl FromStr for Call {
         match words[..] {
             [GREETING, "returning", endpoint, port] => ends(endpoint, port).map(Call::IsReturning),
             [GREETING, "introduce", endpoint, port] => ends(endpoint, port).map(Call::Introduce),
-            [GREETING, "cancel", key] => parsed(key).map(Call::Cancel),
+            [GREETING, "addresses", endpoint, port] => ends(endpoint, port).map(Call::Addresses),
+            [GREETING, "authenticated", endpoint, port] => ends(endpoint, port).map(Call::Authenticated),
             [
                 GREETING,
                 "handover",
@@ -272,7 +298,8 @@ mod tests {
             for call in [
                 Call::IsReturning(ends),
                 Call::Introduce(ends),
-                Call::Cancel(u64::MAX),
+                Call::Addresses(ends),
+                Call::Authenticated(ends),
                 Call::Handover(handover),
                 Call::Rejoin(u8::MAX),
                 Call::List,
@@ -286,7 +313,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in "(borealis-handover-5 (returning|introduce|cancel|handover|rejoin))?.*\n?") {
+        fn any_text_is_read_or_refused(text in "(borealis-handover-5 (returning|introduce|addresses|authenticated|handover|rejoin))?.*\n?") {
             if let Ok(call) = text.parse::<Call>() {
                 prop_assert!(call.to_string().parse() == Ok(call));
             }

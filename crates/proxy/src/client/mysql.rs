@@ -18,9 +18,10 @@ use super::Endpoint;
 use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
 use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
 
-/// MySQL's errors: `ER_CON_COUNT_ERROR` and `ER_SERVER_SHUTDOWN`.
+/// MySQL's errors: `ER_CON_COUNT_ERROR`, `ER_SERVER_SHUTDOWN` and `ER_HOST_NOT_PRIVILEGED`.
 const TOO_MANY_CONNECTIONS: u16 = 1040;
 const NO_SERVER: u16 = 1053;
+const HOST_NOT_ALLOWED: u16 = 1130;
 
 impl Endpoint {
     /// Serves a client to its end.
@@ -96,12 +97,12 @@ async fn hand_over(line: &mut UnixStream, client: &TcpStream, came: Instant) -> 
 }
 
 /// Sends an error in the place of the server's greeting.
-async fn refuse(mut client: tokio::net::TcpStream, Refusal { reason, text }: Refusal) -> io::Result<()> {
+pub(super) async fn refuse(mut client: tokio::net::TcpStream, Refusal { reason, text }: Refusal) -> io::Result<()> {
     refused(reason);
-    let code = if matches!(reason, Reason::NoWriter) {
-        NO_SERVER
-    } else {
-        TOO_MANY_CONNECTIONS
+    let code = match reason {
+        Reason::NoWriter => NO_SERVER,
+        Reason::NotAllowed => HOST_NOT_ALLOWED,
+        _ => TOO_MANY_CONNECTIONS,
     };
     let packet = [&[0xff][..], &code.to_le_bytes(), text.as_bytes()].concat();
     // Three bytes of length, and the packet's number: 0.

@@ -114,7 +114,11 @@ impl Endpoint {
         let Some(pools) = &self.pools else { return Ok(None) };
         let mut ticket = pools.of(instance).wait(&client.startup.class(), true, None);
         let counted = WAITING.hold();
-        let Ok(granted) = timeout(self.wait, ticket.granted()).await else {
+        let Ok(granted) = client
+            .startup
+            .wait_for_server(timeout(self.wait, ticket.granted()))
+            .await
+        else {
             let refusal = self.without_backend(&ticket);
             refused(refusal.reason);
             client.refuse(&fatal(refusal.reason.code(), &refusal.text)).await?;
@@ -193,7 +197,7 @@ impl Endpoint {
         mut declined: Option<Backend>,
     ) -> Result<Step, StartupError> {
         if let Some((pools, class)) = self.pools.as_ref().zip(wish.class).filter(|_| granted.is_none()) {
-            let startup = (!wish.startup.is_returning).then(|| wish.startup.message().clone());
+            let startup = wish.startup.can_reuse_backend().then(|| wish.startup.message().clone());
             let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser, startup);
             granted = ticket.at_once();
             if granted.is_none() {
@@ -212,7 +216,8 @@ impl Endpoint {
                     return Ok(Step::Found(Found::Offered(notes, seat, free)));
                 }
                 // PostgreSQL forks meanwhile. The new process takes the old one's place only when it has the client's message.
-                let ((), connected) = tokio::join!(free.given.retire(), self.connected(instance, declined));
+                let ((), connected) =
+                    tokio::join!(free.given.retire(), self.connected(wish.startup, instance, declined));
                 declined = Some(connected?);
                 Some(seat)
             }
@@ -234,15 +239,15 @@ impl Endpoint {
         instance: &Instance,
         declined: Option<Backend>,
     ) -> Result<(Backend, First), StartupError> {
-        let mut backend = self.connected(instance, declined).await?;
+        let mut backend = self.connected(startup, instance, declined).await?;
         let first = backend.ask(startup).await?;
         Ok((backend, first))
     }
 
-    async fn connected(&self, instance: &Instance, already: Option<Backend>) -> io::Result<Backend> {
+    async fn connected(&self, startup: &Startup, instance: &Instance, already: Option<Backend>) -> io::Result<Backend> {
         match already {
             Some(backend) => Ok(backend),
-            None => Backend::connect(&self.postmasters, instance, &self.handovers).await,
+            None => Backend::connect(&self.postmasters, instance, &self.handovers, startup.origin.clone()).await,
         }
     }
 

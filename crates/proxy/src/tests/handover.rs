@@ -38,6 +38,8 @@ impl Handing {
     /// What serves its clients, one writer after the other.
     fn endpoint(&self, writer: watch::Receiver<Option<Instance>>) -> Arc<Endpoint> {
         Arc::new(Endpoint {
+            access: Arc::default(),
+            logins: crate::logins::Logins::new(100),
             protocol: crate::Protocol::Postgresql,
             writer,
             spread: None,

@@ -10,7 +10,7 @@ use std::io;
 use super::{Board, Keys, Slate};
 use crate::conversation::{Phase, Records, Sending};
 use crate::layout::{Area, BOX_BYTES};
-use crate::record::{self, CONTENT_BYTES_MAX, Content, Number, RECORD_BYTES_MAX, Secrets};
+use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, KEY_UPDATE, Number, RECORD_BYTES_MAX, Secrets};
 
 impl Keys {
     pub(super) fn new(secrets: &Secrets) -> Box<Keys> {
@@ -20,6 +20,31 @@ impl Keys {
             server: secrets.server_key(),
             record: Vec::new(),
         })
+    }
+}
+
+impl Records {
+    /// Applies the client's next record, and returns its data. `None`: the client sends nothing more.
+    fn accept<'a>(&mut self, content: Content<'a>) -> Result<Option<&'a [u8]>, Alert> {
+        self.receiving = self.receiving.next();
+        match content {
+            Content::Handshake(fragment) => {
+                if let Some(wants_answer) = self.key_update.push(fragment)? {
+                    self.receiving = self.receiving.updated().ok_or(Alert::INTERNAL_ERROR)?;
+                    self.owes_update |= wants_answer;
+                }
+                Ok(Some(&[]))
+            }
+            _ if self.key_update.is_partial() => Err(Alert::UNEXPECTED_MESSAGE),
+            Content::Data(bytes) => Ok(Some(bytes)),
+            // A `close_notify` follows it (RFC 8446, section 6.1).
+            Content::Alert(Alert::USER_CANCELED) => Ok(Some(&[])),
+            Content::Alert(alert) => {
+                // An error alert gets no answer (section 6.2).
+                self.is_closed = alert != Alert::CLOSE_NOTIFY;
+                Ok(None)
+            }
+        }
     }
 }
 
@@ -45,20 +70,27 @@ impl<B: Board> Slate<B> {
 
     /// Once the session is over, tells a client with TLS that nothing was cut off. One that is amid a record, or does not read, is not told.
     pub fn say_goodbye(&mut self) -> io::Result<()> {
+        self.close(Alert::CLOSE_NOTIFY)
+    }
+
+    /// Sends the last record of the connection.
+    fn close(&mut self, alert: Alert) -> io::Result<()> {
         assert!(self.conversation.phase == Phase::Over);
-        if self.keys.is_some() && self.conversation.records.at_hand.is_none() {
-            self.send_record(Sending::End)?;
-        }
-        Ok(())
+        let records = &self.conversation.records;
+        let can_send = records.is_used && !records.is_closed && records.at_hand.is_none();
+        let sent = can_send.then(|| self.send_record(Sending::Alert(alert)));
+        self.conversation.records.is_closed = true;
+        sent.transpose().map(drop)
     }
 
     /// Adds the data of the client's next record to the inbox, which has room for that. 0: the client has closed the connection.
     pub(super) fn receive_data(&mut self) -> io::Result<usize> {
-        loop {
+        while !self.conversation.records.is_closed {
             let records = &mut self.conversation.records;
             let unopened = &self.board.area(Area::Records)[records.opened as usize..records.received as usize];
-            let Some(wanted) = record::wanted_bytes(unopened) else {
-                return self.refuse_record();
+            let wanted = match record::wanted_bytes(unopened) {
+                Ok(wanted) => wanted,
+                Err(alert) => return self.abort(alert),
             };
             let Some(whole) = unopened.get(..wanted) else {
                 match self.receive_records()? {
@@ -69,30 +101,29 @@ impl<B: Board> Slate<B> {
             let keys = self.keys.as_mut().expect("the client has TLS");
             whole.clone_into(&mut keys.record);
             records.opened += wanted as u32;
-            match (keys.client.open(records.receiving, &mut keys.record), records.receiving) {
-                (Some(Content::Data(bytes)), number) => {
-                    records.receiving = number.next();
+            let content = keys.client.open(records.receiving, &mut keys.record);
+            match content.and_then(|content| records.accept(content)) {
+                Ok(Some([])) => {}
+                Ok(Some(bytes)) => {
                     self.board.area(Area::Inbox)[self.conversation.received..][..bytes.len()].copy_from_slice(bytes);
                     self.conversation.received += bytes.len();
-                    if !bytes.is_empty() {
-                        return Ok(bytes.len());
-                    }
+                    return Ok(bytes.len());
                 }
-                (Some(Content::KeyUpdate { wants_answer }), number) => match number.updated() {
-                    Some(updated) => {
-                        (records.receiving, records.owes_update) = (updated, records.owes_update || wants_answer)
-                    }
-                    None => return self.refuse_record(),
-                },
-                (Some(Content::End), _) => return Ok(0),
-                (None, _) => return self.refuse_record(),
+                Ok(None) => break,
+                Err(alert) => return self.abort(alert),
             }
         }
+        Ok(0)
     }
 
-    fn refuse_record(&mut self) -> io::Result<usize> {
+    /// Ends the session with a fatal alert. The error never asks the caller to wait, even if the socket has no room for the alert.
+    fn abort(&mut self, alert: Alert) -> io::Result<usize> {
         self.end();
-        Err(io::ErrorKind::InvalidData.into())
+        let text = match self.close(alert) {
+            Ok(()) => format!("TLS alert {}", alert.0),
+            Err(error) => format!("TLS alert {} was not sent: {error}", alert.0),
+        };
+        Err(io::Error::new(io::ErrorKind::InvalidData, text))
     }
 
     /// Less than one record is there.
@@ -123,10 +154,15 @@ impl<B: Board> Slate<B> {
     /// Sends the next record, or the rest of the one at hand. Gives how many bytes of the outbox that has carried; the caller publishes.
     pub(super) fn send_data(&mut self) -> io::Result<usize> {
         let unsent = self.conversation.outbox.released - self.conversation.sent;
-        self.send_record(match self.conversation.records.owes_update {
-            true => Sending::KeyUpdate,
-            false => Sending::Data(unsent.min(CONTENT_BYTES_MAX) as u16),
-        })
+        let records = &self.conversation.records;
+        if records.is_closed {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        match records.owes_update || records.sending.is_key_exhausted() {
+            true if records.sending.updated().is_none() => self.abort(Alert::INTERNAL_ERROR),
+            true => self.send_record(Sending::KeyUpdate),
+            false => self.send_record(Sending::Data(unsent.min(CONTENT_BYTES_MAX) as u16)),
+        }
     }
 
     fn send_record(&mut self, next: Sending) -> io::Result<usize> {
@@ -137,8 +173,8 @@ impl<B: Board> Slate<B> {
                 let bytes = &self.board.area(Area::Outbox)[self.conversation.sent..][..count.into()];
                 (Content::Data(bytes), bytes.len())
             }
-            Sending::KeyUpdate => (Content::KeyUpdate { wants_answer: false }, 0),
-            Sending::End => (Content::End, 0),
+            Sending::KeyUpdate => (Content::Handshake(&KEY_UPDATE), 0),
+            Sending::Alert(alert) => (Content::Alert(alert), 0),
         };
         let keys = self.keys.as_mut().expect("the client has TLS");
         keys.record.clear();
@@ -157,9 +193,9 @@ impl<B: Board> Slate<B> {
                 records
                     .sending
                     .updated()
-                    .expect("the client has updated its key as often")
+                    .expect("no update is begun without a next key")
             }
-            Sending::Data(_) | Sending::End => records.sending.next(),
+            Sending::Data(_) | Sending::Alert(_) => records.sending.next(),
         };
         Ok(carried)
     }

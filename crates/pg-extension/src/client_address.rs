@@ -1,0 +1,119 @@
+//! Gives PostgreSQL the address of the client in place of the endpoint's, before it reads a byte.
+//!
+//! A new backend first calls `getnameinfo` on its peer's address. That call is intercepted, so `pg_hba.conf`, the authentication
+//! methods, the log and `pg_stat_activity` all see the client, whether or not its socket is handed over later.
+//!
+//! Invariant: a forwarded connection whose client is unknown ends here. It is never authenticated as a loopback client.
+//!
+//! Source: postmaster.c (`BackendInitialize`) of PostgreSQL 15.
+
+use std::ffi::{c_char, c_int};
+use std::io::{self, Read};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use libc::{sockaddr, socklen_t};
+use pgrx::{pg_guard, pg_sys};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::net::SocketAddrAny;
+use wire_format::handover::{Call, Ends};
+
+use crate::client_socket::{self, Port};
+use crate::timeouts::AuthenticationTimeout;
+use crate::{endpoint, self_check};
+
+/// In the postmaster.
+pub fn install() {
+    self_check::replace_import("getnameinfo", libc::getnameinfo as _, name_of_address as _);
+}
+
+/// Tells the endpoint that a client whose socket it keeps has logged in.
+pub fn report_authenticated() {
+    if let Some((_, ends)) = client_socket::connection().filter(|(_, ends)| ends.is_forwarded())
+        && let Err(error) = endpoint::call(Call::Authenticated(ends), &[])
+    {
+        pgrx::log!("borealis: could not report a login to the endpoint: {error}");
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn name_of_address(
+    address: *const sockaddr,
+    address_bytes: socklen_t,
+    host: *mut c_char,
+    host_bytes: socklen_t,
+    service: *mut c_char,
+    service_bytes: socklen_t,
+    flags: c_int,
+) -> c_int {
+    static IS_DONE: AtomicBool = AtomicBool::new(false);
+    // SAFETY: the arguments are PostgreSQL's. `MyProcPort` is null or this process's `Port`, which nothing else uses meanwhile.
+    unsafe {
+        let (port, mut address_bytes) = (pg_sys::MyProcPort.cast::<Port>(), address_bytes);
+        if !port.is_null()
+            && address == (&raw const (*port).raddr.addr).cast()
+            && !IS_DONE.swap(true, Ordering::Relaxed)
+        {
+            replace_addresses(&mut *port);
+            address_bytes = (*port).raddr.salen;
+        }
+        libc::getnameinfo(address, address_bytes, host, host_bytes, service, service_bytes, flags)
+    }
+}
+
+fn replace_addresses(port: &mut Port) {
+    if c_int::from(port.raddr.addr.ss_family) == libc::AF_UNIX {
+        return;
+    }
+    let found = match client_socket::connection() {
+        Some((_, ends)) if !ends.is_forwarded() => return,
+        Some((connection, ends)) => ask(&connection, ends),
+        // A connection that was reset has no peer address any more, but may still have bytes to read.
+        None => Ok(None),
+    };
+    match found {
+        Ok(Some([client, endpoint])) => {
+            store(client, &mut port.raddr);
+            return store(endpoint, &mut port.laddr);
+        }
+        Ok(None) => {}
+        Err(error) => pgrx::log!("borealis: could not get the client's address from the endpoint: {error}"),
+    }
+    // SAFETY: the process has not touched shared memory yet, so it may end as in `process_startup_packet_die`.
+    unsafe { libc::_exit(1) }
+}
+
+/// The addresses of the client and of the endpoint. `None`: the connection was closed unused.
+fn ask(connection: &TcpStream, ends: Ends) -> io::Result<Option<[SocketAddr; 2]>> {
+    // SAFETY: a plain variable of this process.
+    let limit = Duration::from_secs(unsafe { AuthenticationTimeout }.unsigned_abs().into());
+    // The endpoint registers a connection before it sends the first byte. PostgreSQL has made the socket non-blocking.
+    let timeout = Timespec::try_from(limit).map_err(io::Error::other)?;
+    let mut input = [PollFd::new(connection, PollFlags::IN)];
+    retry_on_intr(|| poll(&mut input, Some(&timeout)))?;
+    if connection.peek(&mut [0])? == 0 {
+        return Ok(None);
+    }
+    let mut stream = endpoint::call(Call::Addresses(ends), &[])?.ok_or(io::ErrorKind::NotConnected)?;
+    stream.set_read_timeout(Some(limit))?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let (client, endpoint) = answer.split_once(' ').ok_or(io::ErrorKind::NotFound)?;
+    let parse = |text: &str| text.parse().map_err(io::Error::other);
+    Ok(Some([parse(client)?, parse(endpoint)?]))
+}
+
+fn store(address: SocketAddr, into: &mut pg_sys::SockAddr) {
+    let address = SocketAddrAny::from(address);
+    into.salen = address.addr_len();
+    // SAFETY: the source has this many bytes, and a `sockaddr_storage` has room for any address.
+    unsafe {
+        std::ptr::copy_nonoverlapping(
+            address.as_ptr().cast::<u8>(),
+            (&raw mut into.addr).cast(),
+            into.salen as usize,
+        )
+    };
+}

@@ -1,0 +1,155 @@
+//! Where the endpoints listen, and which clients they admit.
+//!
+//! Invariant: a client beyond loopback reaches no server unless its address is in an allowed network.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::task::Poll;
+
+use ipnet::IpNet;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use tokio::net::{TcpListener, TcpStream};
+
+/// The kernel lowers this to `net.core.somaxconn`.
+const BACKLOG: i32 = 4096;
+
+/// The default admits loopback clients only.
+#[derive(Clone, Debug, Default)]
+pub struct Access {
+    /// The addresses on which each endpoint listens in addition to its loopback address.
+    pub listen: Vec<IpAddr>,
+    /// The networks whose clients may try to log in.
+    pub allow: Vec<IpNet>,
+    /// Whether PostgreSQL's clients beyond loopback may log in without TLS.
+    pub allows_plaintext: bool,
+}
+
+/// An endpoint could not listen.
+#[derive(Debug, thiserror::Error)]
+#[error("listen on {address}: {error}")]
+pub struct ListenError {
+    /// The address and port.
+    pub address: String,
+    /// The kernel's reason.
+    pub error: io::Error,
+}
+
+impl Access {
+    pub(crate) fn admits(&self, client: IpAddr) -> bool {
+        client.is_loopback() || self.allow.iter().any(|network| network.contains(&client))
+    }
+
+    /// Opens all sockets of the endpoint that has this loopback address.
+    pub fn bind(&self, loopback: SocketAddr) -> Result<Vec<std::net::TcpListener>, ListenError> {
+        let bind = |ip| {
+            let address = SocketAddr::new(ip, loopback.port());
+            listen(address).map_err(|error| ListenError {
+                address: address.to_string(),
+                error,
+            })
+        };
+        self.addresses(loopback.ip()).into_iter().map(bind).collect()
+    }
+
+    /// A wildcard replaces the other addresses of its family, because the kernel refuses to bind both.
+    fn addresses(&self, loopback: IpAddr) -> Vec<IpAddr> {
+        let mut addresses = [&self.listen[..], &[loopback]].concat();
+        addresses.sort_unstable();
+        addresses.dedup_by(|next, kept| next == kept || (kept.is_unspecified() && kept.is_ipv4() == next.is_ipv4()));
+        addresses
+    }
+}
+
+fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    let family = if address.is_ipv4() {
+        AddressFamily::INET
+    } else {
+        AddressFamily::INET6
+    };
+    let socket = rustix::net::socket_with(
+        family,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+        None,
+    )?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    if address.is_ipv6() {
+        // An IPv4 client must not appear as `::ffff:a.b.c.d`, which no IPv4 rule matches.
+        sockopt::set_ipv6_v6only(&socket, true)?;
+    }
+    rustix::net::bind(&socket, &address)?;
+    rustix::net::listen(&socket, BACKLOG)?;
+    Ok(socket.into())
+}
+
+/// The listening sockets of one endpoint.
+pub(crate) struct Listeners {
+    sockets: Vec<TcpListener>,
+    pub(crate) port: u16,
+}
+
+impl Listeners {
+    pub(crate) fn bind(loopback: &str, access: &Access) -> Result<Listeners, ListenError> {
+        let failed = |error| ListenError {
+            address: loopback.to_owned(),
+            error,
+        };
+        let address: SocketAddr = loopback.parse().map_err(io::Error::other).map_err(failed)?;
+        let sockets = access.bind(address)?.into_iter().map(TcpListener::from_std);
+        Ok(Listeners {
+            sockets: sockets.collect::<io::Result<_>>().map_err(failed)?,
+            port: address.port(),
+        })
+    }
+
+    /// The sockets take turns, so that a busy one does not hide the others. Cancel-safe.
+    pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+        self.sockets.rotate_left(1);
+        std::future::poll_fn(|context| {
+            let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
+            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> Vec<T> {
+        text.split_whitespace().map(|word| word.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn only_loopback_and_allowed_networks_are_admitted() {
+        let admitted = |allow| {
+            let access = Access {
+                allow: list(allow),
+                ..Access::default()
+            };
+            let mut clients: Vec<IpAddr> = list("127.0.0.9 ::1 192.0.2.3 192.0.2.4 2001:db8::1");
+            clients.retain(|client| access.admits(*client));
+            clients
+        };
+        assert_eq!(admitted(""), list::<IpAddr>("127.0.0.9 ::1"));
+        assert_eq!(admitted("192.0.2.0/30"), list::<IpAddr>("127.0.0.9 ::1 192.0.2.3"));
+        assert_eq!(admitted("::/0"), list::<IpAddr>("127.0.0.9 ::1 2001:db8::1"));
+    }
+
+    #[test]
+    fn loopback_is_always_served_and_no_address_is_bound_twice() {
+        for (listen, bound) in [
+            ("", "127.0.0.1"),
+            ("192.0.2.1 127.0.0.1 192.0.2.1", "127.0.0.1 192.0.2.1"),
+            ("::1 192.0.2.1 0.0.0.0", "0.0.0.0 ::1"),
+            ("::1 ::", "127.0.0.1 ::"),
+        ] {
+            let access = Access {
+                listen: list(listen),
+                ..Access::default()
+            };
+            assert_eq!(access.addresses([127, 0, 0, 1].into()), list::<IpAddr>(bound));
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! What the endpoint requires of a client beyond loopback before a server sees it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::routing::{Refusal, gone};
+use super::{Endpoint, Protocol, mysql, next_message};
+use crate::metrics::{Reason, refused};
+use crate::origin::Origin;
+use crate::startup::{self, Startup, StartupError};
+
+/// How long a client that is refused may take for its first message.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
+
+impl Endpoint {
+    /// Refuses a client whose address is not allowed.
+    pub(crate) async fn refuse_address(&self, mut client: TcpStream, address: IpAddr) -> Result<(), StartupError> {
+        let refusal = Refusal {
+            reason: Reason::NotAllowed,
+            text: format!("borealis: address {address} is not allowed to connect (see `borealis up --allow`)"),
+        };
+        match self.protocol {
+            Protocol::Mysql => Ok(mysql::refuse(client, refusal).await?),
+            Protocol::Postgresql => refuse_unread(&mut client, refusal).await,
+        }
+    }
+
+    /// Reads a client's first message, and waits until its address may start a login. `None`: the client was refused.
+    pub(super) async fn first_message(&self, client: &mut TcpStream) -> Result<Option<Startup>, StartupError> {
+        let mut origin = Origin::of(client)?;
+        match &mut origin {
+            Some(remote) if !remote.client.ip().is_loopback() => match self.logins.register(remote.client.ip()) {
+                Some(login) => remote.login = Some(Arc::new(login)),
+                None => return refuse_unread(client, too_many_logins()).await.map(|()| None),
+            },
+            // Without the handover socket no backend could ask for the address.
+            _ if self.pools.is_none() => origin = None,
+            _ => {}
+        }
+        let startup = next_message(client, origin).await?;
+        if let Some(login) = startup.login().filter(|_| !startup.is_cancel()) {
+            let started = tokio::select! {
+                started = timeout(self.wait, login.start()) => started,
+                () = gone(client) => return Err(StartupError::Gone),
+            };
+            if started.is_err() {
+                let Refusal { reason, text } = too_many_logins();
+                refused(reason);
+                return startup::refuse(client, reason.code(), &text).await.map(|()| None);
+            }
+        }
+        Ok(Some(startup))
+    }
+
+    /// Why a client may not log in with this unencrypted message, if it may not.
+    pub(super) fn plaintext_refusal(&self, startup: &Startup) -> Option<Refusal> {
+        (startup.login().is_some() && !self.access.allows_plaintext).then(|| Refusal {
+            reason: Reason::NoTls,
+            text:
+                "borealis: remote connections require TLS (sslmode=verify-full on the client, ssl = on on the server)"
+                    .to_owned(),
+        })
+    }
+}
+
+fn too_many_logins() -> Refusal {
+    Refusal {
+        reason: Reason::TooManyLogins,
+        text: "borealis: too many connections from this address are waiting to log in".to_owned(),
+    }
+}
+
+async fn refuse_unread(client: &mut TcpStream, Refusal { reason, text }: Refusal) -> Result<(), StartupError> {
+    refused(reason);
+    // Closing a socket with unread input resets the connection, and the client would lose the error.
+    timeout(REFUSAL_LIMIT, Startup::read(client))
+        .await
+        .map_err(std::io::Error::from)??;
+    startup::refuse(client, reason.code(), &text).await
+}

@@ -1,0 +1,44 @@
+//! Where a client comes from, if that is not 127.0.0.1. Its backend asks for this before it consults `pg_hba.conf`.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use tokio::net::{TcpSocket, TcpStream};
+use wire_format::handover::forwarding_address;
+
+use crate::logins::PendingLogin;
+
+/// Both ends of the client's connection.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    pub(crate) client: SocketAddr,
+    pub(crate) endpoint: SocketAddr,
+    /// Only a client beyond loopback has one.
+    pub(crate) login: Option<Arc<PendingLogin>>,
+}
+
+impl Origin {
+    /// `None` for 127.0.0.1, which is the address that PostgreSQL sees anyway.
+    pub(crate) fn of(stream: &TcpStream) -> io::Result<Option<Origin>> {
+        let (client, endpoint) = (stream.peer_addr()?, stream.local_addr()?);
+        Ok((client.ip() != Ipv4Addr::LOCALHOST).then_some(Origin {
+            client,
+            endpoint,
+            login: None,
+        }))
+    }
+}
+
+/// Connects to PostgreSQL from an address that makes the backend ask for the [`Origin`].
+pub(crate) async fn connect_forwarded(server: &str) -> io::Result<TcpStream> {
+    // The kernel does not reuse the port of a bound socket during TIME_WAIT, so a single address would run out of ports.
+    static NEXT: AtomicU8 = AtomicU8::new(0);
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(SocketAddr::new(
+        forwarding_address(NEXT.fetch_add(1, Ordering::Relaxed)),
+        0,
+    ))?;
+    socket.connect(server.parse().map_err(io::Error::other)?).await
+}
