@@ -178,7 +178,7 @@ fn what_stands(after: &BTreeMap<String, Exposition>) -> Result<()> {
         .collect::<Result<Vec<f64>>>()?;
     used.sort_by(f64::total_cmp);
     ensure!(used[3] > 1e6, "three nodes have the pages: {used:?} bytes");
-    ensure!(after["agent"].total("agent_daemon_up") == 9.0, "nine daemons live");
+    ensure!(after["agent"].total("agent_daemon_up") == 10.0, "ten daemons live");
     ensure!(
         after["control"].value("control_record_bytes")? > 100.0,
         "there is a record"

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use system_tests::Cluster;
+use test_support::scaled;
 
 const COMPARED: &[&str] = &[
     "borealis.compare=on",
@@ -85,7 +86,7 @@ fn every_page_read_back_is_the_one_that_postgresql_has_in_its_file() -> Result<(
     }
     let load = (|| {
         cluster.pgbench(&["-i", "-q", "-s", "2"])?;
-        cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-t", "1300"])?;
+        cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-t", scaled("200", "1300")])?;
         cluster.script(
             "VACUUM ANALYZE;
              SELECT borealis_evict_all();
@@ -93,7 +94,7 @@ fn every_page_read_back_is_the_one_that_postgresql_has_in_its_file() -> Result<(
              CREATE INDEX ON pgbench_accounts (abalance);
              SELECT borealis_evict_all();",
         )?;
-        cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-t", "400"])
+        cluster.pgbench(&["-n", "-c", "4", "-j", "2", "-t", scaled("100", "400")])
     })();
     no_difference(&cluster, "pgbench")?;
     load?;

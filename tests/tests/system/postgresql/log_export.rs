@@ -101,7 +101,7 @@ fn the_log_is_made_again_from_many_groups_and_reigns() -> Result<()> {
     .without_reader();
     cluster.start_with(&TINY)?;
     cluster.pgbench(&["-i", "-q", "-s", "2"])?;
-    let ledger = Ledger::start(&cluster, 2)?;
+    let ledger = Ledger::start_in_background(&cluster, 2)?;
     let mut copies = Vec::new();
     for round in 0..3 {
         cluster.sql(&format!("CREATE TABLE big_{round} (id int, filler text)"))?;
@@ -112,7 +112,7 @@ fn the_log_is_made_again_from_many_groups_and_reigns() -> Result<()> {
         // One record, many flushes; then one that ends its WAL file early.
         cluster.sql("SELECT pg_logical_emit_message(true, 'test', repeat('borealis', 1000000))")?;
         cluster.sql("SELECT pg_switch_wal()")?;
-        cluster.pgbench(&["-n", "-c", "4", "-t", "200"])?;
+        cluster.pgbench(&["-n", "-c", "4", "-t", test_support::scaled("40", "200")])?;
         ledger.wait_for_more(20, SOON)?;
         if round < 2 {
             let name = writer(&cluster)?;

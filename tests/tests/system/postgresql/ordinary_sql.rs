@@ -171,11 +171,12 @@ fn size_of_volume(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn many_tables_in_one_transaction_and_large_copies() -> Result<()> {
-    let cluster = Cluster::up("many", TINY)?;
-    let create: String = (0..2000)
+    let cluster = Cluster::up_without_reader("many", TINY)?;
+    let tables_count = test_support::scaled(500, 2000);
+    let create: String = (0..tables_count)
         .map(|n| format!("CREATE TABLE t{n} (id int PRIMARY KEY);"))
         .collect();
-    let drop: String = (0..2000).map(|n| format!("DROP TABLE t{n};")).collect();
+    let drop: String = (0..tables_count).map(|n| format!("DROP TABLE t{n};")).collect();
     let before = size_of_volume(&cluster)?;
     let locks = "ALTER SYSTEM SET max_locks_per_transaction = 256";
     cluster.sql(locks)?;

@@ -234,8 +234,8 @@ fn every_change_arrives_once_though_the_writer_dies() -> Result<()> {
         );
         let writer = cluster.writer()?["name"].as_str().context("its name")?.to_owned();
         for order in [
-            vec!["kill", "writer"],
             vec!["kill", &writer],
+            vec!["kill", "writer"],
             vec!["failover"],
             vec!["kill", "writer"],
         ] {

@@ -127,6 +127,7 @@ fn a_reader_refuses_the_feed_of_another_volume_or_history_and_goes_on() -> Resul
         cluster.directory().join("run/instance-1.feed"),
     );
     let real = descriptor_from(UnixStream::connect(&socket)?)?;
+    let last_timeline = real["timelines"].as_array().expect("a descriptor has them").len() - 1;
     let with = |field: &str, value: Value| {
         let mut descriptor = real.clone();
         *descriptor.pointer_mut(field).expect("a descriptor has it") = value;
@@ -142,7 +143,10 @@ fn a_reader_refuses_the_feed_of_another_volume_or_history_and_goes_on() -> Resul
     std::fs::set_permissions(&socket, PermissionsExt::from_mode(0o666))?;
     for (said, reason) in [
         (with("/volume", "f".repeat(32).into()), "it writes the volume"),
-        (with("/timelines/1/epoch", 9.into()), "its history does not go on"),
+        (
+            with(&format!("/timelines/{last_timeline}/epoch"), 9.into()),
+            "its history does not go on",
+        ),
         (progress.to_vec(), "begins with the volume's descriptor"),
         (vec![0x7F; 12], "length"),
     ] {
