@@ -111,6 +111,7 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "compare",
     "readahead_blocks",
     "warm_start",
+    "poolable_libraries",
 ];
 
 #[cfg(test)]

@@ -2,10 +2,14 @@
 //!
 //! There is no hook for them, so their entries in the table of built-in functions are replaced: every call by any name
 //! (`CREATE FUNCTION … LANGUAGE internal`, too) goes through it.
+//!
+//! JIT-compiled code would call the stock function by its symbol instead (`fmgr_symbol`, fmgr.c), unless `needs_fmgr_hook` claims it.
 
+use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int};
+use std::mem::ManuallyDrop;
 
-use pgrx::pg_sys::{Datum, FunctionCallInfo, Oid, PGFunction};
+use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 
 use crate::{errors, memory_access};
 
@@ -28,6 +32,28 @@ unsafe extern "C" {
     static fmgr_nbuiltins: c_int;
 }
 
+static mut PREVIOUS_LOOKUP: pg_sys::needs_fmgr_hook_type = None;
+
+thread_local! {
+    static REPLACED: RefCell<ManuallyDrop<Vec<Oid>>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+}
+
+/// Makes JIT-compiled code call the replacements, too; in the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+    unsafe {
+        PREVIOUS_LOOKUP = pg_sys::needs_fmgr_hook;
+        pg_sys::needs_fmgr_hook = Some(needs_lookup);
+    }
+}
+
+/// An error of the previous hook passes over this frame as it was raised.
+unsafe extern "C-unwind" fn needs_lookup(function: Oid) -> bool {
+    // SAFETY: `PREVIOUS_LOOKUP` was set in `install`, and gets PostgreSQL's own argument.
+    let is_hooked = unsafe { PREVIOUS_LOOKUP.is_some_and(|previous| previous(function)) };
+    is_hooked || REPLACED.with_borrow(|replaced| replaced.contains(&function))
+}
+
 /// Replaces functions by name, and gives the stock ones; in the postmaster, so that every process has them.
 pub fn replace<const COUNT: usize>(replacements: [(&CStr, Function); COUNT]) -> [PGFunction; COUNT] {
     // SAFETY: both are PostgreSQL's own; the table has as many entries as the count says.
@@ -42,7 +68,10 @@ pub fn replace<const COUNT: usize>(replacements: [(&CStr, Function); COUNT]) -> 
             .iter_mut()
             .find(|entry| unsafe { CStr::from_ptr(entry.name) } == name);
         match entry {
-            Some(entry) => entry.function.replace(function),
+            Some(entry) => {
+                REPLACED.with_borrow_mut(|replaced| replaced.push(entry.oid));
+                entry.function.replace(function)
+            }
             None => errors::die(format!("PostgreSQL has no function {name:?}"), "Use PostgreSQL 15."),
         }
     });

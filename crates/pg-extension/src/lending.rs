@@ -5,22 +5,31 @@
 //! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`), or have several
 //! at once (`party`), which take `turns`.
 //!
+//! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `ties`). docs/pooling.md lists it.
+//!
 //! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
 
 mod board;
+mod caches;
+mod catalog;
 mod contexts;
+mod libraries;
+mod library_names;
 mod loan;
 mod login;
 mod own_transaction;
 mod party;
 mod placeholders;
 mod prepared;
+mod random;
 mod reply;
 mod resumption;
+mod routines;
 mod sequences;
 mod session;
 mod settings;
 mod sharing;
+mod socket_options;
 mod statements;
 mod ties;
 mod transport;
@@ -33,6 +42,7 @@ use std::ffi::c_int;
 use std::os::unix::net::UnixStream;
 
 pub use board::SharedBoard;
+pub use libraries::warn_of_unknown_libraries;
 pub use loan::outlives_server;
 pub use login::keep_rules;
 use pgrx::{pg_guard, pg_sys};
@@ -49,6 +59,9 @@ pub fn install() {
     transport::install();
     statements::install();
     session::install();
+    caches::install();
+    routines::install();
+    random::install();
     login::install();
 }
 

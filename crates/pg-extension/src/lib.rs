@@ -111,6 +111,7 @@ pub extern "C-unwind" fn _PG_init() {
     huge_pages::install();
     hook_shared_memory();
     storage_manager::install(table);
+    builtin_functions::install();
     relation_bytes::install();
     file_numbers::install();
     commit_guard::install();
@@ -157,6 +158,7 @@ unsafe extern "C-unwind" fn request_shared_memory() {
         unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous()) };
     }
     resource_managers::refuse_custom();
+    lending::warn_of_unknown_libraries();
     shared_memory::request();
 }
 

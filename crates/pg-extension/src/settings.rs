@@ -1,6 +1,6 @@
 //! The library's settings. The instance process gives them on PostgreSQL's command line, which wins over every file.
 //!
-//! All are fixed when the server starts (`PGC_POSTMASTER`), so that reading one needs no lock.
+//! All but `borealis.poolable_libraries` are fixed when the server starts (`PGC_POSTMASTER`), so that reading one needs no lock.
 
 use std::ffi::{CStr, c_char, c_int};
 use std::ptr;
@@ -17,6 +17,7 @@ static mut START_LSN: *mut c_char = ptr::null_mut();
 static mut SYNCHRONOUS_NAME: *mut c_char = ptr::null_mut();
 static mut ENDPOINT_SOCKET: *mut c_char = ptr::null_mut();
 static mut CACHE_MEMORY: *mut c_char = ptr::null_mut();
+static mut POOLABLE_LIBRARIES: *mut c_char = ptr::null_mut();
 static mut CACHE_KIB: c_int = 0;
 static mut CACHE_DISK: *mut c_char = ptr::null_mut();
 static mut CACHE_DISK_MIB: c_int = 0;
@@ -71,6 +72,12 @@ pub fn define() {
         c"borealis.cache_disk",
         c"File for pages that the page cache has no memory for.",
         &raw mut CACHE_DISK,
+    );
+    text_in_context(
+        c"borealis.poolable_libraries",
+        c"Further libraries that keep no state for a session, so that sessions which use them may share backends.",
+        &raw mut POOLABLE_LIBRARIES,
+        pg_sys::GucContext::PGC_SIGHUP,
     );
     number(
         c"borealis.cache_disk_size",
@@ -160,6 +167,15 @@ fn switch(name: &'static CStr, description: &'static CStr, value: *mut bool, def
 }
 
 fn text(name: &'static CStr, description: &'static CStr, value: *mut *mut c_char) {
+    text_in_context(name, description, value, pg_sys::GucContext::PGC_POSTMASTER);
+}
+
+fn text_in_context(
+    name: &'static CStr,
+    description: &'static CStr,
+    value: *mut *mut c_char,
+    context: pg_sys::GucContext::Type,
+) {
     // SAFETY: as in `switch`; `value` points to one of the statics above.
     unsafe {
         pg_sys::DefineCustomStringVariable(
@@ -168,7 +184,7 @@ fn text(name: &'static CStr, description: &'static CStr, value: *mut *mut c_char
             ptr::null(),
             value,
             c"".as_ptr(),
-            pg_sys::GucContext::PGC_POSTMASTER,
+            context,
             0,
             None,
             None,
@@ -261,6 +277,14 @@ pub fn synchronous_name() -> &'static str {
 pub fn cache_memory() -> &'static str {
     // SAFETY: see `broker_socket`.
     text_of(unsafe { CACHE_MEMORY })
+}
+
+/// The libraries that the operator has declared safe for pooling, separated by commas.
+pub fn poolable_libraries() -> String {
+    // SAFETY: the setting is never null. It is read on the only thread, and copied before a reload can free it.
+    unsafe { CStr::from_ptr(POOLABLE_LIBRARIES) }
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Pages the cache has memory for.

@@ -7,6 +7,8 @@ use std::ffi::c_int;
 pub const STARTUP: c_int = 0;
 /// `STATEMENT_TIMEOUT`, which also limits an authentication.
 pub const STATEMENT: c_int = 3;
+/// `IDLE_SESSION_TIMEOUT`.
+pub const IDLE_SESSION: c_int = 8;
 /// `USER_TIMEOUT`: whichever is free.
 pub const ANY: c_int = 12;
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use control_plane::message::Instance;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
-use slate::{Outlook, Parcel, fields};
+use slate::{Parcel, fields};
 use tokio::sync::mpsc;
 use wire_format::handover::CancelKey;
 
@@ -87,10 +87,9 @@ impl Loans {
         });
         let wanted = slates.filter(|(_, slate)| slate.is_some() || !alone_only);
         let listed = wanted.map(|(client, slate)| LentClient {
-            tie: match slate.map(|slate| slate.heads().map(|heads| heads.outlook())) {
-                Some(Ok(Outlook::Tied { tie, .. })) => Some(tie.name().to_owned()),
-                _ => None,
-            },
+            tie: slate
+                .and_then(|slate| slate.heads().ok()?.pin_reason())
+                .map(str::to_owned),
             ..client.clone()
         });
         listed.collect()

@@ -140,7 +140,9 @@ pub struct Conversation {
     pub(crate) block: Block,
     pub(crate) request: Option<Request>,
     /// A bit for each [`Tie`].
-    pub(crate) ties: u8,
+    pub(crate) ties: u16,
+    /// Its backend has preloaded an unknown library. The session keeps that backend, but unlike a tied one it outlives it.
+    pub has_preload_pin: bool,
     pub(crate) attempts: u8,
     /// The volume of its last backend. A backtrack gives the cluster another one.
     pub(crate) volume: [u8; 16],
@@ -225,6 +227,12 @@ impl Conversation {
         self.request.is_none() && self.block == Block::None && self.unhanded == 0
     }
 
+    /// Whether the backend may give the client back now, and serve another one.
+    #[inline]
+    pub fn can_detach(&self) -> bool {
+        self.is_between_transactions() && self.outlook().can_move() && !self.has_preload_pin
+    }
+
     /// Whether the client is in a transaction block, or waits for a request that cannot be repeated, of another volume than this.
     pub fn is_undone_on(&self, volume: [u8; 16]) -> bool {
         let has_executed = self.request.is_some_and(|request| request.repeatable_from.is_none());
@@ -249,7 +257,7 @@ impl Conversation {
 
     #[inline]
     pub(crate) fn set_tie(&mut self, tie: Tie, holds: bool) {
-        self.ties = self.ties & !(1 << tie as u8) | u8::from(holds) << tie as u8;
+        self.ties = self.ties & !(1 << tie as u8) | u16::from(holds) << tie as u8;
     }
 
     /// Whether the inbox has anything to hand on. A message begins only when its length is known.

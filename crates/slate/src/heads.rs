@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::layout::{Area, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SLATE_BYTES, head_at};
+use crate::layout::{Area, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at};
 use crate::message::request;
 use crate::outlook::Outlook;
 use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
@@ -20,6 +20,14 @@ impl Heads {
         match Outlook::decode([head[0], head[1]]) {
             Outlook::Idle if self.word(RECEIVED_AT) != 0 => Outlook::Waiting { has_all: true },
             outlook => outlook,
+        }
+    }
+
+    /// Why the session cannot give its backend to another one, as operators see it.
+    pub fn pin_reason(&self) -> Option<&'static str> {
+        match self.outlook() {
+            Outlook::Tied { tie, .. } => Some(tie.name()),
+            _ => (self.head()[PRELOAD_PIN_AT] != 0).then_some("preloaded"),
         }
     }
 

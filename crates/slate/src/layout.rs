@@ -19,6 +19,8 @@ pub const RECEIVED_AT: usize = 64;
 pub const NUMBERS_AT: usize = 136;
 /// In a head: [`Conversation::needed`](crate::Conversation::needed).
 pub const NEEDED_AT: usize = 152;
+/// Where a head says whether a preloaded library pins the session.
+pub const PRELOAD_PIN_AT: usize = 2;
 /// What the endpoint reads to know how a client stands.
 pub const HEADS_BYTES: usize = head_at(2) + SECRETS_BYTES;
 /// The endpoint's own notes. A startup message has 10,000 bytes at most.

@@ -11,7 +11,7 @@ pub enum Tie {
     Lock,
     /// A cursor `WITH HOLD`.
     Cursor,
-    /// PL/Perl, PL/Python, PL/Tcl or dblink is loaded, with whatever it keeps.
+    /// A library that it has used may keep state for it.
     Library,
     /// A commit has changed the session, which was not idle since.
     Unsettled,
@@ -19,11 +19,13 @@ pub enum Tie {
     Size,
     /// It has got a part of a message that is longer than the outbox.
     LongMessage,
+    /// A replication origin or a temporary replication slot.
+    Replication,
 }
 
 impl Tie {
     /// Every one, in the order of their numbers.
-    pub const ALL: [Tie; 8] = [
+    pub const ALL: [Tie; 9] = [
         Tie::Temporary,
         Tie::Listen,
         Tie::Lock,
@@ -32,6 +34,7 @@ impl Tie {
         Tie::Unsettled,
         Tie::Size,
         Tie::LongMessage,
+        Tie::Replication,
     ];
 
     /// What operators see, in the same order.
@@ -44,6 +47,7 @@ impl Tie {
         "unsettled",
         "size",
         "long_message",
+        "replication",
     ];
 
     /// Its own of those.
@@ -58,10 +62,11 @@ impl Tie {
             Tie::Listen => "listened for notifications",
             Tie::Lock => "held an advisory lock",
             Tie::Cursor => "had a cursor WITH HOLD",
-            Tie::Library => "had PL/Perl, PL/Python, PL/Tcl or dblink loaded",
+            Tie::Library => "used a library that may keep state for the session",
             Tie::Unsettled => "was committing a change of its own state",
             Tie::Size => "had more prepared statements and settings than are kept",
             Tie::LongMessage => "was amid a long row",
+            Tie::Replication => "had a replication origin or a temporary replication slot",
         }
     }
 }

@@ -21,9 +21,11 @@ pub enum Topic {
     Unnamed,
     /// What `currval` and `lastval` know, while the session has no backend.
     Sequences,
+    /// The state of `random()`, if the session has seeded it.
+    Random,
 }
 
-const TOPICS: [Topic; 7] = [
+const TOPICS: [Topic; 8] = [
     Topic::Identity,
     Topic::Libraries,
     Topic::Settings,
@@ -31,6 +33,7 @@ const TOPICS: [Topic; 7] = [
     Topic::Statement,
     Topic::Unnamed,
     Topic::Sequences,
+    Topic::Random,
 ];
 
 /// An entry of the journal. Where a topic has one value, its name is empty.

@@ -116,6 +116,11 @@ impl<B: Board> Slate<B> {
         self.conversation.set_tie(tie, holds);
     }
 
+    /// See [`Conversation::has_preload_pin`].
+    pub fn set_preload_pin(&mut self, is_pinned: bool) {
+        self.conversation.has_preload_pin = is_pinned;
+    }
+
     /// The backend runs on this volume. No reader of it has to reach what the session has seen of another one.
     pub fn note_volume(&mut self, volume: [u8; 16]) {
         if self.conversation.volume != volume {

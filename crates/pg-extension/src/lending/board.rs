@@ -11,7 +11,8 @@ use std::rc::Rc;
 use std::sync::atomic::{Ordering, compiler_fence};
 
 use slate::layout::{
-    Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SLATE_BYTES, head_at, slate_behind,
+    Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at,
+    slate_behind,
 };
 use slate::{Board, Conversation};
 
@@ -20,6 +21,7 @@ use slate::{Board, Conversation};
 #[repr(C)]
 struct Head {
     outlook: [u8; 2],
+    has_preload_pin: bool,
     receiving: libc::mmsghdr,
     sending: libc::mmsghdr,
     numbers: [[u8; 8]; 2],
@@ -30,6 +32,7 @@ struct Head {
 const _: () = {
     assert!(size_of::<Head>() <= HEAD_BYTES);
     assert!(offset_of!(Head, receiving) + offset_of!(libc::mmsghdr, msg_len) == RECEIVED_AT);
+    assert!(offset_of!(Head, has_preload_pin) == PRELOAD_PIN_AT);
     assert!(offset_of!(Head, numbers) == NUMBERS_AT);
     assert!(offset_of!(Head, needed) == NEEDED_AT);
     assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
@@ -38,7 +41,7 @@ const _: () = {
 /// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
 /// [`Conversation`], which is kept as it stands in memory. Another version of the library takes no client up.
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
@@ -187,6 +190,7 @@ impl Board for SharedBoard {
         // the compiler could change the order.
         unsafe {
             (*head).outlook = conversation.outlook().encode();
+            (*head).has_preload_pin = conversation.has_preload_pin;
             (*head).numbers = conversation.numbers();
             (*head).needed = conversation.needed();
             ((*head).receiving.msg_len, (*head).sending.msg_len) = (0, 0);

@@ -6,17 +6,21 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 
 use pgrx::pg_sys::{self, MemoryContext, MemoryContextData};
 
+/// The bytes of PostgreSQL's `HTAB`, behind which its name stands, and where it points to that (`hash_create`, dynahash.c).
+const TABLE_BYTES: usize = 96;
+const NAME_AT: usize = 56;
+
 /// An empty context, which stands in the list only as a place.
 static MARK: AtomicPtr<MemoryContextData> = AtomicPtr::new(null_mut());
 
 /// Those right below `parent`. Valid until one is made or deleted.
-pub(super) fn children(parent: MemoryContext) -> impl Iterator<Item = &'static MemoryContextData> {
+fn children(parent: MemoryContext) -> impl Iterator<Item = &'static MemoryContextData> {
     // SAFETY: this process's own tree of contexts.
     unsafe { std::iter::successors((*parent).firstchild.as_ref(), |child| child.nextchild.as_ref()) }
 }
 
 /// Those that live as long as the process.
-pub(super) fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
+fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
     // SAFETY: set when the process begins.
     children(unsafe { pg_sys::TopMemoryContext })
 }
@@ -42,8 +46,32 @@ pub(super) fn mark() {
     }
 }
 
+/// The entries of PostgreSQL's hash table of this name; none if the process has not created it.
+pub(super) fn entries_of<Entry>(table: &CStr) -> Vec<*mut Entry> {
+    entries_among(lasting(), table)
+}
+
+/// The same for a table that has one of these contexts.
+pub(super) fn entries_among<Entry>(
+    mut contexts: impl Iterator<Item = &'static MemoryContextData>,
+    table: &CStr,
+) -> Vec<*mut Entry> {
+    let Some(context) = contexts.find(|context| is(context.ident, table) && is(context.name, c"dynahash")) else {
+        return Vec::new();
+    };
+    // SAFETY: a table's context is named by the text right behind the table, which is checked. The scan is run to its end.
+    unsafe {
+        let table = context.ident.sub(TABLE_BYTES);
+        assert_eq!(*table.add(NAME_AT).cast::<*const c_char>(), context.ident);
+        let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
+        pg_sys::hash_seq_init(&raw mut scan, table.cast_mut().cast());
+        let entries = std::iter::repeat_with(|| pg_sys::hash_seq_search(&raw mut scan).cast::<Entry>());
+        entries.take_while(|entry| !entry.is_null()).collect()
+    }
+}
+
 /// Whether a context's name, or its further one, is this.
-pub(super) fn is(name: *const c_char, wanted: &CStr) -> bool {
+fn is(name: *const c_char, wanted: &CStr) -> bool {
     // SAFETY: both of a context's names are null or texts.
     !name.is_null() && unsafe { libc::strcmp(name, wanted.as_ptr()) } == 0
 }

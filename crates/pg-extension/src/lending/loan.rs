@@ -1,7 +1,7 @@
 //! What this process knows of the client that it was lent.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -31,8 +31,6 @@ pub(super) struct Loan {
     /// What the slate has as the session's settings, and the size of its list of libraries.
     pub(super) settings: Vec<u8>,
     pub(super) libraries_bytes: usize,
-    /// The channels that it may listen on.
-    pub(super) channels: BTreeSet<Vec<u8>>,
     pub(super) sequences: Known,
     /// When this backend first answered a request of it, or greeted it.
     pub(super) answered_at: Option<Instant>,
@@ -75,7 +73,6 @@ pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
         may_have_changed: false,
         settings: Vec::new(),
         libraries_bytes: 0,
-        channels: BTreeSet::new(),
         sequences: Known::default(),
         answered_at: None,
         transactions_count: 0,

@@ -17,10 +17,11 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
 use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
-use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier};
+use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier};
 use slate::{Change, Session, Topic};
 use wire_format::handover::CancelKey;
 
+use super::catalog::row;
 use super::settings::{self, APPLICATION};
 use super::{loan, own_transaction, session, ties};
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
@@ -28,7 +29,7 @@ use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeo
 
 /// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
 const REPEATABLE_METHODS: [c_int; 4] = [2, 4, 5, 6];
-/// Every database has it, and it keeps only plans.
+/// Every database has it, and `caches` resets all that it keeps.
 const USUAL_LIBRARY: &[u8] = b"/plpgsql.so";
 /// PostgreSQL counts its microseconds from 2000.
 const EPOCH_SECONDS: i64 = 946_684_800;
@@ -153,20 +154,6 @@ fn has_same_rules(first: &First) -> bool {
             && (pg_sys::PgReloadTime, pg_sys::ConfigReloadPending) == (first.reloaded_at, 0)
             && !pg_sys::Log_connections
             && own.map(|hook| hook as usize) == last.map(|hook| hook as usize)
-    }
-}
-
-/// A copy of the fixed part of a catalog's row.
-///
-/// # Safety
-/// In a transaction; `Row` must be what the cache's rows begin with.
-unsafe fn row<Row: Copy>(cache: SysCacheIdentifier::Type, key: Datum) -> Option<Row> {
-    // SAFETY: see above. The row is given back after it was copied.
-    unsafe {
-        let tuple = std::ptr::NonNull::new(pg_sys::SearchSysCache1(cache as c_int, key))?.as_ptr();
-        let row = pg_sys::GETSTRUCT(tuple).cast::<Row>().read();
-        pg_sys::ReleaseSysCache(tuple);
-        Some(row)
     }
 }
 

@@ -2,10 +2,9 @@
 //!
 //! PostgreSQL has no way to put it into another backend. So that one keeps it beside its own, which is newer wherever there is any.
 //!
-//! Source: sequence.c (`SeqTableData`, `currval_oid`, `lastval`), dynahash.c (`hash_create`) of PostgreSQL 15.
+//! Source: sequence.c (`SeqTableData`, `currval_oid`, `lastval`) of PostgreSQL 15.
 
 use std::collections::BTreeMap;
-use std::ffi::c_char;
 use std::sync::OnceLock;
 
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
@@ -14,10 +13,6 @@ use pgrx::{PgSqlErrorCode, PgTryBuilder};
 
 use super::{contexts, loan, own_transaction};
 use crate::builtin_functions;
-
-/// The bytes of PostgreSQL's `HTAB`, behind which its name stands, and where it points to that.
-const TABLE_BYTES: usize = 96;
-const NAME_AT: usize = 56;
 
 /// PostgreSQL's `SeqTableData`.
 #[repr(C)]
@@ -85,19 +80,10 @@ fn stock(at: usize) -> builtin_functions::Function {
 
 /// The sequences that have given this backend a value.
 fn own() -> Vec<Entry> {
-    let Some(context) = contexts::lasting_since_mark().find(|context| contexts::is(context.ident, c"Sequence values"))
-    else {
-        return Vec::new();
-    };
-    // SAFETY: a table's context is named by the text right behind the table, which is checked. The scan is run to its end.
-    unsafe {
-        let table = context.ident.sub(TABLE_BYTES);
-        assert_eq!(*table.add(NAME_AT).cast::<*const c_char>(), context.ident);
-        let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
-        pg_sys::hash_seq_init(&raw mut scan, table.cast_mut().cast());
-        let entries = std::iter::from_fn(|| pg_sys::hash_seq_search(&raw mut scan).cast::<Entry>().as_ref().copied());
-        entries.filter(|entry| entry.has_last).collect()
-    }
+    let entries = contexts::entries_among::<Entry>(contexts::lasting_since_mark(), c"Sequence values");
+    // SAFETY: the table has such entries.
+    let entries = entries.into_iter().map(|entry| unsafe { *entry });
+    entries.filter(|entry| entry.has_last).collect()
 }
 
 /// The value that the session knew of a sequence, unless `is_newer` says so of one of this backend's. PostgreSQL's own function has
@@ -113,7 +99,11 @@ fn known_before(sequence: impl FnOnce(&Known) -> u32, is_newer: impl Fn(&Entry) 
     // SAFETY: in a transaction.
     let verdict =
         unsafe { pg_sys::pg_class_aclcheck_ext(sequence.into(), pg_sys::GetUserId(), rights, &raw mut is_gone) };
-    (verdict == pg_sys::AclResult::ACLCHECK_OK && !own().iter().any(is_newer)).then(|| value.into())
+    let own = own();
+    // `setval` changes what `lastval` returns, but not which sequence it reads.
+    let set = own.iter().find(|entry| entry.sequence.to_u32() == sequence);
+    let value = set.map_or(value, |entry| entry.last);
+    (verdict == pg_sys::AclResult::ACLCHECK_OK && !own.iter().any(is_newer)).then(|| value.into())
 }
 
 /// An error of PostgreSQL's function passes over this frame, and the next, as it was raised.

@@ -10,12 +10,10 @@ use std::time::Instant;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use slate::{Change, Tie, Topic};
 
+use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
-use super::{loan, own_transaction, placeholders, prepared, sequences, settings, ties};
+use super::{libraries, loan, own_transaction, placeholders, prepared, random, sequences, settings, ties};
 use crate::{builtin_functions, log_position};
-
-/// Libraries that keep variables or connections for a session.
-const TYING_LIBRARIES: [&[u8]; 4] = [b"plperl", b"plpython", b"pltcl", b"dblink"];
 
 static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
 
@@ -73,18 +71,33 @@ pub(super) fn note_ready(is_idle: bool) {
         note_identity(&settings::default_of(APPLICATION));
     }
     if has_loaded {
-        note_libraries(libraries_bytes);
+        let paths = libraries::serialized();
+        loan::with(|loan| loan.slate.note(Change::Set(Topic::Libraries, &[], &paths)));
         settings::find_those_of_extensions();
     }
-    if is_idle && conversation.is_tied(Tie::Lock) && !ties::holds_a_lock() {
-        loan::with(|loan| loan.slate.set_tie(Tie::Lock, false));
+    note_nontransactional_state();
+    if is_idle {
+        let holds_a_lock = ties::holds_a_lock();
+        loan::with(|loan| loan.slate.set_tie(Tie::Lock, holds_a_lock));
     }
     if may_have_changed || has_named {
+        // Even a setting that is back at its old value may have shaped a plan meanwhile.
+        caches::expose(Exposure::Environment);
         settle();
     }
 }
 
+/// Notes the state that any function can change, and that no rollback restores.
+fn note_nontransactional_state() {
+    libraries::update_pins();
+    random::save();
+    let has_replication_state = ties::has_replication_state();
+    loan::with(|loan| loan.slate.set_tie(Tie::Replication, has_replication_state));
+}
+
 fn settle() {
+    let may_listen = loan::with(|loan| loan.slate.conversation().is_tied(Tie::Listen)) == Some(true);
+    let is_listening = may_listen && ties::is_listening();
     let (made, has_cursor) = (settings::of_session(), ties::has_cursor());
     let has_temporary =
         ties::temporary_schema().is_some_and(|schema| own_transaction::run(|| ties::has_objects(schema)));
@@ -95,7 +108,7 @@ fn settle() {
         }
         loan.slate.set_tie(Tie::Temporary, has_temporary);
         loan.slate.set_tie(Tie::Cursor, has_cursor);
-        loan.slate.set_tie(Tie::Listen, !loan.channels.is_empty());
+        loan.slate.set_tie(Tie::Listen, is_listening);
         loan.slate.set_tie(Tie::Unsettled, false);
     });
 }
@@ -105,6 +118,7 @@ pub(super) fn note_commit() {
     let Some(may_have_changed) = loan::in_request(|loan| loan.may_have_changed) else {
         return;
     };
+    note_nontransactional_state();
     let is_changing = settings::is_changing_one_of_an_extension()
         || may_have_changed
             && (settings::is_changing_any() || ties::has_cursor() || ties::temporary_schema().is_some());
@@ -121,20 +135,6 @@ pub(super) fn note_parsed() {
     if let Some(name) = loan::with(|loan| loan.slate.name_parsed().map(<[u8]>::to_vec)).flatten() {
         prepared::note(&name);
     }
-}
-
-fn note_libraries(bytes: usize) {
-    let mut paths = vec![0_u8; bytes];
-    // SAFETY: there is as much room as PostgreSQL has asked for.
-    unsafe { pg_sys::SerializeLibraryState(bytes, paths.as_mut_ptr().cast()) };
-    let mut names = paths
-        .split(|byte| *byte == 0)
-        .filter_map(|path| path.rsplit(|byte| *byte == b'/').next());
-    let is_tying = names.any(|name| TYING_LIBRARIES.iter().any(|known| name.starts_with(known)));
-    loan::with(|loan| {
-        loan.slate.note(Change::Set(Topic::Libraries, &[], &paths));
-        loan.slate.set_tie(Tie::Library, is_tying);
-    });
 }
 
 /// Loads what the last backend had, as a parallel worker does.

@@ -13,7 +13,7 @@ use std::mem::ManuallyDrop;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 use slate::fields;
 
-use super::placeholders;
+use super::{placeholders, socket_options};
 use crate::errors;
 use crate::settings::places;
 
@@ -238,6 +238,7 @@ fn value_of(setting: *const config_generic) -> Vec<u8> {
 /// In a transaction. PostgreSQL checks each value, and the right to a role, anew.
 pub(super) fn restore(mut made: &[u8]) {
     while let Some([name, value, right]) = fields::take(&mut made) {
+        socket_options::before_restoring(name);
         let [context, role, named] = [0, 1, 2].map(|at| u32::from_le_bytes(right.as_chunks().0[at]));
         // A placeholder without a value is only to exist, and a library may have taken its name since.
         let (value, context, level) = match value {

@@ -1,7 +1,7 @@
 //! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that it is lent.
 //!
 //! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
-//! the same database with the same settings, cipher suite and certificate, and have the same libraries loaded.
+//! the same database with the same settings, cipher suite and certificate, and have left the same [`Traits`].
 
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,8 +16,8 @@ use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 use wire_format::handover::{Turn, cancel_key};
 
 use super::board::SharedBoard;
-use super::{loan, login, reply, resumption, sequences, session, settings, watch};
-use crate::{client_socket, encryption, errors};
+use super::{caches, libraries, loan, login, random, reply, resumption, sequences, session, settings, ties, watch};
+use crate::{client_socket, encryption, errors, timeouts};
 
 /// A change of clients costs as much as a short transaction. So a client that goes on at once keeps its backend for so many,
 const TURN_TRANSACTIONS_MAX: u32 = 16;
@@ -27,14 +27,27 @@ const TURN: Duration = Duration::from_millis(40);
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
 
+/// What a session can do to its backend that no reset undoes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+struct Traits {
+    /// A process never unloads a library, so the size of their list changes with each new one.
+    libraries_bytes: usize,
+    temp_buffers: i32,
+    /// `temp_buffers` cannot be changed from then on.
+    has_used_temp_buffers: bool,
+    /// It stays in the search path when it is empty.
+    has_temporary_schema: bool,
+}
+
 thread_local! {
     /// As they were when the backend last told its kin.
-    static KIN_SIGNS: Cell<(usize, i32)> = const { Cell::new((0, 0)) };
+    static TOLD_TRAITS: Cell<Traits> = Cell::default();
 }
 
 /// At the end of the greeting, before any session is restored.
 pub(super) fn note_login() {
     LOGIN.get_or_init(login_hash);
+    libraries::note_preloaded();
     login::note_greeting();
 }
 
@@ -51,26 +64,31 @@ fn login_hash() -> u64 {
     hasher.finish()
 }
 
-/// `temp_buffers` cannot be changed once it was used.
+/// The pool key.
 fn kin(session: &Session<'_>) -> u64 {
     let paths = session.get(Topic::Libraries, &[]).unwrap_or_default();
     let mut libraries: Vec<_> = paths.split(|byte| *byte == 0).collect();
     libraries.sort_unstable();
     let mut hasher = DefaultHasher::new();
-    // SAFETY: a plain variable of this process.
-    (LOGIN.get(), libraries, unsafe { pg_sys::num_temp_buffers }).hash(&mut hasher);
+    (LOGIN.get(), libraries, traits()).hash(&mut hasher);
     hasher.finish()
 }
 
-/// One of them changes with the kin: a process never unloads a library.
-fn kin_signs() -> (usize, i32) {
-    // SAFETY: adds up the lengths of a few names; a plain variable of this process.
-    unsafe { (pg_sys::EstimateLibraryStateSpace(), pg_sys::num_temp_buffers) }
+fn traits() -> Traits {
+    // SAFETY: adds up the lengths of a few names; plain variables of this process.
+    unsafe {
+        Traits {
+            libraries_bytes: pg_sys::EstimateLibraryStateSpace(),
+            temp_buffers: pg_sys::num_temp_buffers,
+            has_used_temp_buffers: pg_sys::NLocBuffer != 0,
+            has_temporary_schema: ties::temporary_schema().is_some(),
+        }
+    }
 }
 
 /// Whether the backend is still of the kin that it has last told.
 pub(super) fn keeps_kin() -> bool {
-    KIN_SIGNS.get() == kin_signs()
+    TOLD_TRAITS.get() == traits()
 }
 
 /// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
@@ -97,11 +115,11 @@ pub(super) fn change_client() -> bool {
         loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
         return false;
     }
-    KIN_SIGNS.set(kin_signs());
+    TOLD_TRAITS.set(traits());
     change(&previous, |board| {
         let mut key = None;
         let offer_login = || {
-            let secret = random().ok()?;
+            let secret = cancel_secret().ok()?;
             // SAFETY: a plain variable of this process.
             let offered = cancel_key(unsafe { pg_sys::MyProcPid }, secret);
             key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
@@ -133,19 +151,35 @@ pub(super) fn settle() -> Option<Vec<u8>> {
     })?
 }
 
-/// Goes from a session that has settled to the one that `take_next` takes up, which gets the last one's slate. Gives whether settings
-/// or statements had to be made anew.
+/// Goes from a session that has settled to the one that `take_next` takes up, which gets the last one's slate. Gives whether settings,
+/// statements or caches have to be rebuilt.
 pub(super) fn change(previous: &Session<'_>, take_next: impl FnOnce(SharedBoard) -> io::Result<()>) -> bool {
     let board = loan::take().expect("it has settled").slate.into_board();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
     unsafe { pg_sys::ExitOnAnyError = true };
+    stop_idle_timer();
+    random::leave_session();
+    let mut is_costly = caches::leave_session();
     if let Err(error) = take_next(board) {
         errors::die(format!("cannot go on with another client: {error}"), "");
     }
-    let is_costly = resumption::restore(previous);
+    is_costly |= resumption::restore(previous);
+    let last_settings = previous.get(Topic::Settings, &[]).unwrap_or_default();
+    is_costly |= caches::enter_session(loan::with(|loan| loan.settings == last_settings) == Some(true));
     // SAFETY: as above.
     unsafe { pg_sys::ExitOnAnyError = false };
     is_costly
+}
+
+/// One session's `idle_session_timeout` must not end the next session.
+fn stop_idle_timer() {
+    // SAFETY: in a backend, whose timeouts are set up; a plain variable, which no signal sets once the timer is stopped.
+    unsafe {
+        if timeouts::get_timeout_active(timeouts::IDLE_SESSION) {
+            timeouts::disable_timeout(timeouts::IDLE_SESSION, false);
+        }
+        pg_sys::IdleSessionTimeoutPending = 0;
+    }
 }
 
 /// The client of this slate and socket is the backend's from now on.
@@ -157,14 +191,10 @@ pub(super) fn take_up(board: SharedBoard, client: BorrowedFd<'_>, is_new: bool) 
     }
     client_socket::take_next(client)?;
     loan::begin(Slate::take_up(board, left), true);
-    // The last client may know the numbers that `random()` gives next.
-    let seed = f64::from(random()?) / -f64::from(i32::MIN);
-    // SAFETY: `setseed` takes a number from -1 to 1.
-    unsafe { pgrx::direct_function_call_as_datum(pg_sys::setseed, &[Some(seed.to_bits().into())]) };
     Ok(())
 }
 
-fn random() -> io::Result<i32> {
+fn cancel_secret() -> io::Result<i32> {
     let mut bytes = [0; 4];
     getrandom(&mut bytes, GetRandomFlags::empty())?;
     Ok(i32::from_ne_bytes(bytes))

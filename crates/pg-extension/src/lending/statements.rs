@@ -93,8 +93,7 @@ enum Effect {
     None,
     Prepare(&'static [u8]),
     Deallocate(Option<&'static [u8]>),
-    Listen(&'static [u8]),
-    Unlisten(Option<&'static [u8]>),
+    Listen,
     DiscardSequences,
     DiscardAll,
 }
@@ -121,11 +120,7 @@ impl Utility {
                 NodeTag::T_DeallocateStmt => {
                     Effect::Deallocate(name((*statement.cast::<pg_sys::DeallocateStmt>()).name))
                 }
-                NodeTag::T_ListenStmt => Effect::Listen(name((*statement.cast::<pg_sys::ListenStmt>()).conditionname)?),
-                // Anywhere else a rollback could take it back.
-                NodeTag::T_UnlistenStmt if is_at_top && !pg_sys::IsTransactionBlock() => {
-                    Effect::Unlisten(name((*statement.cast::<pg_sys::UnlistenStmt>()).conditionname))
-                }
+                NodeTag::T_ListenStmt => Effect::Listen,
                 NodeTag::T_DiscardStmt => match (*statement.cast::<pg_sys::DiscardStmt>()).target {
                     DiscardMode::DISCARD_ALL => Effect::DiscardAll,
                     DiscardMode::DISCARD_SEQUENCES => Effect::DiscardSequences,
@@ -144,13 +139,11 @@ impl Utility {
             Effect::None => {}
             Effect::Prepare(name) => prepared::note(name),
             Effect::Deallocate(name) => deallocate(name),
-            Effect::Listen(channel) => listen(channel),
-            Effect::Unlisten(channel) => unlisten(channel),
+            Effect::Listen => drop(loan::with(|loan| loan.slate.set_tie(Tie::Listen, true))),
             Effect::DiscardSequences => discard_sequences(),
             Effect::DiscardAll => {
                 discard_sequences();
                 deallocate(None);
-                unlisten(None);
             }
         }
         if let Some((own_tag, completion)) = self.last_tag.zip(completion) {
@@ -198,20 +191,6 @@ fn deallocate(name: Option<&[u8]>) {
 
 fn discard_sequences() {
     loan::with(|loan| std::mem::take(&mut loan.sequences));
-}
-
-fn listen(channel: &[u8]) {
-    loan::with(|loan| {
-        loan.channels.insert(channel.to_vec());
-        loan.slate.set_tie(Tie::Listen, true);
-    });
-}
-
-fn unlisten(channel: Option<&[u8]>) {
-    loan::with(|loan| match channel {
-        Some(channel) => drop(loan.channels.remove(channel)),
-        None => loan.channels.clear(),
-    });
 }
 
 #[pg_guard]

@@ -26,6 +26,13 @@ const DEPENDENCIES_BY_REFERENCE: Oid = Oid::from_u32(2674);
 /// Its columns `refclassid` and `refobjid`.
 const REFERENCE_COLUMNS: [i16; 2] = [4, 5];
 
+/// PostgreSQL's `PortalHashEnt` (portalmem.c).
+#[repr(C)]
+struct PortalEntry {
+    name: pg_sys::NameData,
+    portal: pg_sys::Portal,
+}
+
 static STOCK: OnceLock<[PGFunction; LOCKING.len()]> = OnceLock::new();
 
 pub(super) fn install() {
@@ -51,13 +58,46 @@ pub(super) fn holds_a_lock() -> bool {
     }
 }
 
-/// At a commit or outside of a transaction, where only cursors `WITH HOLD` are left.
+/// Whether the session has a cursor `WITH HOLD`. Other portals that store their rows, such as that of a `CALL`, end with their request.
 pub(super) fn has_cursor() -> bool {
-    // `ThereAreNoReadyPortals` would leave its scan open whenever it finds one.
-    let mut portals = contexts::lasting().filter(|context| contexts::is(context.name, c"TopPortalContext"));
-    portals.any(|all| {
-        contexts::children(std::ptr::from_ref(all).cast_mut()).any(|one| contexts::is(one.name, c"PortalHoldContext"))
-    })
+    // SAFETY: each entry has its portal.
+    let is_held =
+        |entry: *mut PortalEntry| unsafe { (*(*entry).portal).cursorOptions } as u32 & pg_sys::CURSOR_OPT_HOLD != 0;
+    contexts::entries_of(c"Portal hash").into_iter().any(is_held)
+}
+
+/// Whether `pg_listening_channels()` has a row: only PostgreSQL knows which `LISTEN` and `UNLISTEN` were committed.
+pub(super) fn is_listening() -> bool {
+    // SAFETY: the first call of a set-returning function without arguments, as the executor makes it; it reads no catalog. All zeros
+    // are valid for the three structures. Freeing the expression context ends the set, and frees its memory.
+    unsafe {
+        let mut function: pg_sys::FmgrInfo = std::mem::zeroed();
+        pg_sys::fmgr_info(pg_sys::F_PG_LISTENING_CHANNELS.into(), &raw mut function);
+        let mut set: pg_sys::ReturnSetInfo = std::mem::zeroed();
+        (set.type_, set.econtext) = (pg_sys::NodeTag::T_ReturnSetInfo, pg_sys::CreateStandaloneExprContext());
+        let mut call: pg_sys::FunctionCallInfoBaseData = std::mem::zeroed();
+        (call.flinfo, call.resultinfo) = (&raw mut function, (&raw mut set).cast());
+        let outer = std::ptr::replace(
+            &raw mut pg_sys::CurrentMemoryContext,
+            (*set.econtext).ecxt_per_tuple_memory,
+        );
+        pg_sys::pg_listening_channels(&raw mut call);
+        pg_sys::CurrentMemoryContext = outer;
+        pg_sys::FreeExprContext(set.econtext, true);
+        set.isDone != pg_sys::ExprDoneCond::ExprEndResult
+    }
+}
+
+/// Whether the session has set up a replication origin, or owns a temporary replication slot.
+pub(super) fn has_replication_state() -> bool {
+    // SAFETY: shared memory has so many slots. Only this process writes its own pid into one, or removes it, so no lock is needed.
+    unsafe {
+        let owns = |at: usize| {
+            let slots = (&raw const (*pg_sys::ReplicationSlotCtl).replication_slots).cast::<pg_sys::ReplicationSlot>();
+            (&raw const (*slots.add(at)).active_pid).read_volatile() == pg_sys::MyProcPid
+        };
+        pg_sys::replorigin_session_origin != 0 || (0..pg_sys::max_replication_slots as usize).any(owns)
+    }
 }
 
 /// The schema of the session's temporary objects, if it ever had one.

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use slate::{Answer, Loss, Outlook, Topic, message};
+use slate::{Answer, Loss, Topic, message};
 
-use super::{loan, login, party, resumption, session, sharing, turns, watch};
+use super::{loan, login, party, random, resumption, session, sharing, turns, watch};
 use crate::client_socket::FeBeWaitSet;
 use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
@@ -133,7 +133,7 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
         if loan::is_between_transactions() {
             drain::hold_before_read();
         }
-        let can_move = || loan::is_between_transactions() && loan::outlook().is_some_and(Outlook::can_move);
+        let can_move = || loan::with(|loan| loan.slate.conversation().can_detach()) == Some(true);
         if party::with(|_| ()).is_some() && can_move() {
             match turns::read(into) {
                 Some(read) => return read,
@@ -170,7 +170,10 @@ fn end_prologue() -> Client {
     match resumption.answer {
         Answer::Nothing => {}
         Answer::Completion(completion) => resumption::complete(completion),
-        Answer::Error(loss) => drop(write(message::ERROR, &loss.error())),
+        Answer::Error(loss) => {
+            random::forget_seed();
+            write(message::ERROR, &loss.error());
+        }
     }
     if !parameters.is_empty() {
         loan::with(|loan| {

@@ -1,0 +1,180 @@
+//! The libraries that this backend has loaded, and whether they pin its session.
+//!
+//! An unknown library may keep anything for a session, so no other session gets its backend. A session that has loaded it or called it
+//! is also closed when the server ends, instead of silently losing that state. A session that only finds it preloaded still fails
+//! over: the next server preloads it, too.
+
+use std::cell::{Cell, RefCell};
+use std::ffi::{CStr, CString};
+use std::mem::ManuallyDrop;
+use std::ptr::null_mut;
+
+use pgrx::pg_sys::{self, PGFunction};
+use pgrx::{PgLogLevel, PgSqlErrorCode};
+use slate::Tie;
+
+use super::library_names::{is_poolable, name_of};
+use super::loan;
+use crate::builtin_functions::Function;
+use crate::{errors, settings};
+
+struct Library {
+    name: String,
+    is_poolable: bool,
+    /// A session has loaded it, or has called one of its functions.
+    is_used: bool,
+}
+
+/// What follows from the loaded libraries. Each transaction reads it.
+#[derive(Clone, Copy, Default)]
+struct Summary {
+    /// The size of PostgreSQL's list and the time of the last reload. The rest is valid while they stay the same.
+    made_for: (usize, pg_sys::TimestampTz),
+    has_unknown: bool,
+    uses_unknown: bool,
+    has_plpgsql: bool,
+    isn_is_weak: PGFunction,
+    fdw_disconnect: PGFunction,
+}
+
+thread_local! {
+    /// In the order of PostgreSQL's list, which only grows.
+    static LOADED: RefCell<ManuallyDrop<Vec<Library>>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+    static SUMMARY: Cell<Summary> = Cell::default();
+}
+
+/// The paths of all loaded libraries, each with its zero, and a final zero.
+pub(super) fn serialized() -> Vec<u8> {
+    // SAFETY: there is as much room as PostgreSQL has asked for.
+    unsafe {
+        let mut paths = vec![0_u8; pg_sys::EstimateLibraryStateSpace()];
+        pg_sys::SerializeLibraryState(paths.len(), paths.as_mut_ptr().cast());
+        paths
+    }
+}
+
+/// The name and the path of each loaded library.
+fn names_and_paths() -> Vec<(String, CString)> {
+    let both = |path: &[u8]| {
+        let name = name_of(&String::from_utf8_lossy(path)).to_owned();
+        (name, CString::new(path).expect("the list was split at its zeros"))
+    };
+    serialized()
+        .split(|byte| *byte == 0)
+        .filter(|path| !path.is_empty())
+        .map(both)
+        .collect()
+}
+
+/// Runs in the postmaster, after all libraries were preloaded.
+pub fn warn_of_unknown_libraries() {
+    for (name, _) in names_and_paths() {
+        if !is_poolable(&name, &settings::poolable_libraries()) {
+            errors::warn(format!(
+                "connection pooling is disabled, because the preloaded library {name:?} is not in borealis.poolable_libraries"
+            ));
+        }
+    }
+}
+
+/// Runs at the end of the backend's greeting, when all loaded libraries are preloaded ones.
+pub(super) fn note_preloaded() {
+    summary();
+}
+
+fn summary() -> Summary {
+    // SAFETY: adds up the lengths of a few names; a plain variable of this process.
+    let made_for = unsafe { (pg_sys::EstimateLibraryStateSpace(), pg_sys::PgReloadTime) };
+    if SUMMARY.get().made_for != made_for {
+        summarize(made_for);
+    }
+    SUMMARY.get()
+}
+
+fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
+    let (all, allowed) = (names_and_paths(), settings::poolable_libraries());
+    let (has_unknown, pinning) = LOADED.with_borrow_mut(|loaded| {
+        let known_count = loaded.len();
+        loaded.extend(all[known_count..].iter().map(|(name, _)| Library {
+            name: name.clone(),
+            is_poolable: false,
+            is_used: known_count != 0,
+        }));
+        for library in loaded.iter_mut() {
+            library.is_poolable = is_poolable(&library.name, &allowed);
+        }
+        let unknown = || loaded.iter().filter(|library| !library.is_poolable);
+        let used = unknown()
+            .filter(|library| library.is_used)
+            .map(|library| library.name.clone());
+        (unknown().next().is_some(), used.collect::<Vec<_>>())
+    });
+    let path_of = |library: &str| all.iter().find(|(name, _)| name == library).map(|(_, path)| path);
+    let before = SUMMARY.replace(Summary {
+        made_for,
+        has_unknown,
+        uses_unknown: !pinning.is_empty(),
+        has_plpgsql: path_of("plpgsql").is_some(),
+        isn_is_weak: path_of("isn").map(|path| function(path, c"weak_input_status")),
+        fdw_disconnect: path_of("postgres_fdw").map(|path| function(path, c"postgres_fdw_disconnect_all")),
+    });
+    if !pinning.is_empty() && !before.uses_unknown {
+        pgrx::ereport!(
+            PgLogLevel::LOG_SERVER_ONLY,
+            PgSqlErrorCode::ERRCODE_SUCCESSFUL_COMPLETION,
+            format!(
+                "borealis: the session is pinned by libraries that are not in borealis.poolable_libraries: {pinning:?}"
+            )
+        );
+    }
+}
+
+fn function(path: &CStr, name: &CStr) -> Function {
+    // SAFETY: the library is loaded, and the name is that of one of its SQL functions. PostgreSQL raises an error if it is absent.
+    unsafe {
+        let address = pg_sys::load_external_function(path.as_ptr(), name.as_ptr(), true, null_mut());
+        std::mem::transmute::<*mut std::ffi::c_void, Function>(address)
+    }
+}
+
+/// Calls a function of the [`Summary`]. It is `false` if the library is not loaded.
+fn call(function: PGFunction) -> bool {
+    // SAFETY: both functions return a boolean, and use neither their arguments nor a transaction.
+    function.is_some_and(|function| unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| function(null_mut())) }.value() != 0)
+}
+
+/// Whether a call of a function could be the session's first use of an unknown preloaded library.
+pub(super) fn awaits_use() -> bool {
+    let summary = SUMMARY.get();
+    summary.has_unknown && !summary.uses_unknown
+}
+
+/// The session is about to call a function of the library with this path.
+pub(super) fn note_use(path: &str) {
+    let is_first = LOADED.with_borrow_mut(|loaded| {
+        let library = loaded.iter_mut().find(|library| library.name == name_of(path));
+        library.is_some_and(|library| !std::mem::replace(&mut library.is_used, true))
+    });
+    if is_first {
+        summarize(SUMMARY.get().made_for);
+    }
+}
+
+/// Pins or releases the session, before a commit and before `ReadyForQuery`.
+pub(super) fn update_pins() {
+    let summary = summary();
+    let has_state = summary.uses_unknown || call(summary.isn_is_weak);
+    loan::with(|loan| {
+        loan.slate.set_tie(Tie::Library, has_state);
+        loan.slate.set_preload_pin(summary.has_unknown);
+    });
+}
+
+pub(super) fn has_plpgsql() -> bool {
+    SUMMARY.get().has_plpgsql
+}
+
+/// Closes the connections of `postgres_fdw`, whose remote sessions have state of their own. Returns whether there were any.
+pub(super) fn close_foreign_connections() -> bool {
+    call(SUMMARY.get().fdw_disconnect)
+}

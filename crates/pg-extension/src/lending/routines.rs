@@ -1,0 +1,125 @@
+//! Watches the functions that a session calls, for what they may leave in caches and libraries.
+//!
+//! The planner evaluates an immutable function through the executor, which reports it to `object_access_hook`. It asks
+//! `needs_fmgr_hook` before it inlines a SQL function, and so does the lookup of a trigger, a type's input or a `DO` block's handler.
+//!
+//! Source: clauses.c (`evaluate_function`, `inline_function`), execExpr.c (`ExecInitFunc`), fmgr.c of PostgreSQL 15.
+
+use std::ffi::{CStr, c_int, c_void};
+use std::sync::OnceLock;
+
+use pgrx::pg_sys::SysCacheIdentifier::{LANGOID, PROCOID};
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, ObjectAccessType, Oid, PGFunction};
+
+use super::caches::{self, Exposure};
+use super::{catalog, libraries, loan};
+use crate::builtin_functions::{self, Function};
+
+/// `ClanguageId`, `SQLlanguageId` and `Anum_pg_language_lanplcallfoid` (pg_language_d.h).
+const C_LANGUAGE: Oid = Oid::from_u32(13);
+const SQL_LANGUAGE: Oid = Oid::from_u32(14);
+const HANDLER_COLUMN: u32 = 6;
+
+/// These turn a literal such as `'today'` into a constant when a statement is analysed.
+const TIME_INPUTS: [(&CStr, Function); 5] = [
+    (c"date_in", read_time::<0>),
+    (c"time_in", read_time::<1>),
+    (c"timetz_in", read_time::<2>),
+    (c"timestamp_in", read_time::<3>),
+    (c"timestamptz_in", read_time::<4>),
+];
+const RELATIVE_TIMES: [&[u8]; 4] = [b"now", b"today", b"tomorrow", b"yesterday"];
+
+static STOCK_TIME_INPUTS: OnceLock<[PGFunction; TIME_INPUTS.len()]> = OnceLock::new();
+static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
+static mut PREVIOUS_LOOKUP: pg_sys::needs_fmgr_hook_type = None;
+
+/// Runs in the postmaster.
+pub(super) fn install() {
+    STOCK_TIME_INPUTS.get_or_init(|| builtin_functions::replace(TIME_INPUTS));
+    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+    unsafe {
+        PREVIOUS_ACCESS = pg_sys::object_access_hook;
+        pg_sys::object_access_hook = Some(on_access);
+        PREVIOUS_LOOKUP = pg_sys::needs_fmgr_hook;
+        pg_sys::needs_fmgr_hook = Some(on_lookup);
+    }
+}
+
+/// An error of the function that this one wraps passes over its frame as it was raised. So it is for the next two.
+unsafe extern "C-unwind" fn read_time<const AT: usize>(call: FunctionCallInfo) -> Datum {
+    let stock = STOCK_TIME_INPUTS
+        .get()
+        .and_then(|stock| stock[AT])
+        .expect("it was replaced");
+    // SAFETY: PostgreSQL's call of a strict input function, whose first argument is a C string.
+    unsafe {
+        if caches::exposure() == Exposure::None {
+            let text = CStr::from_ptr((*(*call).args.as_ptr()).value.cast_mut_ptr()).to_bytes();
+            let mut words = text.split(|byte| !byte.is_ascii_alphabetic());
+            if words.any(|word| RELATIVE_TIMES.iter().any(|time| word.eq_ignore_ascii_case(time))) {
+                caches::expose(Exposure::Environment);
+            }
+        }
+        stock(call)
+    }
+}
+
+unsafe extern "C-unwind" fn on_access(
+    access: ObjectAccessType::Type,
+    class: Oid,
+    object: Oid,
+    part: c_int,
+    argument: *mut c_void,
+) {
+    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_ACCESS` was set in `install`.
+    unsafe {
+        if access == ObjectAccessType::OAT_FUNCTION_EXECUTE {
+            guarded(|| note(object));
+        }
+        if let Some(previous) = PREVIOUS_ACCESS {
+            previous(access, class, object, part, argument);
+        }
+    }
+}
+
+unsafe extern "C-unwind" fn on_lookup(function: Oid) -> bool {
+    // SAFETY: called from PostgreSQL; `PREVIOUS_LOOKUP` was set in `install`.
+    unsafe {
+        guarded(|| note(function));
+        PREVIOUS_LOOKUP.is_some_and(|previous| previous(function))
+    }
+}
+
+fn note(function: Oid) {
+    if function.to_u32() < pg_sys::FirstNormalObjectId || loan::with(|_| ()).is_none() {
+        return;
+    }
+    // SAFETY: both hooks are called in a transaction. The cache has such rows.
+    let Some(row) = (unsafe { catalog::row::<FormData_pg_proc>(PROCOID, function.into()) }) else {
+        return;
+    };
+    // The library of a C function is either known to be safe, or pins the session.
+    let may_be_folded = row.provolatile as u8 == pg_sys::PROVOLATILE_IMMUTABLE && row.prolang != C_LANGUAGE;
+    if may_be_folded || row.prolang == SQL_LANGUAGE {
+        caches::expose(Exposure::Function);
+    }
+    if libraries::awaits_use()
+        && let Some(path) = library_of(&row)
+    {
+        libraries::note_use(&String::from_utf8_lossy(&path));
+    }
+}
+
+/// The path of the library that has the function, or the handler of its language.
+fn library_of(function: &FormData_pg_proc) -> Option<Vec<u8>> {
+    // SAFETY: in a transaction; the columns are an OID and a text.
+    unsafe {
+        let in_c = match function.prolang {
+            C_LANGUAGE => function.oid,
+            language => catalog::column(LANGOID, language.into(), HANDLER_COLUMN)?,
+        };
+        catalog::column(PROCOID, in_c.into(), pg_sys::Anum_pg_proc_probin)
+    }
+}
