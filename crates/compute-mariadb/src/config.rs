@@ -39,8 +39,25 @@ impl Config {
 
     /// The end of a statement that gives [`ACCOUNT`] its password.
     pub(crate) fn account_with_password(&self) -> io::Result<String> {
+        Ok(format!("{ACCOUNT}@'%' IDENTIFIED BY {}", self.password_literal()?))
+    }
+
+    /// Statements that give an existing [`ACCOUNT`] its password. They set its hash, which no validation plugin can refuse.
+    pub(crate) fn password_renewal(&self) -> io::Result<String> {
+        Ok(format!(
+            "SET @strict = @@strict_password_validation, GLOBAL strict_password_validation = OFF;\n\
+             SET @hash = CONCAT('*', UPPER(SHA1(UNHEX(SHA1({})))));\n\
+             EXECUTE IMMEDIATE CONCAT('ALTER USER IF EXISTS {ACCOUNT}@''%'' IDENTIFIED BY PASSWORD ', QUOTE(@hash));\n\
+             SET GLOBAL strict_password_validation = @strict;\n",
+            self.password_literal()?
+        ))
+    }
+
+    fn password_literal(&self) -> io::Result<String> {
         let password = std::fs::read_to_string(&self.password_file)?;
-        let quoted = password.trim().replace('\\', "\\\\").replace('\'', "''");
-        Ok(format!("{ACCOUNT}@'%' IDENTIFIED BY '{quoted}'"))
+        Ok(format!(
+            "'{}'",
+            password.trim().replace('\\', "\\\\").replace('\'', "''")
+        ))
     }
 }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
@@ -21,16 +21,18 @@ use mariadb_messages::maintenance::FIRST_REQUEST;
 use mariadb_messages::{DATA, Setup, socket};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
-use volume::FlushParts;
+use volume::{FlushParts, Opened};
 
 use crate::changes::Changes;
 use crate::config::{Config, LIBRARY};
 use crate::directory::Directory;
+use crate::first_start::{ReplicationReset, last_binlog_number};
 use crate::flush::{FlushBuilder, decode_marks};
 use crate::local::{Local, SOCKETS, TEMPORARY, make_file};
 use crate::maintenance::{APPLIED_OPTIONS, account};
 use crate::process::{Mariadbd, kill_left_in, path_argument};
 use crate::questions::{self, Answerer};
+use crate::repair::Repairs;
 use crate::reserve::Reserve;
 use crate::server::Running;
 use crate::settings::{self, Settings, owned_arguments};
@@ -50,6 +52,7 @@ pub(crate) struct MariaDb {
     /// When the server's file was changed, as of its last check.
     program: Cell<Option<SystemTime>>,
     has_ever_started: Rc<Cell<bool>>,
+    repairs: Rc<RefCell<Repairs>>,
 }
 
 /// A data directory that MariaDB can start on.
@@ -60,6 +63,7 @@ pub(crate) struct Restored {
     /// Of the reign's first flush.
     end: Lsn,
     settings: Settings,
+    reset: ReplicationReset,
 }
 
 impl MariaDb {
@@ -71,11 +75,12 @@ impl MariaDb {
             settings: RefCell::default(),
             program: Cell::default(),
             has_ever_started: Rc::default(),
+            repairs: Rc::default(),
         }
     }
 
     /// Writes the files that the command names.
-    fn command(&self, log: LogFile, settings: &Settings) -> io::Result<Command> {
+    fn command(&self, log: LogFile, settings: &Settings, reset: &ReplicationReset) -> io::Result<Command> {
         let (config, folder) = (&self.config, self.config.folder());
         let temporary = folder.join(TEMPORARY);
         make_file(&temporary.join("settings.cnf"))?.write_all(&settings.file(config.is_further))?;
@@ -101,6 +106,7 @@ impl MariaDb {
             .arg(format!("--port={}", config.port))
             .arg(format!("--innodb-log-file-size={}", log.file_bytes()))
             .args(owned_arguments())
+            .stdin(Stdio::null())
             // Seen from here the library's path has no blank, at which the loader would split it.
             .current_dir(&config.directory)
             .env("LD_PRELOAD", LIBRARY)
@@ -113,14 +119,41 @@ impl MariaDb {
             command.arg(path_argument("ssl-cert", &config.certificate_file));
             command.arg(path_argument("ssl-key", &config.certificate_key_file));
         }
-        if config.renews_password && !self.has_ever_started.get() {
-            let (file, account) = (temporary.join("first.sql"), config.account_with_password()?);
-            let session = "SET sql_log_bin = 0, sql_log_off = 1, tx_read_only = 0, sql_mode = '';";
-            writeln!(make_file(&file)?, "{session}\nALTER USER IF EXISTS {account};")?;
+        if let Some(repair) = self.repairs.borrow().due() {
+            repair.apply(&mut command, &temporary)?;
+        } else if let Some(statements) = self.init_statements(settings, reset)? {
+            let file = temporary.join("first.sql");
+            make_file(&file)?.write_all(&statements)?;
             command.arg(path_argument("init-file", &file));
         }
         Ok(command)
     }
+
+    /// The statements that Borealis runs before the first client, if it has any, followed by the user's `init_file`.
+    fn init_statements(&self, settings: &Settings, reset: &ReplicationReset) -> io::Result<Option<Vec<u8>>> {
+        let mut own = reset.statements().unwrap_or_default();
+        if self.config.renews_password && !self.has_ever_started.get() {
+            own += &self.config.password_renewal()?;
+        }
+        if own.is_empty() {
+            return Ok(None);
+        }
+        let mut statements = Vec::from(format!(
+            "SET @logs = @@sql_log_bin, sql_log_bin = 0, sql_log_off = 1, tx_read_only = 0, sql_mode = '', max_statement_time = 0;\n\
+             {own}\
+             SET sql_log_bin = @logs, sql_log_off = DEFAULT, tx_read_only = DEFAULT, sql_mode = DEFAULT, max_statement_time = DEFAULT;\n"
+        ));
+        if let Some(path) = &settings.init_file {
+            let path = self.config.folder().join(DATA).join(path);
+            statements.extend(std::fs::read(&path).map_err(compute::files::at(&path))?);
+        }
+        Ok(Some(statements))
+    }
+}
+
+fn directory_of(catalog: &Catalog) -> Result<Directory, Ended> {
+    Directory::of(catalog.blobs())
+        .map_err(|name| Ended::Unusable(format!("{name} in the volume's catalog is no file of a data directory")))
 }
 
 impl Database for MariaDb {
@@ -152,14 +185,21 @@ impl Database for MariaDb {
         import::first_contents(&self.config).map_err(|error| broken("make the first database", &error))
     }
 
+    fn identifier_counter(opened: &Opened, catalog: &Catalog) -> Result<u32, Ended> {
+        Ok(last_binlog_number(
+            &directory_of(catalog)?,
+            opened.descriptor.first_start,
+        ))
+    }
+
     async fn restore(&self, end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
         let (folder, opened) = (self.config.folder(), end.opened);
         let settings = self.settings.take().expect("a reign checks its settings first");
         let log = decode_marks(&opened.marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
         let log = log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))?;
-        let directory = Directory::of(end.catalog.blobs()).map_err(|name| {
-            Ended::Unusable(format!("{name} in the volume's catalog is no file of a data directory"))
-        })?;
+        let directory = directory_of(end.catalog)?;
+        let plan = |first_start| ReplicationReset::plan(first_start, &directory, &settings, now_us().unsigned_abs());
+        let reset = opened.descriptor.first_start.map(plan).unwrap_or_default();
         let directory = Rc::new(RefCell::new(directory));
         if !self.has_ever_started.get() {
             // It dies with the instance process before this one, and holds its port until then.
@@ -168,6 +208,8 @@ impl Database for MariaDb {
         }
         let local = Local::begin(&folder, directory.clone(), log);
         let local = local.map_err(|error| broken("write the data directory", &error))?;
+        let settings = reset.prepare(&self.config.directory, &folder.join(DATA), settings);
+        let settings = settings.map_err(|error| broken("reset replication", &error))?;
         let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
         let flush = first.take_even_if_empty(now_us().unsigned_abs());
         let restored = Restored {
@@ -175,6 +217,7 @@ impl Database for MariaDb {
             local,
             log,
             end: flush.end,
+            reset,
             settings,
         };
         Ok((restored, flush))
@@ -189,7 +232,7 @@ impl Database for MariaDb {
         let (folder, failed) = (self.config.folder(), |error| broken("start MariaDB", &error));
         let comparison = restored.settings.compares.then(Rc::default);
         let ends = (restored.end, restored.log.first_lsn());
-        let mut flushes = FlushBuilder::new((restored.directory, catalog), ends, comparison.clone());
+        let mut flushes = FlushBuilder::new((restored.directory.clone(), catalog), ends, comparison.clone());
         flushes.remove_unborn();
         let listener = listen(&folder.join(socket::CHANGES)).map_err(failed)?;
         let changes = Changes::new(listener, flushes, self.limits.flush_bytes_max);
@@ -202,7 +245,9 @@ impl Database for MariaDb {
             comparison: comparison.clone(),
         };
         let questions = questions::serve(listen(&folder.join(socket::QUESTIONS)).map_err(failed)?, answerer);
-        let command = self.command(restored.log, &restored.settings).map_err(failed)?;
+        let command = self
+            .command(restored.log, &restored.settings, &restored.reset)
+            .map_err(failed)?;
         Ok(Running {
             mariadbd: Mariadbd::start(command, &folder).map_err(failed)?,
             changes,
@@ -210,6 +255,9 @@ impl Database for MariaDb {
             reserve,
             comparison,
             has_ever_started: self.has_ever_started.clone(),
+            repairs: self.repairs.clone(),
+            reset: restored.reset,
+            directory: restored.directory,
             state: None,
             stop_limit: Duration::from_millis(self.limits.stop_ms_max),
         })

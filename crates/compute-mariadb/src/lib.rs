@@ -5,6 +5,7 @@
 //! | `database`, `server` | MariaDB on this host, and one run of it |
 //! | [`config`], [`programs`], [`settings`] | where things are, which MariaDB it is, and what it is told |
 //! | `import` | what a new volume begins with |
+//! | `first_start`, `repair` | what the first start on a fork changes, and runs that make a start possible |
 //! | `directory` | the names and lengths of the data directory's files, as the volume keeps them |
 //! | `flush` | from changes of that directory to flushes |
 //! | `local`, `unsettled` | its copy on the local disk, laid out when MariaDB asks; the tablespaces that its log names |
@@ -19,6 +20,7 @@ mod comparison;
 pub mod config;
 mod database;
 mod directory;
+mod first_start;
 mod flush;
 mod import;
 mod local;
@@ -27,6 +29,7 @@ mod pages;
 mod process;
 pub mod programs;
 mod questions;
+mod repair;
 mod reserve;
 mod server;
 pub mod settings;

@@ -48,11 +48,7 @@ impl Mariadbd {
     pub(crate) fn start(mut command: Command, folder: &Path) -> io::Result<Mariadbd> {
         let states = UnixDatagram::bind(folder.join(STATE_SOCKET))?;
         command.env("NOTIFY_SOCKET", folder.join(STATE_SOCKET));
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()?;
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let log = child.stderr.take().map(|log| std::thread::spawn(|| forward(log)));
         Ok(Mariadbd { child, states, log })
     }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use compute::database::{Received, ReplayProgress, Server};
+use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::status::InstanceStatus;
 use compute::task::Task;
 use compute::{Ended, broken};
@@ -15,7 +15,10 @@ use wire_format::feed::{Drain, StartingPoint};
 
 use crate::changes::Changes;
 use crate::comparison::Comparison;
+use crate::directory::Directory;
+use crate::first_start::ReplicationReset;
 use crate::process::{Mariadbd, State};
+use crate::repair::Repairs;
 use crate::reserve::Reserve;
 
 /// A writer's MariaDB.
@@ -27,6 +30,9 @@ pub(crate) struct Running {
     pub(crate) comparison: Option<Rc<RefCell<Comparison>>>,
     /// Set once it has run its first statements, and takes clients; the same for all runs of this process.
     pub(crate) has_ever_started: Rc<Cell<bool>>,
+    pub(crate) repairs: Rc<RefCell<Repairs>>,
+    pub(crate) reset: ReplicationReset,
+    pub(crate) directory: Rc<RefCell<Directory>>,
     /// What it has told last, and when.
     pub(crate) state: Option<(State, Instant)>,
     /// How long it may take to end after `SHUTDOWN`.
@@ -54,12 +60,19 @@ impl Server for Running {
             State::Ready if !self.changes.has_begun() => {
                 Err(Ended::Refused("MariaDB runs without the library".to_owned()))
             }
-            State::Ready => {
-                self.has_ever_started.set(true);
-                Ok(Received::StreamStarted)
-            }
+            State::Ready => Ok(Received::StreamStarted),
             State::Stopping => Ok(Received::Log),
         }
+    }
+
+    fn start_report(&mut self) -> Result<StartReport, Ended> {
+        let mut notices = self.reset.notices(&self.directory.borrow())?;
+        notices.extend(self.repairs.borrow_mut().note_start());
+        self.has_ever_started.set(true);
+        Ok(StartReport {
+            end: self.log_end(),
+            notices,
+        })
     }
 
     fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended> {
@@ -136,10 +149,9 @@ impl Server for Running {
     }
 
     fn complaints(&mut self) -> Option<String> {
-        let gave_up = self.state.is_none() && self.exit_code().is_some_and(|code| code != 0);
-        let errors = gave_up
-            .then(|| self.mariadbd.errors())
-            .filter(|errors| !errors.is_empty())?;
-        Some(format!("MariaDB does not start: {}", errors.join("\n")))
+        let code = self.exit_code().filter(|_| self.state.is_none())?;
+        let errors = self.mariadbd.errors();
+        let gave_up = !self.repairs.borrow_mut().note_exit(&errors) && code != 0 && !errors.is_empty();
+        gave_up.then(|| format!("MariaDB does not start: {}", errors.join("\n")))
     }
 }

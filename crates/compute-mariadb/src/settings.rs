@@ -133,6 +133,12 @@ pub struct Settings {
     pub(crate) compares: bool,
     /// `ssl` is on, and no certificate is named.
     pub(crate) needs_certificate: bool,
+    /// The name of the binlog files without their number, if `log_bin` is on.
+    pub(crate) binlog_name: Option<String>,
+    pub(crate) master_info_file: String,
+    /// `skip_slave_start` is off.
+    pub(crate) starts_replica: bool,
+    pub(crate) init_file: Option<String>,
 }
 
 /// What people have set in the cluster's directory, as one file. Neither of the two needs a first line that names a group.
@@ -165,6 +171,8 @@ impl Settings {
     fn of(own: Vec<u8>, options: &str) -> Result<Settings, String> {
         let (mut log_file_bytes, mut compares) = (LOG_FILE_BYTES_USUAL, false);
         let (mut encrypts, mut has_certificate) = (false, false);
+        let (mut has_binlog, mut binlog_name) = (false, String::new());
+        let (mut master_info_file, mut starts_replica, mut init_file) = ("master.info", true, None);
         for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
             let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
             if let Some(reason) = refusal(spelled) {
@@ -186,10 +194,29 @@ impl Settings {
                         "{spelled} = {value} would not be in the volume: name it without a folder"
                     ));
                 }
+                "log_bin" => {
+                    has_binlog = !is_off;
+                    let stem = option.split_once('=').and_then(|(_, value)| value.split('.').next());
+                    // Without a name MariaDB takes that of its pid file.
+                    binlog_name = stem
+                        .filter(|stem| !stem.is_empty())
+                        .unwrap_or("mariadbd-bin")
+                        .to_owned();
+                }
+                "log_basename" => binlog_name = format!("{value}-bin"),
+                "master_info_file" => master_info_file = value,
+                "slave_start" => {
+                    starts_replica = ["off", "0", "false"].iter().any(|off| value.eq_ignore_ascii_case(off))
+                }
+                "init_file" => init_file = Some(value.to_owned()).filter(|path| !path.is_empty()),
                 _ => {}
             }
         }
         Ok(Settings {
+            binlog_name: has_binlog.then_some(binlog_name),
+            master_info_file: master_info_file.to_owned(),
+            starts_replica,
+            init_file,
             own,
             options: options.to_owned(),
             log_file_bytes,
@@ -219,6 +246,8 @@ impl Settings {
              log_slow_query_file = ../../../log/mariadb-slow.log\n\
              # A commit that returns is in the binlog, too, if there is one.\n\
              sync_binlog = 1\n\
+             # With a second transactional engine MariaDB maps this file into memory, which no file of the volume allows.\n\
+             log_tc = ../temporary/tc.log\n\
              log_bin_trust_function_creators = ON\n\
              skip_name_resolve = ON\n\
              # As in Debian's own settings.\n\

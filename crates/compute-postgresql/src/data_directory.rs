@@ -15,6 +15,7 @@ use wire_format::broker::TABLESPACE_LOCATIONS;
 use wire_format::reign::{REIGN_FILE, Reign};
 
 use crate::config::InstanceConfig;
+use crate::derived_settings::wal_compression;
 use crate::memory::MemorySettings;
 use crate::{inheritance, user_settings};
 
@@ -101,6 +102,7 @@ fn fill<'a>(
         file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
     }
     let mut defaults = memory.lines();
+    defaults += &format!("wal_compression = {}\n", wal_compression(&config.postgresql_bin));
     if config.cache_disk_bytes != 0 {
         defaults += &format!("borealis.cache_disk_size = {}MB\n", config.cache_disk_bytes >> 20);
     }

@@ -15,12 +15,14 @@ use compute::{Ended, broken};
 use skeleton::{Skeleton, blob};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Position};
-use volume::FlushParts;
+use volume::{FlushParts, Opened};
 
 use crate::cache::Cache;
 use crate::catalog::tablespaces;
 use crate::config::InstanceConfig;
+use crate::derived_settings::raised_limits;
 use crate::first_flush::{checkpoint_flush, marks_of};
+use crate::first_start::Subscriptions;
 use crate::launched::KILL_LIMIT;
 use crate::server::{Restored, Running};
 use crate::settings_check::{self, SettingsError};
@@ -73,6 +75,10 @@ impl Database for PostgreSql {
         first_contents::read(&data).map_err(|error| broken("import the first cluster", &error))
     }
 
+    fn identifier_counter(opened: &Opened, _: &Catalog) -> Result<u32, Ended> {
+        Ok(marks_of(opened)?.state.next_oid)
+    }
+
     async fn restore(&self, mut end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
         let (config, opened) = (&*self.config, end.opened);
         let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
@@ -90,6 +96,7 @@ impl Database for PostgreSql {
         let imported = end.catalog.blobs().get(blob::IMPORTED_LOG_END);
         inputs.last_page = log_end::last_page(&mut end.log, &marks, &inputs.control, imported).await;
         let wal_file_bytes = inputs.control.wal_file_bytes();
+        let prepared_bytes = Vec::from_iter(inputs.prepared.iter().map(|(_, state)| state.len()));
         let skeleton = Skeleton::build(inputs).map_err(|error| broken("the skeleton", &error))?;
         // Again: a writer before this one could change them until now.
         let settings = user_settings(config, self.accepted.take())?;
@@ -99,7 +106,11 @@ impl Database for PostgreSql {
             .and_then(|()| data_directory::write_reign(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let flush = checkpoint_flush(&skeleton.last, &mut marks)?;
+        let data = config.data_directory();
         let restored = Restored {
+            raised_limits: raised_limits(&config.postgresql_bin, &data, &prepared_bytes)
+                .map_err(|error| broken("the limits for prepared transactions", &error))?,
+            subscriptions: Subscriptions::prepare(opened.descriptor.first_start, end.catalog, &data)?,
             volume,
             epoch,
             marks,

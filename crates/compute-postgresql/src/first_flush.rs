@@ -7,9 +7,11 @@ use volume::{FlushParts, Opened, Share};
 use wal::{DecodedRecord, Marks};
 use wire_format::Item;
 
-/// The marks as of the end that was opened.
+use crate::first_start::next_oid;
+
+/// The marks with which a writer continues at the end that was opened.
 pub(crate) fn marks_of(opened: &Opened) -> Result<Marks, Ended> {
-    let marks = Marks::decode(&opened.marks).map_err(|error| broken("the marks at the end of the log", &error))?;
+    let mut marks = Marks::decode(&opened.marks).map_err(|error| broken("the marks at the end of the log", &error))?;
     if marks.end != opened.branch {
         let why = format!(
             "the log ends at {}, but its marks are as of {}",
@@ -17,6 +19,7 @@ pub(crate) fn marks_of(opened: &Opened) -> Result<Marks, Ended> {
         );
         return Err(Ended::Unusable(why));
     }
+    marks.state.next_oid = next_oid(marks.state.next_oid, opened.descriptor.first_start);
     Ok(marks)
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) marks: &'a Marks,
     pub(crate) wal_file_bytes: u64,
     pub(crate) user_preload_libraries: &'a str,
+    /// These override the settings files.
+    pub(crate) raised_limits: &'a [(&'static str, usize)],
     /// Of a standby: its writer's.
     pub(crate) followed: Option<Parameters>,
 }
@@ -98,7 +100,12 @@ impl Launch<'_> {
             cache_memory: cache.borrow().path(),
             followed: self.followed,
         };
-        let command = settings::command(&config, &facts);
+        let mut command = settings::command(&config, &facts);
+        command.args(
+            self.raised_limits
+                .iter()
+                .map(|(name, value)| format!("--{name}={value}")),
+        );
         let (postmaster, log) = Postmaster::start(command).map_err(|error| broken("start PostgreSQL", &error))?;
         POSTGRESQL_STARTS.increment();
         tracing::info!(pid = postmaster.pid(), "postgresql.start");

@@ -8,6 +8,7 @@
 //! | [`config`], [`settings`] | the instance's configuration, and PostgreSQL's |
 //! | [`settings_files`], [`user_settings`] | what users tell PostgreSQL |
 //! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
+//! | `derived_settings`, `first_start` | settings that a start needs, and what the first start on a fork changes |
 //! | [`import`], `first_contents` | what a new volume begins with |
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
@@ -24,8 +25,10 @@ mod chain;
 pub mod config;
 mod data_directory;
 mod database;
+mod derived_settings;
 mod first_contents;
 mod first_flush;
+mod first_start;
 mod flush;
 pub mod import;
 mod inheritance;

@@ -267,6 +267,8 @@ impl Connection {
             // What users have loaded into every session cannot keep this one from beginning.
             ("session_preload_libraries", ""),
             ("local_preload_libraries", ""),
+            ("idle_session_timeout", "0"),
+            ("post_auth_delay", "0"),
         ];
         let user = format!("{:_<USER_BYTES$}", step.map_or("borealis_log_shipper", drain_login));
         connection.send(&request::startup(&user, &settings)).await?;

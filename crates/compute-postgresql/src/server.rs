@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use compute::catalog::Catalog;
-use compute::database::{Received, ReplayProgress, Server};
+use compute::database::{Received, ReplayProgress, Server, StartReport};
 use compute::metrics::LOG_RECEIVED_BYTES;
 use compute::pages::PageSource;
 use compute::status::InstanceStatus;
@@ -30,6 +30,7 @@ use wire_format::final_pages;
 use crate::cache::Cache;
 use crate::catalog::init_forks;
 use crate::config::InstanceConfig;
+use crate::first_start::Subscriptions;
 use crate::flush::FlushBuilder;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
@@ -49,6 +50,8 @@ pub(crate) struct Restored {
     pub(crate) marks: Marks,
     pub(crate) wal_file_bytes: u64,
     pub(crate) settings: SettingsThatWorked,
+    pub(crate) raised_limits: Vec<(&'static str, usize)>,
+    pub(crate) subscriptions: Subscriptions,
 }
 
 /// A writer's PostgreSQL.
@@ -56,6 +59,8 @@ pub(crate) struct Running {
     launched: Launched,
     /// What users set, until PostgreSQL has shown that it starts with that.
     settings: Option<SettingsThatWorked>,
+    raised_limits: Vec<(&'static str, usize)>,
+    subscriptions: Subscriptions,
     replication: Replication,
     bytes_received: u64,
     flushes: FlushBuilder,
@@ -83,11 +88,14 @@ impl Running {
             marks: &restored.marks,
             wal_file_bytes: restored.wal_file_bytes,
             user_preload_libraries: &restored.settings.libraries,
+            raised_limits: &restored.raised_limits,
             followed: None,
         };
         let launched = launch.start()?;
         Ok(Running {
             settings: Some(restored.settings),
+            raised_limits: restored.raised_limits,
+            subscriptions: restored.subscriptions,
             ..Running::of(launched, restored.marks, restored.wal_file_bytes, catalog)
         })
     }
@@ -103,6 +111,8 @@ impl Running {
         Running {
             flushes: flushes.noting_in(launched.cache.clone()),
             settings: None,
+            raised_limits: Vec::new(),
+            subscriptions: Subscriptions::Unchanged,
             replication: Replication::new(launched.walsender.clone(), marks.end),
             bytes_received: 0,
             catalog,
@@ -183,6 +193,14 @@ impl Server for Running {
             next = self.replication.ready();
         }
         Ok(received)
+    }
+
+    fn start_report(&mut self) -> Result<StartReport, Ended> {
+        let mut report = self.subscriptions.report(&self.launched.config.data_directory())?;
+        report.notices.extend(self.raised_limits.iter().map(|(name, value)| {
+            format!("{name} is raised to {value} for this start, because of the transactions in pg_prepared_xacts")
+        }));
+        Ok(report)
     }
 
     fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended> {

@@ -41,6 +41,13 @@ fn of_standby(followed: Parameters) -> Vec<(&'static str, String)> {
         ("wal_retrieve_retry_interval", "100ms"),
         ("restore_command", ""),
         ("recovery_target_timeline", "current"),
+        // Any of these would pause or end replay.
+        ("recovery_target", ""),
+        ("recovery_target_lsn", ""),
+        ("recovery_target_name", ""),
+        ("recovery_target_time", ""),
+        ("recovery_target_xid", ""),
+        ("promote_trigger_file", ""),
         // It would fetch the pages of records that are skipped.
         ("recovery_prefetch", "off"),
         ("borealis.compare", "off"),

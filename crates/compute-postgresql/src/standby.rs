@@ -133,6 +133,7 @@ impl HotStandby {
             marks: &marks,
             wal_file_bytes: facts.wal_file_bytes,
             user_preload_libraries,
+            raised_limits: &[],
             followed: Some(marks.parameters),
         };
         Ok(HotStandby {
@@ -274,6 +275,9 @@ impl Standby for HotStandby {
     }
 
     fn first_flush(&self, opened: &Opened) -> Result<(Promotion, FlushParts), Ended> {
+        if opened.descriptor.first_start.is_some() {
+            return Err(Ended::Backtracked);
+        }
         let mut marks = marks_of(opened)?;
         let checkpoint = shutdown_checkpoint(&marks, self.wal_file_bytes, now_us() / 1_000_000);
         let flush = checkpoint_flush(&checkpoint, &mut marks)?;

@@ -53,14 +53,11 @@ fn blank_mark(path: &Path) -> Result<(), DirectoryError> {
     file.write_all_at(&blanks, 0).map_err(at(path))
 }
 
-/// Images of pages are most of the log of an index build. To pack one once costs less than to send, write and sort it six times.
-const COMPRESSION: &str = "wal_compression = lz4";
-
 /// Makes the settings files of a data directory, which send PostgreSQL to those of the cluster. `defaults` are lines that count where
 /// nobody says otherwise, beside those that are the same on every host.
 pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(), DirectoryError> {
     let mut text = format!(
-        "# Made at every start. Your settings stand in {}.\n{COMPRESSION}\n{defaults}",
+        "# Made at every start. Your settings stand in {}.\n{defaults}",
         directory.join(SETTINGS).display(),
     );
     for (setting, name) in [

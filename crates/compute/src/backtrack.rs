@@ -4,6 +4,8 @@
 //! volume, so that its end is recovered and recorded, and makes the fork. One change of the store then adopts the fork, keeps the
 //! volume as a left one, and fulfils the order. Whatever dies before that leaves the order, and a plan that the next attempt discards.
 
+use std::time::Duration;
+
 use control_plane::message::{Backtrack, Leaving};
 use units::{Epoch, Lsn, Position};
 use volume::VolumeDescriptor;
@@ -16,14 +18,32 @@ use crate::fork::{Forking, ForkingError};
 use crate::process::Process;
 use crate::system::now_us;
 
+/// How often an instance whose server does not start looks for a backtrack.
+const ORDER_POLL: Duration = Duration::from_millis(500);
+
 impl<D: Database> Process<'_, D> {
     /// Ends the reign if a backtrack is ordered.
     pub(crate) fn yield_to_backtrack(&self, feed: &Feed) -> Result<(), Ended> {
         self.watch.note_pins(feed.pins_count());
-        match self.watch.backtrack.get() {
-            Some(number) if self.settled_backtrack.get() < number => Err(Ended::Backtracked),
-            _ => Ok(()),
+        if self.is_backtrack_ordered() {
+            Err(Ended::Backtracked)
+        } else {
+            Ok(())
         }
+    }
+
+    /// Returns when a backtrack is ordered, which may repair a server that does not start.
+    pub(crate) async fn backtrack_ordered(&self) {
+        loop {
+            tokio::time::sleep(ORDER_POLL).await;
+            if self.is_backtrack_ordered() {
+                return;
+            }
+        }
+    }
+
+    fn is_backtrack_ordered(&self) -> bool {
+        Some(self.settled_backtrack.get()) < self.watch.backtrack.get()
     }
 
     /// Carries out the order for a backtrack, or refuses it, if there is one.
@@ -35,7 +55,11 @@ impl<D: Database> Process<'_, D> {
             self.settled_backtrack.update(|settled| settled.max(reported));
             return Ok(());
         };
-        let (opened, ..) = self.open().await?;
+        self.status.borrow_mut().failure = None;
+        let (opened, copies, _) = self.open().await?;
+        let (_, catalog) = self.read_end(&opened, &copies).await?;
+        drop(copies);
+        let identifier_counter = D::identifier_counter(&opened, &catalog)?;
         self.status.borrow_mut().activity = "going to another place of the history".to_owned();
         let histories = patiently(&self.status, async || self.control.histories().await).await?;
         if histories.present.backtrack.as_ref() != Some(&order) {
@@ -54,7 +78,8 @@ impl<D: Database> Process<'_, D> {
             end: opened.branch.raw(),
             to: order.lsn,
         };
-        self.fork_for(&order, &volumes, &opened.descriptor, leaving).await?;
+        self.fork_for(&order, &volumes, &opened.descriptor, leaving, identifier_counter)
+            .await?;
         self.settled_backtrack.set(order.number);
         Ok(())
     }
@@ -65,6 +90,7 @@ impl<D: Database> Process<'_, D> {
         volumes: &[VolumeDescriptor],
         present: &VolumeDescriptor,
         leaving: Leaving,
+        identifier_counter: u32,
     ) -> Result<(), Ended> {
         let cut = Position::new(Epoch::from_raw(order.epoch), Lsn::from_raw(order.lsn));
         let source = volumes.iter().find(|volume| volume.volume.to_string() == order.volume);
@@ -72,7 +98,8 @@ impl<D: Database> Process<'_, D> {
         let epoch = crate::epoch::take(self.instance, &self.control, &self.status)
             .await?
             .epoch;
-        let mut forking = Forking::new(&self.control, &self.instance.caller, Epoch::from_raw(epoch));
+        let mut forking = Forking::new(&self.control, &self.instance.caller, Epoch::from_raw(epoch))
+            .for_backtrack(identifier_counter);
         let why = match source {
             None => "that history is not kept any more".to_owned(),
             Some(source) => match forking.share(source, present, cut, Some(leaving)).await {

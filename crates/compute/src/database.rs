@@ -82,6 +82,10 @@ pub trait Database {
     /// An empty database, if there is no volume yet. It may block: nothing else has begun.
     fn first_contents(&self) -> Result<FirstContents, Ended>;
 
+    /// The counter of identifiers that clients and replicas remember, as of the end of the log. A backtrack continues it instead of
+    /// rewinding it ([`volume::FirstStart`]).
+    fn identifier_counter(opened: &Opened, catalog: &Catalog) -> Result<u32, Ended>;
+
     /// Makes what a server needs to go on at the end of the log. The flush is the reign's first; it is durable before the server
     /// starts.
     fn restore(&self, end: VolumeEnd<'_>) -> impl Future<Output = Result<(Self::Restored, FlushParts), Ended>>;
@@ -118,6 +122,15 @@ pub enum Received {
     StreamEnded,
 }
 
+/// What a server changed in order to start, above all for [`volume::FirstStart`].
+#[derive(Default)]
+pub struct StartReport {
+    /// The changes are durable once the log is durable up to here.
+    pub end: Lsn,
+    /// What the operator has to know about them.
+    pub notices: Vec<String>,
+}
+
 /// The processes of a database during one reign.
 pub trait Server {
     /// The process that all others descend from.
@@ -125,6 +138,9 @@ pub trait Server {
 
     /// Waits for the server, and takes all that came at once. Cancel-safe.
     fn receive(&mut self) -> impl Future<Output = Result<Received, Ended>>;
+
+    /// Called once, after the first [`Received::StreamStarted`]. Fails if the server has not done what its start required.
+    fn start_report(&mut self) -> Result<StartReport, Ended>;
 
     /// The next flush of what was received.
     fn next_flush(&mut self, written_at_us: u64) -> Result<Option<FlushParts>, Ended>;

@@ -10,9 +10,9 @@ use node_link::{Caller, NodeLink};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use units::{Epoch, Position, VolumeId};
-use volume::VolumeDescriptor;
 use volume::fleet::Identities;
 use volume::fork::{Fork, ForkError, Question, Step};
+use volume::{FirstStart, ForkKind, VolumeDescriptor};
 use wire_format::{Member, Response};
 
 use crate::system::random_bytes;
@@ -54,6 +54,7 @@ pub struct Forking<'a> {
     control: &'a Client,
     caller: &'a Caller,
     epoch: Epoch,
+    first_start: FirstStart,
     nodes: BTreeMap<String, Node>,
 }
 
@@ -64,7 +65,30 @@ impl<'a> Forking<'a> {
             control,
             caller,
             epoch,
+            first_start: FirstStart::default(),
             nodes: BTreeMap::new(),
+        }
+    }
+
+    /// Makes the fork a backtrack that continues this counter of the abandoned timeline.
+    pub(crate) fn for_backtrack(mut self, identifier_counter: u32) -> Self {
+        self.first_start = FirstStart {
+            kind: ForkKind::Backtrack,
+            identifier_counter: Some(identifier_counter),
+        };
+        self
+    }
+
+    /// Lets a clone or a restore take over the subscriptions of its source, if `with_jobs` is set.
+    pub fn with_jobs(mut self, with_jobs: bool) -> Self {
+        self.first_start.kind = if with_jobs { ForkKind::Takeover } else { ForkKind::Copy };
+        self
+    }
+
+    /// The fork is not of the latest state, so its subscriptions cannot continue: publishers send no change twice.
+    pub fn note_earlier_state(&mut self) {
+        if self.first_start.kind == ForkKind::Takeover {
+            self.first_start.kind = ForkKind::Copy;
         }
     }
 
@@ -76,6 +100,12 @@ impl<'a> Forking<'a> {
         cut: Position,
         leaving: Option<Leaving>,
     ) -> Result<VolumeDescriptor, ForkingError> {
+        if source
+            .first_start
+            .is_some_and(|pending| pending.kind != ForkKind::Takeover)
+        {
+            self.note_earlier_state();
+        }
         let (volume, mut identities) = identities()?;
         let mut fork = Fork::of(source, placed, cut, (volume, self.epoch), &mut identities)?;
         self.create(&mut fork).await?;
@@ -103,7 +133,10 @@ impl<'a> Forking<'a> {
     pub async fn adopt(&mut self, mut fork: Fork, leaving: Option<Leaving>) -> Result<VolumeDescriptor, ForkingError> {
         fork.is_enough(Step::Share)?;
         self.take(&mut fork, Step::Begin).await?;
-        let descriptor = fork.finish()?;
+        let descriptor = VolumeDescriptor {
+            first_start: Some(self.first_start),
+            ..fork.finish()?
+        };
         self.control
             .adopt_fork(self.epoch.raw(), descriptor.to_text(), leaving)
             .await?;

@@ -207,6 +207,7 @@ async fn reigns<D: Database>(
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
+            () = process.backtrack_ordered() => {}
             // An operator who puts it right need not wait.
             () = process.database.settings_changed(), if is_refused => process.status.borrow_mut().failure = None,
             _ = stop.wait_for(|stop| *stop) => return Ok(()),

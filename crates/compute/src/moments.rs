@@ -79,6 +79,17 @@ impl Moments {
         })
     }
 
+    /// How far the storage nodes know a volume to be durable. Its last writer may have acknowledged more.
+    pub async fn known_end(descriptor: &VolumeDescriptor, caller: &Caller) -> Result<Lsn, MomentError> {
+        let path = descriptor.path()?;
+        let mut log = LogReader::new(descriptor, path.clone(), caller, QUESTION_LIMIT);
+        let standings = log.standings(GroupId::LEAD, STANDINGS_LIMIT).await?;
+        let visible = standings.iter().filter(|standing| path.sees(standing.durable));
+        Ok(visible
+            .map(|standing| standing.durable.lsn)
+            .fold(path.start().lsn, Lsn::max))
+    }
+
     /// Without what lies below this LSN.
     pub fn since(mut self, lsn: Lsn) -> Moments {
         self.floor = lsn.clamp(self.floor, self.end);

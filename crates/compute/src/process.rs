@@ -119,6 +119,20 @@ impl<'a, D: Database> Process<'a, D> {
         Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
     }
 
+    /// A reader of group 0 and the catalog, both as of the end of the log.
+    pub(crate) async fn read_end(&self, opened: &Opened, copies: &Copies) -> Result<(StateReader, Catalog), Ended> {
+        let reader = StateReader {
+            copies: copies.of_lead_group(),
+            epoch: opened.path.epoch(),
+            at: opened.branch,
+            limit: Duration::from_millis(self.instance.limits.opening_ms_max),
+        };
+        let descriptor = &opened.descriptor;
+        let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
+        let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
+        Ok((reader, catalog))
+    }
+
     /// Opens the volume, and ships the first flush, which `restore` makes.
     pub(crate) async fn hold<R>(
         &self,
@@ -127,14 +141,7 @@ impl<'a, D: Database> Process<'a, D> {
         let (opened, copies, holding) = self.open().await?;
         let (epoch, descriptor, limits) = (opened.path.epoch(), &opened.descriptor, &self.instance.limits);
         let limit = Duration::from_millis(limits.opening_ms_max);
-        let reader = StateReader {
-            copies: copies.of_lead_group(),
-            epoch,
-            at: opened.branch,
-            limit,
-        };
-        let catalog = reader.catalog(descriptor.geometry(), descriptor.groups.len()).await;
-        let catalog = catalog.map_err(|error| broken("the state at the end of the log", &error))?;
+        let (reader, catalog) = self.read_end(&opened, &copies).await?;
         let log = LogReader::over(descriptor, opened.path.clone(), copies.read_links.clone(), LOG_LIMIT);
         let end = VolumeEnd {
             opened: &opened,

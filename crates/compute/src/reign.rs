@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use units::Position;
+use units::{Lsn, Position};
 use volume::Shipper;
 use wire_format::feed::InstanceStanding;
 
@@ -46,6 +46,8 @@ struct Reign<'a, D: Database> {
     /// The changes of the copies that the source knows of.
     copy_changes: u64,
     next_survey: Instant,
+    /// Once the server has started: where the changes end that it made for that.
+    start_end: Option<Lsn>,
 }
 
 impl<D: Database> Process<'_, D> {
@@ -120,6 +122,7 @@ impl<D: Database> Process<'_, D> {
             source,
             copy_changes: 0,
             next_survey: Instant::now(),
+            start_end: None,
         }
     }
 }
@@ -140,7 +143,7 @@ impl<D: Database> Reign<'_, D> {
                 }
                 received = self.server.receive(), if has_room => {
                     match received? {
-                        Received::StreamStarted => self.become_available(),
+                        Received::StreamStarted => self.note_start()?,
                         // The reign notices a dead server at once, not with the next tick.
                         Received::StreamEnded if self.has_ended(deadline.is_some())? => return Ok(()),
                         Received::StreamEnded | Received::Log => {}
@@ -214,11 +217,17 @@ impl<D: Database> Reign<'_, D> {
         let floor = self.floor.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
+        if self.start_end.is_some_and(|end| end <= durable) {
+            self.holding.holder.note_started();
+        }
         let is_amended = self
             .holding
             .tick(&mut self.catalog.borrow_mut().stripes, &mut self.shipping)?;
         if is_amended {
             self.feed.note_descriptor(self.holding.holder.descriptor());
+            if self.process.status.borrow().state != InstanceState::Stopped {
+                self.become_available_if_started();
+            }
         }
         // A server that starts may log settings that a reader has to start with.
         let has_started = self.process.stage.get() == Stage::Available;
@@ -274,8 +283,24 @@ impl<D: Database> Reign<'_, D> {
         });
     }
 
-    fn become_available(&mut self) {
-        if self.process.stage.replace(Stage::Available) != Stage::Available {
+    fn note_start(&mut self) -> Result<(), Ended> {
+        if self.start_end.is_none() {
+            let report = self.server.start_report()?;
+            report
+                .notices
+                .iter()
+                .for_each(|notice| tracing::warn!(notice, "instance.start"));
+            self.process.status.borrow_mut().notices = report.notices;
+            self.start_end = Some(report.end);
+        }
+        self.become_available_if_started();
+        Ok(())
+    }
+
+    /// A fork is available only once its first start is recorded, so no later start undoes what an operator does in response.
+    fn become_available_if_started(&mut self) {
+        let has_started = self.start_end.is_some() && self.holding.holder.descriptor().first_start.is_none();
+        if has_started && self.process.stage.replace(Stage::Available) != Stage::Available {
             let status = &mut *self.process.status.borrow_mut();
             (status.state, status.activity, status.failure) = (InstanceState::Available, String::new(), None);
             tracing::info!("instance.available");

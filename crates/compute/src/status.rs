@@ -70,6 +70,9 @@ pub struct InstanceStatus {
     /// `hint:` what to do. Absent while nothing is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// What the server's last start has changed that an operator has to know, such as subscriptions that were disabled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<String>,
     /// Its reign.
     pub epoch: Option<u64>,
     /// The server's first process.

@@ -5,6 +5,8 @@
 //! pointed, synced, and the link is made again. So the cluster's file is the only one, for PostgreSQL and for a person with an editor, and
 //! no clock decides which one counts.
 //!
+//! A file with which PostgreSQL would not start is refused: nobody could connect to take the statement back.
+//!
 //! Source: guc.c (`AlterSystemSetConfigFile`) of PostgreSQL 15.
 
 use std::fs::{self, File};
@@ -14,15 +16,16 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use pgrx::PgSqlErrorCode;
-use pgrx::pg_sys::{self, LWLock, LWLockMode};
+use pgrx::pg_sys::{self, Oid};
 
 use crate::errors;
+use crate::trial_start::{self, AUTO_SETTINGS as FILE};
 
-/// In the data directory, where every process of PostgreSQL works.
-const FILE: &str = "postgresql.auto.conf";
 const NEXT_LINK: &str = "borealis.auto.conf.link";
-/// Where `AutoFileLock` stands in the array of named locks (lwlocknames.h).
-const AUTO_FILE_LOCK: usize = 35;
+/// `DbRoleSettingRelationId`. PostgreSQL locks no object of this catalog.
+const LOCK_CLASS: Oid = Oid::from_u32(2964);
+/// How PostgreSQL reports a certificate and a key that do not match. It takes two statements to replace both.
+const KEY_MISMATCH: [&str; 2] = ["key values mismatch", "check of private key failed"];
 
 /// The cluster's file.
 static KEPT: OnceLock<PathBuf> = OnceLock::new();
@@ -34,24 +37,24 @@ pub fn install() {
     }
 }
 
+/// Makes any other `ALTER SYSTEM` wait for the end of this transaction, so that each statement is checked and kept alone.
+pub fn lock() {
+    // SAFETY: called for a utility statement, whose transaction releases the lock.
+    unsafe {
+        pg_sys::LockSharedObject(
+            LOCK_CLASS,
+            pg_sys::InvalidOid,
+            0,
+            pg_sys::ExclusiveLock as pg_sys::LOCKMODE,
+        )
+    };
+}
+
 /// Keeps what `ALTER SYSTEM` just wrote. If that fails, so does the statement, and the settings are those from before.
 pub fn keep() {
-    let Some(kept) = KEPT.get() else {
-        return;
-    };
-    // SAFETY: the lock with which PostgreSQL guards the file; an error releases it, and so does the end of this block.
-    let brought = unsafe {
-        let lock: *mut LWLock = &raw mut (*pg_sys::MainLWLockArray.add(AUTO_FILE_LOCK)).lock;
-        pg_sys::LWLockAcquire(lock, LWLockMode::LW_EXCLUSIVE);
-        let brought = bring(kept);
-        if brought.is_err() {
-            // Whatever was in the way may still be. Then the next start takes the file over.
-            let _ = link(kept);
-        }
-        pg_sys::LWLockRelease(lock);
-        brought
-    };
-    if let Err(error) = brought {
+    if let Some(kept) = KEPT.get()
+        && let Err(error) = check_and_keep(kept)
+    {
         errors::raise(
             PgSqlErrorCode::ERRCODE_IO_ERROR,
             format!("cannot write {}: {error}", kept.display()),
@@ -60,12 +63,28 @@ pub fn keep() {
     }
 }
 
-fn bring(kept: &Path) -> io::Result<()> {
-    if Path::new(FILE).is_symlink() {
-        // Another session brought this one's, too.
-        return Ok(());
+fn check_and_keep(kept: &Path) -> io::Result<()> {
+    // The link returns first, so that neither a reload nor the next start finds the unchecked file.
+    let written = fs::read(FILE);
+    link(kept)?;
+    let written = written?;
+    if let Some(reason) = trial_start::refusal(&written)? {
+        let message = format!("PostgreSQL would not start with these settings: {reason}");
+        let is_mismatch = |reason: &str| KEY_MISMATCH.iter().any(|words| reason.contains(words));
+        // Settings that are broken already may take several statements to repair.
+        if !is_mismatch(&reason) && trial_start::refusal(&fs::read(kept)?)?.is_none_or(|before| is_mismatch(&before)) {
+            errors::raise(
+                PgSqlErrorCode::ERRCODE_INVALID_PARAMETER_VALUE,
+                message,
+                "The settings are unchanged. If the value depends on another setting or on a file, provide that first.",
+            );
+        }
+        errors::warn(message);
     }
-    let text = fs::read(FILE)?;
+    replace(kept, &written)
+}
+
+fn replace(kept: &Path, text: &[u8]) -> io::Result<()> {
     let next = kept.with_extension("conf.next");
     let mut file = File::options()
         .write(true)
@@ -73,11 +92,10 @@ fn bring(kept: &Path) -> io::Result<()> {
         .truncate(true)
         .mode(0o600)
         .open(&next)?;
-    file.write_all(&text)?;
+    file.write_all(text)?;
     file.sync_all()?;
     fs::rename(&next, kept)?;
-    File::open(kept.parent().unwrap_or(kept))?.sync_all()?;
-    link(kept)
+    File::open(kept.parent().unwrap_or(kept))?.sync_all()
 }
 
 /// Puts the link where PostgreSQL's file is.

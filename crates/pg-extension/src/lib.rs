@@ -50,7 +50,9 @@ mod reserved_name;
 mod resource_managers;
 mod shipper_login;
 mod statements;
+mod subscriptions;
 mod tablespaces;
+mod trial_start;
 
 mod cluster_functions;
 mod functions;
@@ -95,6 +97,9 @@ pub extern "C-unwind" fn _PG_init() {
         return;
     }
     settings::define();
+    if trial_start::is_trial() {
+        return hook_shared_memory();
+    }
     if !settings::is_active() {
         pgrx::log!("borealis: borealis.broker_socket is empty, so relations stay in the files of this cluster");
         return;
@@ -130,6 +135,7 @@ pub extern "C-unwind" fn _PG_init() {
     last_words::install();
     handover::install();
     tablespaces::install();
+    subscriptions::install();
     initial_privileges::install();
     if promotion::is_reader() {
         replay::install();

@@ -224,6 +224,7 @@ unsafe fn prepare(
             NodeTag::T_AlterSystemStmt => {
                 let statement = (*planned).utilityStmt.cast::<pg_sys::AlterSystemStmt>();
                 protected_settings::check((*statement).setstmt);
+                auto_settings::lock();
                 afterwards = Afterwards::SettingsWritten;
             }
             NodeTag::T_AlterRoleSetStmt => {

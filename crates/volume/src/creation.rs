@@ -30,6 +30,7 @@ pub fn descriptor(volume: VolumeId, engine: EngineId, members: Vec<MemberDescrip
             joining: None,
         }],
         retention_seconds: 0,
+        first_start: None,
         group_blocks: geometry.group_blocks,
         stripe_blocks: geometry.stripe_blocks,
         segments: SegmentKinds::Full,

@@ -3,6 +3,7 @@
 //! Changed only by compare-and-swap on its revision, by the holder of the taken epoch. It is small JSON text, so that a
 //! person can read it in an emergency; ids and LSNs are strings as everywhere else.
 
+pub(crate) mod first_start;
 pub(crate) mod segment_kinds;
 
 use quorum::{COPIES_COUNT, FULL_COPIES_MIN, Membership};
@@ -12,6 +13,7 @@ use timeline::{Branch, InvalidPath, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::Member;
 
+use crate::descriptor::first_start::FirstStart;
 use crate::descriptor::segment_kinds::SegmentKinds;
 use crate::stripes::Geometry;
 
@@ -284,6 +286,9 @@ pub struct VolumeDescriptor {
     /// Copies of a fork whose nodes were away when it was made. Where they are missing, the holder replaces them without waiting.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmade: Vec<Unmade>,
+    /// Present while this is a fork on which no server has completed a start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_start: Option<FirstStart>,
 }
 
 /// A copy that may never have been made.

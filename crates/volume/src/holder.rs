@@ -41,6 +41,7 @@ enum Amendment {
     Members(GroupDescriptor),
     NewGroup(GroupDescriptor),
     Retention { seconds: u64 },
+    FirstStartDone,
 }
 
 impl Amendment {
@@ -49,6 +50,10 @@ impl Amendment {
             Amendment::Members(group) => descriptor.with_group(group.clone()),
             Amendment::NewGroup(group) => VolumeDescriptor {
                 groups: descriptor.groups.iter().chain([group]).cloned().collect(),
+                ..descriptor.clone()
+            },
+            Amendment::FirstStartDone => VolumeDescriptor {
+                first_start: None,
                 ..descriptor.clone()
             },
             Amendment::Retention { seconds } => VolumeDescriptor {
@@ -67,6 +72,7 @@ pub struct Holder {
     identities: Identities,
     /// As the metadata store has it.
     descriptor: VolumeDescriptor,
+    has_started: bool,
     /// The oldest is on its way to the metadata store.
     amendments: VecDeque<Amendment>,
     changes: BTreeMap<GroupId, RunningChange>,
@@ -87,6 +93,7 @@ impl Holder {
             pace,
             identities,
             descriptor,
+            has_started: false,
             amendments: VecDeque::new(),
             changes: BTreeMap::new(),
             without_spare: BTreeSet::new(),
@@ -123,7 +130,15 @@ impl Holder {
         {
             self.amend(Amendment::Retention { seconds }, effects);
         }
+        if self.has_started && self.descriptor.first_start.is_some() && self.amendments.is_empty() {
+            self.amend(Amendment::FirstStartDone, effects);
+        }
         self.check();
+    }
+
+    /// The server has started, and what it did for [`VolumeDescriptor::first_start`] is durable.
+    pub fn note_started(&mut self) {
+        self.has_started = true;
     }
 
     /// A node has made a segment. Of one that it does not make, the holder need not hear: it asks again, or gives up.
@@ -151,7 +166,7 @@ impl Holder {
                 self.step_change(group, fleet, effects, |change, steps| change.recorded(steps));
             }
             Amendment::NewGroup(entry) => self.new_group_recorded(&entry, effects),
-            Amendment::Retention { .. } => {}
+            Amendment::Retention { .. } | Amendment::FirstStartDone => {}
         }
         self.check();
     }
@@ -202,7 +217,7 @@ impl Holder {
                         "groups are numbered in order"
                     );
                 }
-                Amendment::Retention { .. } => {}
+                Amendment::Retention { .. } | Amendment::FirstStartDone => {}
             }
         }
         assert_eq!(

@@ -30,6 +30,7 @@ mod shipper;
 pub mod stripes;
 
 pub use descriptor::VolumeDescriptor;
+pub use descriptor::first_start::{FirstStart, ForkKind};
 pub use descriptor::segment_kinds::SegmentKinds;
 pub use flush::{FlushParts, FlushTooLong, Share};
 pub use opened::GroupMembers;

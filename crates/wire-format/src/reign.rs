@@ -2,6 +2,10 @@
 
 /// The file's name.
 pub const REIGN_FILE: &str = "borealis_reign";
+/// If this file exists, the library disables every subscription before any process completes its login.
+pub const DISABLE_SUBSCRIPTIONS_FILE: &str = "borealis_disable_subscriptions";
+/// The library's answer: one line with the LSN at which its changes end, then one with the name of each subscription.
+pub const DISABLED_SUBSCRIPTIONS_FILE: &str = "borealis_disabled_subscriptions";
 
 /// What a writer needs to tell whether a commit came through that the last one left unanswered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

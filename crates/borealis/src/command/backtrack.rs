@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use compute::moments::Flush;
-use compute::status::InstanceState;
+use compute::status::{InstanceState, InstanceStatus};
 use control_plane::ControlError;
 use control_plane::message::Backtrack;
 use jiff::Timestamp;
@@ -17,6 +17,7 @@ use super::moment::{self, Moment, age, of_micros, shown};
 use super::places::{History, Places, explain};
 use super::{block_on, retention};
 use crate::asking::instance_status;
+use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
 
 /// How long the command waits for the writer. The order stays after that.
@@ -29,6 +30,7 @@ const HELP: &str = "\
 Everything in the cluster is as it was then: all databases, roles and passwords. Unlogged tables are empty. Nothing is copied.
 Idle clients stay connected, the others are closed. What came after is kept for as long as `borealis retention` says. A time
 means what users saw then, also if a backtrack has undone it since. To look before you leap: `borealis clone NAME --at TIME`.
+Subscriptions are disabled, and MariaDB resets its binlog and stops replicating. The writer does not have to be running.
 
 Examples:
   borealis backtrack --to 14:03:07
@@ -83,7 +85,25 @@ pub fn run(layout: &Layout, arguments: BacktrackArguments) -> Result<ExitCode> {
             _ => of_micros(flush.written_at_us),
         };
         announce(&places, history, flush, at);
-        carry_out(layout, &places, history, flush).await?;
+        let cluster = Cluster::load(layout)?;
+        let writer = &cluster.writer().context("no instance is the writer")?.name;
+        let was_failing = instance_status(layout, writer)
+            .await
+            .is_some_and(|status| status.failure.is_some());
+        order(layout, history, flush).await?;
+        if cluster.stopped.contains(writer) {
+            println!("the backtrack is recorded, and takes effect when the writer starts: `borealis start writer`");
+            print_pending_changes(cluster.engine);
+            return Ok(());
+        }
+        let status = wait_for_instances(layout, wait_for_fork(layout, &places).await?).await?;
+        if let Some(failure) = &status.failure {
+            ensure!(
+                was_failing,
+                "the backtrack has happened, but the writer does not start; `borealis backtrack --undo` reverts it\n{failure}"
+            );
+            eprintln!("warning: the writer still does not start: {failure}");
+        }
         let (name, at, took) = (layout.name(), shown(at), began.elapsed().as_secs_f64());
         match arguments.undo {
             true => println!("{name} is as before the last backtrack, after {took:.1} s"),
@@ -91,9 +111,22 @@ pub fn run(layout: &Layout, arguments: BacktrackArguments) -> Result<ExitCode> {
                 println!("{name} is back at {at} after {took:.1} s; `borealis backtrack --undo` goes forward again")
             }
         }
+        match status.state {
+            InstanceState::Available => status.notices.iter().for_each(|notice| println!("{notice}")),
+            _ => print_pending_changes(cluster.engine),
+        }
         Ok(())
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Without a running server it is not known whether the cluster replicates.
+fn print_pending_changes(engine: EngineName) {
+    let changes = match engine {
+        EngineName::Postgresql => "disables all subscriptions",
+        EngineName::Mariadb => "resets the binlog, which stops its replicas, and stops replication into the cluster",
+    };
+    println!("the next start {changes}");
 }
 
 fn born_lsn(layout: &Layout) -> Result<Lsn> {
@@ -118,20 +151,24 @@ fn announce(places: &Places, history: &History, flush: Flush, at: Timestamp) {
     );
 }
 
-/// Gives the order, and waits until the cluster has followed it.
-async fn carry_out(layout: &Layout, places: &Places, history: &History, flush: Flush) -> Result<()> {
-    const PENDING: &str = "hint:  the order stands, and the writer carries it out as soon as it can; `borealis status` shows what is missing";
-    let (control, began) = (layout.control(), Instant::now());
+/// Records the request, which the writer's instance carries out.
+async fn order(layout: &Layout, history: &History, flush: Flush) -> Result<()> {
     let order = Backtrack {
         number: 0,
         volume: history.descriptor.volume.to_string(),
         epoch: flush.end.epoch.raw(),
         lsn: flush.end.lsn.raw(),
     };
-    match control.order_backtrack(order).await {
+    match layout.control().order_backtrack(order).await {
         Err(ControlError::Refused(_)) => bail!("another backtrack is under way\nhint:  try again when it has ended"),
-        ordered => ordered.context("it is not known whether the order stands: `borealis backtrack --list` tells")?,
+        ordered => ordered.context("it is not known whether the order stands: `borealis backtrack --list` tells"),
     }
+}
+
+/// Waits until the cluster has its new volume, and returns that volume's latest epoch.
+async fn wait_for_fork(layout: &Layout, places: &Places) -> Result<u64> {
+    const PENDING: &str = "hint:  the order stands, and the writer carries it out as soon as it can; `borealis status` shows what is missing";
+    let (control, began) = (layout.control(), Instant::now());
     let _alert = places.alert_writer().await;
     let settled = loop {
         match control.histories().await {
@@ -145,11 +182,12 @@ async fn carry_out(layout: &Layout, places: &Places, history: &History, flush: F
         let why = settled.refusal.unwrap_or_default();
         bail!("{why}\nhint:  the cluster goes on where it was; `borealis status` shows which storage nodes answer");
     }
-    wait_for_instances(layout, descriptor.last().map_or(0, |timeline| timeline.epoch.raw())).await
+    Ok(descriptor.last().map_or(0, |timeline| timeline.epoch.raw()))
 }
 
-/// Until the writer, and every reader that answers, is in `epoch` or a later one.
-async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<()> {
+/// Until the writer, and every reader that answers, is in `epoch` or a later one, or the writer fails to start. Returns the
+/// writer's status.
+async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatus> {
     let began = Instant::now();
     loop {
         let cluster = Cluster::load(layout)?;
@@ -158,17 +196,19 @@ async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<()> {
         } else {
             InstanceState::Available
         };
-        let (mut has_writer, mut has_readers) = (false, true);
+        let (mut writer, mut has_readers) = (None, true);
         for instance in cluster.instances.iter().filter(|instance| !instance.retired) {
             let status = instance_status(layout, &instance.name).await;
-            let is_there = status.map(|status| status.state == working && Some(epoch) <= status.epoch);
+            let is_there = status
+                .as_ref()
+                .map(|status| status.state == working && Some(epoch) <= status.epoch);
             match instance.reader {
                 true => has_readers &= is_there != Some(false) || READERS_LIMIT < began.elapsed(),
-                false => has_writer = is_there == Some(true),
+                false => writer = status.filter(|status| is_there == Some(true) || status.failure.is_some()),
             }
         }
-        if has_writer && has_readers {
-            return Ok(());
+        if let Some(writer) = writer.filter(|writer| has_readers || writer.failure.is_some()) {
+            return Ok(writer);
         }
         ensure!(
             began.elapsed() < ORDER_LIMIT,

@@ -55,6 +55,9 @@ pub fn run(layout: &Layout, arguments: CloneArguments) -> Result<ExitCode> {
         };
         let origin = format!("{} was at {}", original.name(), shown(at));
         let share = async |forking: &mut Forking<'_>| {
+            if arguments.at.is_some() {
+                forking.note_earlier_state();
+            }
             let (source, placed) = (&history.descriptor, &places.present.descriptor);
             Ok(forking.share(source, placed, flush.end, None).await.map(drop)?)
         };

@@ -88,6 +88,7 @@ pub fn run(layout: &Layout, what: ClusterCommand) -> Result<ExitCode> {
             let layout = layout.named(&name)?;
             let cluster = start(&layout)?;
             println!("cluster endpoint: {}", layout.url(cluster.port)?);
+            print_start_notices(&layout, &cluster);
             let started = cluster
                 .readers()
                 .filter(|reader| !cluster.stopped.contains(&reader.name));
@@ -131,7 +132,7 @@ pub async fn make(
     let forked = async {
         let (control, caller) = (layout.control(), caller(&layout)?);
         let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
-        fork(&mut Forking::new(&control, &caller, epoch)).await
+        fork(&mut Forking::new(&control, &caller, epoch).with_jobs(arguments.with_jobs)).await
     };
     if let Err(error) = forked.await {
         let hint = match done(&home, &Order::new(Verb::ClusterRemove, name)) {
@@ -151,11 +152,22 @@ pub async fn make(
         "{name} is a cluster of its own, as {origin}, with {} {jobs}",
         engine.facts().jobs
     );
+    print_start_notices(&layout, &cluster);
     if cluster.further.is_some_and(|further| further.has_old_password) {
         println!("it lets no role postgres in, and so all passwords are the original's");
     }
     println!("cluster endpoint: {}", layout.url(cluster.port)?);
     Ok(())
+}
+
+/// Prints what the writer had to change in order to start.
+pub(super) fn print_start_notices(layout: &Layout, cluster: &Cluster) {
+    let status = cluster
+        .writer()
+        .and_then(|writer| instance_status_blocking(layout, &writer.name));
+    for notice in status.into_iter().flat_map(|status| status.notices) {
+        println!("{notice}");
+    }
 }
 
 fn start(layout: &Layout) -> Result<Cluster> {

@@ -20,7 +20,7 @@ use crate::layout::{Cluster, Layout, Stage};
 /// One of a cluster's volumes.
 pub(super) struct History {
     pub(super) descriptor: VolumeDescriptor,
-    /// Where its durable log ends.
+    /// Where its durable log ends. Without a running writer, the present one may go further.
     pub(super) end: Lsn,
     /// `None` for the present one.
     pub(super) leaving: Option<Leaving>,
@@ -33,7 +33,8 @@ pub(super) struct Places {
     pub(super) left: Vec<History>,
     pub(super) caller: Caller,
     feed_socket: PathBuf,
-    _pin: Pin,
+    /// The error says why the writer gave none.
+    pin: Result<Pin, String>,
 }
 
 impl Places {
@@ -49,14 +50,13 @@ impl Places {
         let writer = &cluster.writer().context("no instance is the writer")?.name;
         let feed_socket = layout.feed_socket(writer);
         let pin = Pin::take(&feed_socket).await;
-        let pin =
-            pin.map_err(|error| anyhow!("{writer} of {name} does not tell where the log ends: {error}\n{hint}"))?;
+        let pin = pin.map_err(|error| format!("{writer} of {name} does not tell where the log ends: {error}\n{hint}"));
         let histories = ask().await?;
         let text = histories.present.descriptor.context("there is no volume yet")?;
         let descriptor = VolumeDescriptor::parse(&text)?;
         let reign = descriptor.last().map(|timeline| timeline.epoch.raw());
         // Otherwise the pin may be of another history.
-        if [Some(before.present.epoch), Some(histories.present.epoch)] != [reign; 2]
+        if pin.is_ok() && [Some(before.present.epoch), Some(histories.present.epoch)] != [reign; 2]
             || histories.present.backtrack.is_some()
         {
             bail!("{name} is getting another writer, or is being backtracked\nhint:  try again in a moment");
@@ -68,17 +68,30 @@ impl Places {
                 leaving: Some(left.leaving),
             })
         });
+        let caller = caller(layout)?;
+        let end = match &pin {
+            Ok(pin) => pin.durable,
+            Err(_) => Moments::known_end(&descriptor, &caller).await.map_err(explain)?,
+        };
         Ok(Places {
             left: left.collect::<Result<_>>()?,
             present: History {
                 descriptor,
-                end: pin.durable,
+                end,
                 leaving: None,
             },
-            caller: caller(layout)?,
+            caller,
             feed_socket,
-            _pin: pin,
+            pin,
         })
+    }
+
+    /// Fails if commits may follow [`History::end`]. Only the writer can rule that out for the present history.
+    fn require_known_end(&self, history: &History) -> Result<()> {
+        match &self.pin {
+            Err(reason) if history.leaving.is_none() => bail!("{reason}"),
+            _ => Ok(()),
+        }
     }
 
     /// Has the writer look for an order at once, as long as the answer lives. One that does not hear this looks within a second.
@@ -99,6 +112,7 @@ impl Places {
 
     /// The end of a history.
     pub(super) async fn end_of(&self, history: &History) -> Result<Flush> {
+        self.require_known_end(history)?;
         self.moments(history).await?.last().await.map_err(explain)
     }
 
@@ -139,6 +153,9 @@ impl Places {
         let at = match *moment {
             Moment::Time { at, .. } => at,
             Moment::Lsn(lsn) => {
+                if self.present.end < lsn {
+                    self.require_known_end(&self.present)?;
+                }
                 let flush = self.moments(&self.present).await?.of_lsn(lsn).await;
                 return Ok((&self.present, flush.map_err(explain).with_context(|| lsn.to_string())?));
             }
@@ -154,6 +171,9 @@ impl Places {
         let end_us = history.leaving.map_or(now_us, |leaving| leaving.at_us);
         let found = self.moments(history).await?.of_time(at_us, end_us).await;
         let (flush, doubt) = found.map_err(explain).with_context(|| shown(at))?;
+        if self.pin.is_err() && self.moments(history).await?.last().await.map_err(explain)? == flush {
+            self.require_known_end(history)?;
+        }
         doubt.into_iter().for_each(tell_doubt);
         Ok((history, flush))
     }

@@ -69,6 +69,8 @@ pub struct StateArguments {
 /// A state that an archive has.
 pub(super) struct Found {
     filling: Filling,
+    /// It is the newest state of the backup, not a chosen time or a snapshot.
+    is_latest: bool,
     /// How the storage nodes reach it; `None`: they get everything at once.
     way: Option<Way>,
     /// Completes "a cluster of its own, as …".
@@ -101,6 +103,7 @@ impl StateArguments {
             stores::warn_if_expiring(access, "data that is not fetched yet becomes unreadable");
         }
         Ok(Found {
+            is_latest: !self.are_given() && from != Some("-"),
             filling,
             way,
             origin,
@@ -226,6 +229,9 @@ impl Found {
 
     /// Makes the volume, and says how far that is. Answers with the line that tells what is left in the store, if anything is.
     pub(super) async fn fill(&self, layout: &Layout, forking: &mut Forking<'_>) -> Result<Option<String>> {
+        if !self.is_latest {
+            forking.note_earlier_state();
+        }
         let archive = self.show_way(layout)?;
         let (all, mut tell) = (
             self.filling.plan.bytes(),

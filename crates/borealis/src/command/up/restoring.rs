@@ -108,7 +108,7 @@ impl Restoring {
             }
             self.found.skip_epochs(layout).await?;
             let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
-            let mut forking = Forking::new(&control, &caller, epoch);
+            let mut forking = Forking::new(&control, &caller, epoch).with_jobs(self.with_jobs);
             let left = self.found.fill(layout, &mut forking).await?;
             done(layout, &Order::new(Verb::ClusterStart, FIRST_NAME)).map(|_| left)
         });

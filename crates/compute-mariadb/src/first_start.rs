@@ -1,0 +1,185 @@
+//! MariaDB's first start after a backtrack, a clone or a restore.
+//!
+//! A replica may hold transactions that this history lacks. MariaDB lets a replica pass over a gap in the GTIDs unless it is in strict
+//! mode, but never over purged binlogs. So the binlog is reset, and begins with a state and a file that no earlier position matches:
+//!
+//! - The state gets a GTID in a new domain. A replica without it is asking for purged transactions.
+//! - The file's number is above those of the abandoned timeline.
+//!
+//! Source: sql_repl.cc (`gtid_find_binlog_file`), log.cc (`find_uniq_filename`) of MariaDB 10.11.
+
+use std::io;
+use std::path::Path;
+
+use compute::Ended;
+use volume::{FirstStart, ForkKind};
+
+use crate::directory::Directory;
+use crate::local::make_file;
+use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
+
+/// A clone or a restore cannot know which file numbers its source will use. It counts the seconds since this time, 2025-01-01.
+const NUMBERING_START_SECONDS: u64 = 1_735_689_600;
+/// `STOP SLAVE` lasts only until the next start, so the settings have to say it.
+const STOP_REPLICATION: &str = "\n[mariadbd]\n# A backtrack has stopped replication. Remove the next line when you resume it.\nskip_slave_start = ON\n";
+
+/// The highest number that a binlog file has had.
+pub(crate) fn last_binlog_number(directory: &Directory, first_start: Option<FirstStart>) -> u32 {
+    let number = |path: &[u8]| {
+        let (name, number) = str::from_utf8(path).ok()?.rsplit_once('.')?;
+        number
+            .parse()
+            .ok()
+            .filter(|_| !name.contains('/') && name != "aria_log")
+    };
+    let abandoned = first_start.and_then(|first_start| first_start.identifier_counter);
+    directory
+        .below(b"")
+        .filter_map(|(path, _)| number(path))
+        .chain(abandoned)
+        .max()
+        .unwrap_or(0)
+}
+
+/// What one start does about replication. It is nothing unless the volume is a new fork.
+#[derive(Default)]
+pub(crate) struct ReplicationReset {
+    binlog: Option<BinlogReset>,
+    stops_replica: bool,
+}
+
+struct BinlogReset {
+    name: String,
+    last_number: u64,
+    now_us: u64,
+    /// Whether the server's own sequence numbers jump past those of the abandoned timeline. A server that replicates, or that may
+    /// become a replica of its source, shares its domain with that source and keeps its place there.
+    skips_sequence: bool,
+}
+
+impl BinlogReset {
+    fn file(&self, offset: u64) -> String {
+        format!("{}.{:06}", self.name, self.last_number + offset)
+    }
+}
+
+impl ReplicationReset {
+    pub(crate) fn plan(
+        first_start: FirstStart,
+        directory: &Directory,
+        settings: &Settings,
+        now_us: u64,
+    ) -> ReplicationReset {
+        let is_backtrack = first_start.kind == ForkKind::Backtrack;
+        let has_content = |name: &str| {
+            directory
+                .find(name.as_bytes())
+                .is_some_and(|file| 0 < directory.entries()[&file].length)
+        };
+        let sources = &settings.master_info_file;
+        let is_replica = sources.contains('/') || has_content(sources) || has_content(&format!("multi-{sources}"));
+        let by_clock = if is_backtrack {
+            0
+        } else {
+            (now_us / 1_000_000).saturating_sub(NUMBERING_START_SECONDS)
+        };
+        ReplicationReset {
+            binlog: settings.binlog_name.clone().map(|name| BinlogReset {
+                name,
+                last_number: by_clock.max(last_binlog_number(directory, Some(first_start)).into()) + 1,
+                now_us,
+                skips_sequence: is_backtrack && !is_replica,
+            }),
+            // The settings of a clone or a restore already say whether it replicates.
+            stops_replica: is_backtrack && is_replica,
+        }
+    }
+
+    /// Changes the files of the `cluster` directory and of the `data` directory, and returns the settings to start with.
+    pub(crate) fn prepare(&self, cluster: &Path, data: &Path, mut settings: Settings) -> io::Result<Settings> {
+        if let Some(binlog) = &self.binlog {
+            // MariaDB continues after the highest number that it finds in the directory. This file never reaches the volume.
+            make_file(&data.join(binlog.file(0)))?;
+        }
+        for path in [FILE, ENVIRONMENT_FILE].map(|name| cluster.join(name)) {
+            if self.stops_replica && settings.starts_replica {
+                let before = if path.try_exists()? {
+                    std::fs::read(&path)?
+                } else {
+                    Vec::new()
+                };
+                compute::files::replace(&path, &[&before, STOP_REPLICATION.as_bytes()].concat())?;
+                let read = crate::settings::text(cluster, None).and_then(|text| Settings::read(cluster, text));
+                settings = read.map_err(io::Error::other)?;
+            }
+        }
+        Ok(settings)
+    }
+
+    /// The statements to run before the first client. The lock keeps events and replica threads from writing in between.
+    pub(crate) fn statements(&self) -> Option<String> {
+        let BinlogReset {
+            now_us, skips_sequence, ..
+        } = self.binlog.as_ref()?;
+        let new_domain = format!("'{}-0-{now_us}'", now_us / 1_000_000);
+        let own_domain = match skips_sequence {
+            true => format!("CONCAT_WS('-', @@gtid_domain_id, @@server_id, {now_us})"),
+            false => "NULL".to_owned(),
+        };
+        Some(format!(
+            "FLUSH LOCAL TABLES WITH READ LOCK;\n\
+             SET @state = CONCAT_WS(',', NULLIF(@@gtid_binlog_state, ''), {own_domain}, {new_domain});\n\
+             RESET MASTER;\n\
+             SET GLOBAL gtid_binlog_state = @state;\n\
+             UNLOCK TABLES;\n\
+             FLUSH LOCAL BINARY LOGS;\n"
+        ))
+    }
+
+    /// What the operator is told once the server has started.
+    pub(crate) fn notices(&self, directory: &Directory) -> Result<Vec<String>, Ended> {
+        let mut notices = Vec::new();
+        if let Some(binlog) = &self.binlog {
+            // MariaDB starts even if a statement fails, but skips the rest. The last one creates the second file.
+            if directory.find(binlog.file(2).as_bytes()).is_none() {
+                return Err(Ended::Refused(
+                    "MariaDB has not reset its binlog, which replicas need after a change of history".to_owned(),
+                ));
+            }
+            notices.push(format!(
+                "the binlog was reset and begins with {}: a replica with an earlier position stops with error 1236\n\
+                 hint:  reload each replica from a new dump",
+                binlog.file(1)
+            ));
+        }
+        if self.stops_replica {
+            notices.push(format!(
+                "replication into this cluster is stopped, because it would apply the undone transactions again\n\
+                 hint:  to resume it, check its position, run START ALL SLAVES, and remove skip_slave_start from {FILE}"
+            ));
+        }
+        Ok(notices)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binlog_numbers_continue_after_those_of_both_timelines() {
+        let mut directory = Directory::default();
+        for path in ["bin.000007", "bin.index", "aria_log.00000090", "shop/t.000099"] {
+            directory.made(path.as_bytes(), false);
+        }
+        let after = |counter| {
+            Some(FirstStart {
+                kind: ForkKind::Backtrack,
+                identifier_counter: Some(counter),
+            })
+        };
+        assert_eq!(last_binlog_number(&directory, None), 7);
+        assert_eq!(last_binlog_number(&directory, after(12)), 12);
+        assert_eq!(last_binlog_number(&directory, after(3)), 7);
+    }
+}

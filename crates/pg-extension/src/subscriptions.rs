@@ -1,0 +1,110 @@
+//! Disables all subscriptions at the first start after a backtrack, a clone or a restore.
+//!
+//! The first process that commits its login does the work, and the others wait for it. That may be the logical replication launcher or
+//! the log shipper, which have no database and cannot open an index. So the rows are updated in place, which also needs no free
+//! worker, no transaction ID and no row lock that a prepared transaction could hold.
+//!
+//! Invariant: no process reads `pg_subscription` before this is done.
+//!
+//! Source: postinit.c (`InitPostgres`), launcher.c (`get_subscription_list`) of PostgreSQL 15.
+
+use std::collections::BTreeSet;
+use std::ffi::{CStr, c_void};
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{io, ptr};
+
+use pgrx::pg_guard;
+use pgrx::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
+use units::Lsn;
+use wire_format::reign::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
+
+use crate::errors;
+
+/// `SubscriptionRelationId`.
+const CATALOG: Oid = Oid::from_u32(6100);
+
+/// The beginning of a row of `pg_subscription` (pg_subscription.h).
+#[repr(C)]
+struct Subscription {
+    oid: Oid,
+    database: Oid,
+    skip_lsn: u64,
+    name: NameData,
+    owner: Oid,
+    is_enabled: bool,
+}
+
+static HAS_COMMITTED: AtomicBool = AtomicBool::new(false);
+
+/// Watches the first commit of every process, if the instance process has asked for it; in the postmaster.
+pub fn install() {
+    if Path::new(DISABLE_SUBSCRIPTIONS_FILE).exists() {
+        // SAFETY: the callback lives as long as the library, which is never unloaded.
+        unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), ptr::null_mut()) };
+    }
+}
+
+#[pg_guard]
+unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+    if event == XactEvent::XACT_EVENT_PRE_COMMIT
+        && !HAS_COMMITTED.swap(true, Ordering::Relaxed)
+        && let Err(error) = serve_request()
+    {
+        errors::die(format!("cannot disable the subscriptions: {error}"), "");
+    }
+}
+
+fn serve_request() -> io::Result<()> {
+    let request = match File::open(DISABLE_SUBSCRIPTIONS_FILE) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        request => request?,
+    };
+    request.lock()?;
+    if !fs::exists(DISABLE_SUBSCRIPTIONS_FILE)? {
+        return Ok(());
+    }
+    let (end, names) = disable_all();
+    let lines = Vec::from_iter([end.to_string()].into_iter().chain(names));
+    fs::write(DISABLED_SUBSCRIPTIONS_FILE, lines.join("\n"))?;
+    fs::remove_file(DISABLE_SUBSCRIPTIONS_FILE)
+}
+
+/// Returns the end of the WAL that it wrote, and the quoted names of the subscriptions.
+fn disable_all() -> (Lsn, BTreeSet<String>) {
+    const LOCK: pg_sys::LOCKMODE = pg_sys::AccessShareLock as pg_sys::LOCKMODE;
+    let mut names = BTreeSet::new();
+    // This snapshot also sees the rows of prepared transactions.
+    let mut snapshot = SnapshotData {
+        snapshot_type: SnapshotType::SNAPSHOT_DIRTY,
+        ..SnapshotData::default()
+    };
+    // SAFETY: a transaction is open, and every process can scan this catalog (relcache.c). The columns of `Subscription` are never
+    // null. The copy keeps its length, and no other process updates a row meanwhile.
+    unsafe {
+        let relation = pg_sys::table_open(CATALOG, LOCK);
+        let scan = pg_sys::systable_beginscan(
+            relation,
+            pg_sys::InvalidOid,
+            false,
+            &raw mut snapshot,
+            0,
+            ptr::null_mut(),
+        );
+        while let Some(row) = pg_sys::systable_getnext(scan).as_mut() {
+            let copy = pg_sys::heap_copytuple(row);
+            let subscription = pg_sys::GETSTRUCT(copy).cast::<Subscription>();
+            names.insert(format!(
+                "{:?}",
+                CStr::from_ptr((*subscription).name.data.as_ptr()).to_string_lossy()
+            ));
+            (*subscription).is_enabled = false;
+            pg_sys::heap_inplace_update(relation, copy);
+        }
+        pg_sys::systable_endscan(scan);
+        pg_sys::table_close(relation, LOCK);
+        pg_sys::XLogFlush(pg_sys::XactLastRecEnd);
+        (Lsn::from_raw(pg_sys::XactLastRecEnd), names)
+    }
+}
