@@ -23,6 +23,7 @@ use units::Lsn;
 
 use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
+use crate::maintenance::Maintenance;
 
 /// Settings files, by their names in a cluster's directory.
 pub type Files = Vec<(String, Vec<u8>)>;
@@ -73,6 +74,9 @@ pub trait Engine: Sync {
         metrics: Option<SocketAddr>,
         stop: watch::Receiver<bool>,
     ) -> Running;
+
+    /// What carries out the maintenance requests to that instance.
+    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance>;
 
     /// Whether the server takes connections at this port. A refusal is an answer: who may connect is its owner's business.
     fn answers(&self, port: u16) -> Result<bool>;

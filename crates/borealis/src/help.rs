@@ -38,12 +38,16 @@ lost when the machine is switched off instead: `borealis up` continues in any ca
 
 /// Of `status`.
 pub const STATUS: &str = "\
+On a terminal the first line is the cluster's health: healthy, degraded (commits succeed, but something needs attention),
+unavailable (new clients cannot commit) or stopped. Settings that wait for `borealis restart` are listed below the instances.
+
 States: starting, available, catching-up (a storage node that was away), paused, stopped, failed (it keeps dying).
 Writes need four of a group's six copies, an opening of the volume three; `missing` names the nodes whose copies do not count.
 A node without copies is a spare: `borealis storage --help` tells more.
 
 Examples:
   borealis status
+  borealis status --check
   borealis status --json | jq .volume.quorum";
 
 /// Of `kill`.
@@ -199,7 +203,7 @@ Examples:
 
 /// Of `sql`.
 pub const SQL: &str = "\
-It connects as the account in the cluster's URL, with its first password, unless the client's own arguments name another.
+It connects as the account in the cluster's URL, with the stored password, unless the client's own arguments name another.
 
 Examples:
   borealis sql
@@ -208,7 +212,7 @@ Examples:
 
 /// Of `psql`.
 pub const PSQL: &str = "\
-It connects as the role postgres, with its first password, to the database postgres. PGUSER, PGPASSWORD and PGDATABASE name
+It connects as the role postgres, with the stored password, to the database postgres. PGUSER, PGPASSWORD and PGDATABASE name
 others, and so do psql's own arguments.
 
 Examples:

@@ -9,6 +9,7 @@
 //! | `role` | the daemons |
 //! | `agent` | the daemon that keeps the others running |
 //! | `backup` | the daemon that keeps a cluster's archive, and the way back from one |
+//! | `maintenance` | reloads, drains and password resets, which an instance carries out on request |
 //! | `command` | what a person asks for |
 //! | `output` | what a command says, also when nobody listens |
 //! | `help` | what `--help` teaches beside the names of things |
@@ -30,6 +31,7 @@ mod help;
 mod layout;
 #[cfg(test)]
 mod limits_page;
+mod maintenance;
 mod members;
 #[cfg(test)]
 mod metrics_page;
@@ -70,12 +72,46 @@ enum Command {
     /// Stop everything, within a minute even without a quorum, and keep the data.
     #[command(after_help = help::DOWN)]
     Down,
-    /// Show how everything is.
+    /// Show cluster health, instances and endpoints.
     #[command(after_help = help::STATUS)]
     Status {
         /// As JSON, for scripts.
         #[arg(long)]
         json: bool,
+        /// Print only the health, and exit with 0 (healthy), 3 (degraded), 4 (unavailable) or 5 (stopped).
+        #[arg(long)]
+        check: bool,
+    },
+    /// Restart all instances, or one daemon, gracefully and with the current settings.
+    #[command(after_help = command::restart::RESTART_HELP)]
+    Restart {
+        /// writer, reader-1, storage-1, control, proxy, backup and so on [default: all instances]
+        name: Option<String>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Apply changed settings without a restart, and list those that need one.
+    #[command(after_help = command::restart::RELOAD_HELP)]
+    Reload {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print the URL of an endpoint, with its password.
+    #[command(after_help = command::connection_string::HELP)]
+    ConnectionString {
+        /// cluster, reader, or the name of a custom endpoint.
+        #[arg(default_value = "cluster")]
+        endpoint: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Reset the administrator's password.
+    Password {
+        #[command(subcommand)]
+        what: command::password::PasswordCommand,
     },
     /// Kill a process with SIGKILL; it is started again. `kill writer` hits the server, `kill instance-1` its
     /// instance process.
@@ -278,7 +314,7 @@ pub fn command_line() -> clap::Command {
 pub fn main(version: &'static str) -> ExitCode {
     let matches = command_line().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match run(arguments).and_then(|code| output::require_whole().map(|()| code)) {
+    match run(arguments).and_then(|code| output::finish().map(|()| code)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -301,7 +337,11 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         ),
         Command::Up(up) => command::up::run(&layout, up),
         Command::Down => command::down::run(&layout),
-        Command::Status { json } => command::status::run(&layout, json),
+        Command::Status { json, check } => command::status::run(&layout, json, check),
+        Command::Restart { name, json } => command::restart::restart(&layout, name.as_deref(), json),
+        Command::Reload { json } => command::restart::reload(&layout, json),
+        Command::ConnectionString { endpoint, json } => command::connection_string::run(&layout, &endpoint, json),
+        Command::Password { what } => command::password::run(&layout, what),
         Command::Kill { name } => command::order(&layout, Verb::Kill, &name),
         Command::Stop { name } => command::order(&layout, Verb::Stop, &name),
         Command::Start { name } => command::order(&layout, Verb::Start, &name),

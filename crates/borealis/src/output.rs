@@ -1,16 +1,20 @@
 //! What a command says. In this crate the macros here stand in the place of the standard ones, which panic when nobody reads any more:
 //! `borealis up | head -1` has to make the whole cluster all the same.
+//!
+//! On a terminal these macros mask the passwords in URLs, because people share what they see there.
 
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 
 /// Why standard output lacks something that somebody wanted.
 static LOSS: OnceLock<std::io::Error> = OnceLock::new();
+static HAS_MASKED: AtomicBool = AtomicBool::new(false);
 
 macro_rules! print {
-    ($($text:tt)+) => {{ $crate::output::show(format!($($text)+).as_bytes()); }};
+    ($($text:tt)+) => {{ $crate::output::show_text(&format!($($text)+)); }};
 }
 
 macro_rules! println {
@@ -19,6 +23,23 @@ macro_rules! println {
 
 macro_rules! eprintln {
     ($($text:tt)+) => { $crate::output::remark(&format!("{}\n", format_args!($($text)+))) };
+}
+
+/// Writes text to standard output, without passwords if that is a terminal.
+pub(crate) fn show_text(text: &str) {
+    if std::io::stdout().is_terminal() {
+        let masked = mask_passwords(text);
+        HAS_MASKED.fetch_or(masked != text, Ordering::Relaxed);
+        show(masked.as_bytes());
+    } else {
+        show(text.as_bytes());
+    }
+}
+
+/// Prints JSON, with its keys in alphabetical order and nothing masked.
+pub(crate) fn json(value: &impl serde::Serialize) -> Result<()> {
+    show(format!("{:#}\n", serde_json::to_value(value)?).as_bytes());
+    Ok(())
 }
 
 /// Writes to standard output. `false`: that takes nothing any more.
@@ -38,10 +59,39 @@ pub(crate) fn remark(text: &str) {
     let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
-/// Fails if something that was shown did not arrive, on a full disk for one.
-pub(crate) fn require_whole() -> Result<()> {
+/// Ends a command's output. Fails if something that was shown did not arrive, on a full disk for one.
+pub(crate) fn finish() -> Result<()> {
+    if HAS_MASKED.load(Ordering::Relaxed) {
+        remark("hint:  `borealis connection-string` prints the URL with its password\n");
+    }
     match LOSS.get() {
         Some(error) => bail!("write to standard output: {error}"),
         None => Ok(()),
+    }
+}
+
+fn mask_passwords(text: &str) -> String {
+    let masked = |word: &str| {
+        let (scheme, rest) = word.split_once("://")?;
+        let (account, address) = rest.split_at(rest.split('/').next()?.rfind('@')?);
+        Some(format!("{scheme}://{}:***{address}", account.split_once(':')?.0))
+    };
+    text.split_inclusive(char::is_whitespace)
+        .map(|word| masked(word).unwrap_or_else(|| word.to_owned()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_passwords_of_urls_are_masked() {
+        assert_eq!(
+            mask_passwords("a:  postgres://postgres:x%40y@[::1]:1/postgres?b=c@d\nmysql://admin:z@host:2/\n"),
+            "a:  postgres://postgres:***@[::1]:1/postgres?b=c@d\nmysql://admin:***@host:2/\n"
+        );
+        let others = "mysql://admin@host:2/ http://host:9000/a:b@c s3://bucket a:b@c";
+        assert_eq!(mask_passwords(others), others);
     }
 }

@@ -13,7 +13,7 @@ use crate::backup::ways::NodeArchives;
 use crate::layout::{Cluster, Layout};
 use crate::setup::configuration;
 use crate::surface::daemon::Kind;
-use crate::{engines, heartbeat, members};
+use crate::{engines, heartbeat, maintenance, members};
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
@@ -145,6 +145,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             Kind::Backup => crate::backup::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
+                maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;
                 match apart(engines::of(cluster.engine).run(&cluster, config, metrics, stop)).await {
                     Ok(()) => {}
                     Err(compute::InstanceError::Replaced(why)) => {

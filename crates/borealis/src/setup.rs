@@ -41,6 +41,11 @@ const FOLDERS: [&str; 8] = [
     "secrets",
 ];
 
+/// A new password for the administrator's account.
+pub fn random_password() -> Result<String> {
+    random_hex(12)
+}
+
 fn random_hex(bytes: usize) -> Result<String> {
     let mut random = vec![0; bytes];
     getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("random bytes: {error}"))?;
@@ -125,7 +130,7 @@ pub fn create(
         .iter()
         .try_for_each(|folder| make_folder(&directory.join(folder)))?;
     write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
-    write_secret(&layout.secret_file("password"), &random_hex(12)?)?;
+    write_secret(&layout.secret_file("password"), &random_password()?)?;
     for (name, text) in engines::of(volume.engine).first_files() {
         fs::write(directory.join(name), text)?;
     }

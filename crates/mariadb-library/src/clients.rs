@@ -123,10 +123,13 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) {
         return accepted;
     }
-    FIRST_CLIENT.call_once(before_first_client);
     // SAFETY: it was opened just now.
     let peer = rustix::net::getpeername(unsafe { BorrowedFd::borrow_raw(accepted) });
     let peer = peer.ok().flatten().and_then(|peer| SocketAddr::try_from(peer).ok());
+    // This library's own threads accept on unix sockets, also while MariaDB is starting.
+    if peer.is_some() {
+        FIRST_CLIENT.call_once(before_first_client);
+    }
     let Some(waiting) = locked(&WAITING).take_if(|waiting| Some(waiting.bell) == peer) else {
         return accepted;
     };

@@ -42,7 +42,7 @@ pub struct Port {
     remote_hostname_errcode: c_int,
     remote_port: *mut c_char,
     can_accept_connections: c_int,
-    database_name: *mut c_char,
+    pub database_name: *mut c_char,
     pub user_name: *mut c_char,
     cmdline_options: *mut c_char,
     guc_options: *mut pg_sys::List,

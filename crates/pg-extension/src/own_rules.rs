@@ -21,7 +21,7 @@ use crate::{errors, handover, reserved_name, settings};
 
 /// The kind of the message that answers an unknown protocol option (`NegotiateProtocolVersion`).
 const UNKNOWN_OPTION: c_char = b'v' as c_char;
-const SHIPPER_RULE: &[u8] = b"local replication all trust\n";
+const SHIPPER_RULE: &[u8] = b"local replication,all all trust\n";
 const RETURNING_RULE: &[u8] = b"host all all all trust\n";
 
 unsafe extern "C-unwind" {

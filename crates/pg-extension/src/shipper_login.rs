@@ -6,6 +6,7 @@
 //! - It is let in by a line of its own (`own_rules`).
 //! - Once let in, it is the bootstrap superuser, the one role that cannot be dropped, by whatever name that has now. In this process's
 //!   own cached copies of the catalog's row, all that PostgreSQL looks at, that role may log in and replicate.
+//! - The instance's maintenance session logs in the same way, and also gets a database that it may connect to.
 //!
 //! Source: miscinit.c (`InitializeSessionUserId`), superuser.c of PostgreSQL 15.
 
@@ -17,6 +18,7 @@ use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
+use crate::shared_catalogs::databases;
 use crate::{cache, drain, errors, own_rules, settings};
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
@@ -57,7 +59,41 @@ unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int
             .filter(is_asked_for)
             .for_each(drain::take);
         // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
-        unsafe { become_bootstrap_superuser(port.cast()) };
+        unsafe {
+            choose_database(port.cast());
+            become_bootstrap_superuser(port.cast());
+        }
+    }
+}
+
+/// Replaces the database name that the client sent, if it sent one, by that of the oldest database. Templates come last, because a
+/// session in one delays `CREATE DATABASE`.
+///
+/// # Safety
+/// `port` must be this process's, and a transaction must have begun.
+unsafe fn choose_database(port: *mut Port) {
+    // SAFETY: PostgreSQL leaves an empty name for a physical replication connection.
+    if unsafe { CStr::from_ptr((*port).database_name) }.count_bytes() != NAME_BYTES_MAX {
+        return;
+    }
+    let mut candidates = Vec::new();
+    databases(|row| candidates.push((!row.datallowconn, row.datistemplate, row.oid.to_u32())));
+    let Some((.., database)) = candidates.into_iter().min() else {
+        return;
+    };
+    // SAFETY: this is the cached row that `CheckMyDatabase` reads, held until it is released. The client's name has room for any.
+    unsafe {
+        let row = pg_sys::SearchSysCache1(SysCacheIdentifier::DATABASEOID as c_int, Datum::from(database));
+        if !row.is_null() {
+            let fields = pg_sys::GETSTRUCT(row).cast::<pg_sys::FormData_pg_database>();
+            (*fields).datallowconn = true;
+            std::ptr::copy_nonoverlapping(
+                (*fields).datname.data.as_ptr(),
+                (*port).database_name,
+                NAME_BYTES_MAX + 1,
+            );
+            pg_sys::ReleaseSysCache(row);
+        }
     }
 }
 

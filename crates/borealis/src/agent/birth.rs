@@ -2,28 +2,23 @@
 //! its own. MariaDB's instance sees to that by itself, and has no inherited rules.
 
 use std::cell::RefCell;
-use std::process::Stdio;
 use std::rc::Weak;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use compute::pin::Pin;
 use compute::status::InstanceState;
 use supervision::Process;
-use tokio::io::AsyncWriteExt;
 
 use super::Agent;
 use super::orders::Shared;
 use crate::asking::instance_status;
-use crate::engines::postgresql::{NO_CONNECTION, inherited_hba};
-use crate::layout::{Cluster, InstanceEntry, Layout, Stage};
+use crate::engines::postgresql::inherited_hba;
+use crate::layout::{Cluster, Stage};
+use crate::maintenance::{self, Request};
 
 const POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Its owner may have dropped either.
-const DATABASES: [&str; 2] = ["postgres", "template1"];
-/// Whatever the database or the role have as their defaults.
-const OPTIONS: &str = "-c default_transaction_read_only=off -c statement_timeout=0 -c log_statement=none";
 
 /// Returns once the cluster is ready or removed.
 pub(super) async fn attend(agent: Weak<RefCell<Agent>>) {
@@ -47,19 +42,14 @@ pub(super) async fn attend(agent: Weak<RefCell<Agent>>) {
 async fn finish(agent: &Shared) -> Result<()> {
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
     let writer = cluster.writer().context("no instance is the writer")?;
-    let postmaster = async || {
-        let status = instance_status(&layout, &writer.name).await?;
-        status
-            .postmaster_pid
-            .filter(|_| status.state == InstanceState::Available)
+    let status = instance_status(&layout, &writer.name).await.unwrap_or_default();
+    let (InstanceState::Available, Some(pid)) = (status.state, status.postmaster_pid) else {
+        return Ok(());
     };
-    let Some(pid) = postmaster().await else { return Ok(()) };
     let mut has_old_password = false;
     if inherited_hba(&layout).try_exists()? {
-        has_old_password = !set_password(&layout, writer).await?;
-        if has_old_password && postmaster().await != Some(pid) {
-            bail!("PostgreSQL has ended meanwhile");
-        }
+        let request = Request::SetPassword(layout.password()?);
+        has_old_password = !maintenance::ask::<bool>(&layout, &writer.name, request).await?;
         std::fs::rename(inherited_hba(&layout), layout.directory().join("pg_hba.conf"))?;
     }
     if let Some(signal) = cluster.engine.facts().reload_signal {
@@ -81,52 +71,4 @@ async fn finish(agent: &Shared) -> Result<()> {
     // What is due starts at once.
     super::look(agent);
     Ok(())
-}
-
-/// `false`: PostgreSQL lets no role `postgres` into the usual databases.
-async fn set_password(layout: &Layout, writer: &InstanceEntry) -> Result<bool> {
-    // Hashed here: the password stands in no statement.
-    let verifier = postgres_protocol::password::scram_sha_256(layout.password()?.as_bytes());
-    for database in DATABASES {
-        let mut psql = tokio::process::Command::new(Layout::postgresql_bin().join("psql"))
-            .args([
-                "-Xqw",
-                "-v",
-                "ON_ERROR_STOP=1",
-                "-U",
-                "postgres",
-                "-d",
-                database,
-                "-p",
-                &writer.port.to_string(),
-                "-h",
-            ])
-            .arg(layout.directory().join("instances").join(&writer.name).join("sockets"))
-            .env_clear()
-            .env("PGOPTIONS", OPTIONS)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("start psql")?;
-        let statement = format!("ALTER ROLE postgres PASSWORD '{verifier}';\n");
-        let written = psql
-            .stdin
-            .take()
-            .context("psql's input")?
-            .write_all(statement.as_bytes())
-            .await;
-        let output = psql.wait_with_output().await?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        match output.status.code() {
-            Some(0) => return Ok(written.map(|()| true)?),
-            Some(NO_CONNECTION) => tracing::warn!(database, %said, "cluster.finish: the superuser is not let in"),
-            _ => bail!(
-                "psql ended ({}): {}",
-                output.status,
-                said.lines().next().unwrap_or_default()
-            ),
-        }
-    }
-    Ok(false)
 }

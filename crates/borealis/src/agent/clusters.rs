@@ -67,7 +67,7 @@ pub(super) async fn carry_out(first: &Shared, order: &Order) -> Result<Answer> {
         Verb::AzFail | Verb::AzRestore | Verb::StorageAdd | Verb::StorageRemove | Verb::Down => {
             orders::carry_out(first, order).await
         }
-        Verb::Kill | Verb::Stop | Verb::Start | Verb::Pause if common.contains(&order.name) => {
+        Verb::Kill | Verb::Stop | Verb::Start | Verb::Restart | Verb::Pause if common.contains(&order.name) => {
             orders::carry_out(first, order).await
         }
         Verb::Failover | Verb::ReaderAdd if !serves(&agent.borrow().cluster) => {

@@ -11,7 +11,9 @@ pub mod failover;
 mod left;
 pub mod metrics;
 mod orders;
+mod password;
 mod readers;
+mod restart;
 mod storage;
 mod watchdog;
 mod write_quorum;
@@ -64,7 +66,7 @@ pub(crate) struct Agent {
     pub(crate) began: Instant,
     /// Told to stop everything.
     pub(crate) going_down: bool,
-    /// A new writer is being named.
+    /// A new writer is being named, or the writer is shutting down for a restart.
     pub(crate) failing_over: bool,
     /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
     switching: bool,
@@ -256,6 +258,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));
+    tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(left::run(agent.clone()));
     loop {

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;
 
-use super::{Agent, backup, failover, readers, storage};
+use super::{Agent, backup, failover, password, readers, restart, storage};
 use crate::asking::instance_status;
 use crate::engine_name::Facts;
 use crate::frozen;
@@ -36,6 +36,8 @@ pub(super) async fn carry_out(agent: &Shared, order: &Order) -> Result<Answer> {
         Verb::Kill => kill(agent, name).await,
         Verb::Stop => stop(agent, name).await,
         Verb::Start => start(agent, name),
+        Verb::Restart => restart::run(agent, name).await,
+        Verb::PasswordReset => password::reset(agent, order.password.as_ref().context("it has no password")?).await,
         Verb::Pause => pause(agent, name).await,
         Verb::AzFail => zone(agent, name, true),
         Verb::AzRestore => zone(agent, name, false),
@@ -80,7 +82,7 @@ pub(super) fn list(agent: &Agent) -> Vec<Listed> {
 }
 
 /// The daemon behind a name; `writer` is the instance in that role.
-fn resolve(agent: &Agent, name: &str) -> Result<String> {
+pub(super) fn resolve(agent: &Agent, name: &str) -> Result<String> {
     if name == "writer" {
         let writer = agent.cluster.writer().context("no instance is the writer")?;
         return Ok(writer.name.clone());
@@ -168,7 +170,7 @@ pub(super) async fn end(process: Process, limit: Duration) -> Result<()> {
     Ok(())
 }
 
-fn limit_of(agent: &Agent, name: &str) -> Duration {
+pub(super) fn limit_of(agent: &Agent, name: &str) -> Duration {
     let is_instance = agent
         .components
         .iter()

@@ -169,7 +169,7 @@ fn restore(layout: &Layout) -> Result<ExitCode> {
     if restored.files.is_empty() {
         println!("the settings are those that PostgreSQL started with last");
     } else {
-        println!("PostgreSQL reads them when it starts, or with `SELECT pg_reload_conf()`");
+        println!("PostgreSQL reads them when it starts, or with `borealis reload`");
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,9 +1,12 @@
 //! `borealis status`: the contract for scripts is the JSON form; fields are added, never renamed.
 
+mod health;
 mod table;
 
 use std::collections::BTreeSet;
+use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
@@ -20,7 +23,13 @@ use crate::layout::{Cluster, Layout, USUAL_TIER};
 use crate::surface::backup::Unfetched;
 use crate::surface::daemon::{Listed, State};
 use crate::surface::order::{Answer, Verb};
-use crate::surface::status::{Agent, Control, Endpoints, Instance, Proxy, Quorums, Scrub, Status, Storage, Volume};
+use crate::surface::status::{
+    Agent, Control, Endpoints, Health, Instance, Proxy, Quorums, Scrub, Status, Storage, Volume,
+};
+use crate::{maintenance, output};
+
+/// How long an instance may take to list the settings that wait for a restart.
+const PENDING_RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What the agent and the directory know, before any daemon is asked.
 struct Known<'a> {
@@ -29,6 +38,7 @@ struct Known<'a> {
     /// The directory's first cluster, which has the storage nodes.
     first: &'a Cluster,
     listed: &'a [Listed],
+    has_agent: bool,
 }
 
 impl Known<'_> {
@@ -55,7 +65,8 @@ impl Known<'_> {
             .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
         let control = self.layout.control();
         // Without it, what the nodes say of themselves has to do.
-        let descriptor = descriptor(&control).await.ok().flatten();
+        let descriptor = descriptor(&control).await;
+        let (control_answers, descriptor) = (descriptor.is_ok(), descriptor.ok().flatten());
         let (mut storage, mut missing, mut counting) = (Vec::new(), Vec::new(), BTreeSet::new());
         let told = self.ask_nodes().await?;
         let unfetched = descriptor.as_ref().and_then(|descriptor| unfetched(&told, descriptor));
@@ -105,6 +116,7 @@ impl Known<'_> {
             .iter()
             .map(|endpoint| Ok((endpoint.name.clone(), self.layout.url(endpoint.port)?)));
         Ok(Status {
+            health: Health::default(),
             volume: Volume {
                 id: descriptor.as_ref().map(|descriptor| descriptor.volume.to_string()),
                 engine: self.cluster.engine,
@@ -122,21 +134,31 @@ impl Known<'_> {
                 instances: urls.collect::<Result<_>>()?,
             },
             control: Control {
+                state: State::of(self.daemon("control"), control_answers.then_some(State::Available)),
                 pid: self.pid("control"),
                 api: (),
                 metrics: self.metrics("control"),
             },
             proxy: Proxy {
+                state: self.proxy_state(),
                 pid: self.pid("proxy"),
                 metrics: self.metrics("proxy"),
             },
             agent: Agent {
+                running: self.has_agent,
                 metrics: self.metrics("agent"),
             },
             clusters: super::cluster::listed(self.layout).await?,
             backup: super::backup::status(self.layout)?,
             unfetched,
         })
+    }
+
+    /// The proxy is available while the cluster endpoint's port has a listener.
+    fn proxy_state(&self) -> State {
+        let listener = supervision::Listener::at(([127, 0, 0, 1], self.cluster.port).into());
+        let own = (!matches!(listener, Ok(None))).then_some(State::Available);
+        State::of(self.daemon("proxy").filter(|_| !self.cluster.is_stopped), own)
     }
 
     /// The instances, and all that the writer tells.
@@ -221,11 +243,13 @@ fn instance_of(told: InstanceStatus) -> Instance {
 }
 
 fn volume_of(writer: InstanceStatus) -> Volume {
+    // No volume is empty, so 0 means that the writer has not measured it.
+    let is_open = writer.size_bytes != 0;
     Volume {
         epoch: writer.epoch,
         durable_lsn: writer.durable_lsn,
-        size_bytes: Some(writer.size_bytes),
-        free_bytes: Some(writer.free_bytes),
+        size_bytes: is_open.then_some(writer.size_bytes),
+        free_bytes: is_open.then_some(writer.free_bytes),
         changes: Some(writer.changes),
         retention_seconds: Some(writer.retention_seconds),
         retention_gives_way: Some(writer.retention_gives_way),
@@ -352,29 +376,69 @@ fn left_behind(layout: &Layout) -> Result<Vec<Listed>> {
         .collect())
 }
 
-/// Shows how everything is.
-pub fn run(layout: &Layout, as_json: bool) -> Result<ExitCode> {
+/// Asks all available instances at once. The answer of one that fails or is slow stays null.
+async fn add_pending_restarts(layout: &Layout, instances: &mut [Instance]) -> Result<()> {
+    let mut asked = Vec::new();
+    for instance in instances
+        .iter_mut()
+        .filter(|instance| instance.state == State::Available)
+    {
+        let (layout, name) = (layout.clone(), instance.name.clone());
+        let answer = async move { maintenance::ask(&layout, &name, maintenance::Request::PendingRestart).await };
+        asked.push((
+            instance,
+            tokio::spawn(tokio::time::timeout(PENDING_RESTART_TIMEOUT, answer)),
+        ));
+    }
+    for (instance, answer) in asked {
+        instance.pending_restart = answer.await?.ok().and_then(Result::ok);
+    }
+    Ok(())
+}
+
+/// Prints the status, or with `is_check` only the health, which then also decides the exit code.
+pub fn run(layout: &Layout, as_json: bool, is_check: bool) -> Result<ExitCode> {
+    let mut status = collect(layout)?;
+    if is_check {
+        match as_json {
+            true => output::json(&status.health)?,
+            false => println!("{}", status.health),
+        }
+        return Ok(ExitCode::from(status.health.state as u8));
+    }
+    // Without a quorum, a new session might wait for its pages.
+    if status.volume.quorum.write == Quorum::Ok {
+        super::block_on(add_pending_restarts(layout, &mut status.instances))?;
+    }
+    match as_json {
+        true => output::json(&status)?,
+        false if std::io::stdout().is_terminal() => print!("{}\n{}", status.health, table::of(&status)),
+        // Scripts rely on the first line.
+        false => print!("{}", table::of(&status)),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn collect(layout: &Layout) -> Result<Status> {
     let cluster = Cluster::load(layout)?;
-    let listed = match ask_agent(layout, Verb::List, "") {
-        Ok(Answer::List(listed)) => listed,
+    let (listed, has_agent) = match ask_agent(layout, Verb::List, "") {
+        Ok(Answer::List(listed)) => (listed, true),
         Ok(_) => anyhow::bail!("an answer to another order"),
         // Data flows without the agent: what lives is known by the pid files.
-        Err(_) => left_behind(layout)?,
+        Err(_) => (left_behind(layout)?, false),
     };
     let known = Known {
         layout,
         cluster: &cluster,
         first: &Cluster::load(&layout.home())?,
         listed: &listed,
+        has_agent,
     };
     let status = super::block_on(known.collect()).context("collect the status")?;
-    if as_json {
-        // As a value, whose keys are in alphabetical order.
-        println!("{:#}", serde_json::to_value(&status)?);
-    } else {
-        print!("{}", table::of(&status));
-    }
-    Ok(ExitCode::SUCCESS)
+    Ok(Status {
+        health: health::assess(&status, cluster.is_stopped),
+        ..status
+    })
 }
 
 /// What to do about groups without a write quorum: nothing mends them but the nodes that are missing, or an operator who says that

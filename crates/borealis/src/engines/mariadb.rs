@@ -1,5 +1,7 @@
 //! MariaDB, as commands and the agent see it.
 
+mod maintenance;
+
 use std::io::{ErrorKind, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
@@ -16,10 +18,11 @@ use units::Lsn;
 use super::{Client, Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, private_file, variables};
 use crate::files::{make_folder, write_unsynced};
 use crate::layout::{Cluster, Layout, Stage};
+use crate::maintenance::Maintenance;
 
 const PREFIX: &str = "BOREALIS_MARIADB_";
 const SETTINGS: &str = "\
-# MariaDB's settings, which it reads when it starts: `borealis kill writer` is the quickest way there.
+# MariaDB's settings. `borealis reload` applies changes, and lists those that need `borealis restart`.
 # What Borealis owns (innodb_flush_log_at_trx_commit, datadir, port ...) cannot be changed here.
 [mariadbd]
 #innodb_buffer_pool_size = 128M
@@ -109,6 +112,10 @@ impl Engine for MariaDb {
         Box::pin(
             async move { compute_mariadb::run(instance.map_err(InstanceError::Fatal)?, config, metrics, stop).await },
         )
+    }
+
+    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance> {
+        Box::new(maintenance::Instance::new(config))
     }
 
     fn answers(&self, port: u16) -> Result<bool> {

@@ -2,6 +2,7 @@
 
 mod greeting;
 mod inheritance;
+mod maintenance;
 mod programs;
 mod settings;
 
@@ -17,12 +18,13 @@ use units::Lsn;
 
 use super::{Client, Engine, Files, NO_SERVER, Running, private_file};
 use crate::layout::{Cluster, Layout};
+use crate::maintenance::Maintenance;
 pub use inheritance::inherited_hba;
 
 /// Role and database where nobody names others: those that every new cluster has.
 const USUAL_NAME: &str = "postgres";
 /// With which psql ends if it has no connection (any more).
-pub const NO_CONNECTION: i32 = 2;
+const NO_CONNECTION: i32 = 2;
 
 const HBA: &str = "\
 # Who may connect to PostgreSQL. Kept across restarts; see PostgreSQL's manual, chapter 21.
@@ -111,6 +113,13 @@ impl Engine for PostgreSql {
         compute_postgresql::run(config, metrics, stop)
     }
 
+    fn maintenance(&self, config: &InstanceConfig) -> Box<dyn Maintenance> {
+        Box::new(maintenance::Instance {
+            config: config.clone(),
+            pending: Default::default(),
+        })
+    }
+
     fn answers(&self, port: u16) -> Result<bool> {
         Ok(greeting::answers(port))
     }
@@ -137,8 +146,8 @@ impl Engine for PostgreSql {
     }
 
     fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
-        let refused = "without other names this is the role postgres, its first password and the database postgres. PGUSER, PGPASSWORD \
-                       and PGDATABASE name others, or `borealis psql -- -U ROLE -d DATABASE`";
+        let refused = "without other names this is the role postgres, its stored password and the database postgres. PGUSER, PGPASSWORD \
+                       and PGDATABASE name others, or `borealis psql -- -U ROLE -d DATABASE`. `borealis password reset` restores access";
         let answers = (code == NO_CONNECTION).then(|| self.answers(port)).transpose()?;
         Ok(answers.map(|answers| if answers { refused } else { NO_SERVER }))
     }

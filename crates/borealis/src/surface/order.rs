@@ -35,6 +35,19 @@ pub struct Order {
     /// Of a restore that leaves data in its archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub way: Option<ArchiveWay>,
+    /// Of a password reset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<Password>,
+}
+
+/// A password, which `Debug` does not show.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Password(pub String);
+
+impl std::fmt::Debug for Password {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Password")
+    }
 }
 
 /// How a further cluster is to be.
@@ -68,6 +81,7 @@ impl Order {
             new: None,
             backup: None,
             way: None,
+            password: None,
         }
     }
 }
@@ -81,6 +95,7 @@ pub enum Verb {
     Kill,
     Stop,
     Start,
+    Restart,
     Pause,
     AzFail,
     AzRestore,
@@ -100,6 +115,7 @@ pub enum Verb {
     BackupOff,
     /// Let the storage nodes reach an archive.
     Restore,
+    PasswordReset,
     Down,
 }
 
@@ -109,7 +125,7 @@ pub enum Verb {
 pub enum Answer {
     /// Done; something to tell the person.
     Done(String),
-    /// This instance is being started.
+    /// This daemon is being started.
     Coming(String),
     /// A reader was named the writer.
     Promoted {

@@ -2,6 +2,7 @@
 //! while it does not answer, and a field of the type `()` always is.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
@@ -15,6 +16,7 @@ use crate::engine_name::EngineName;
 /// The whole cluster.
 #[derive(Default, Debug, Serialize)]
 pub struct Status {
+    pub health: Health,
     pub volume: Volume,
     pub storage: Vec<Storage>,
     pub instances: Vec<Instance>,
@@ -28,6 +30,34 @@ pub struct Status {
     pub backup: Option<Backup>,
     /// Null once the storage nodes that answer have everything.
     pub unfetched: Option<Unfetched>,
+}
+
+/// The summary of a status; `status --check --json` prints only this.
+#[derive(Default, Debug, Serialize)]
+pub struct Health {
+    pub state: HealthState,
+    /// Why it is not healthy, in words, the most serious first.
+    pub reasons: Vec<String>,
+}
+
+/// The values are the exit codes of `status --check`. As for every command, 1 is a failure and 2 is misuse.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HealthState {
+    Healthy = 0,
+    /// Commits succeed, but something needs attention.
+    Degraded = 3,
+    /// A new client of the cluster endpoint cannot commit.
+    Unavailable = 4,
+    #[default]
+    Stopped = 5,
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let colon = if self.reasons.is_empty() { "" } else { ": " };
+        write!(f, "{}{colon}{}", super::word(&self.state), self.reasons.join("; "))
+    }
 }
 
 /// One cluster of the directory; `cluster list --json` prints a list of them.
@@ -152,6 +182,8 @@ pub struct Instance {
     pub cache: Option<CacheStatus>,
     pub activity: Option<String>,
     pub failure: Option<String>,
+    /// The changed settings that only a restart applies.
+    pub pending_restart: Option<Vec<String>>,
 }
 
 /// URLs for clients.
@@ -166,6 +198,7 @@ pub struct Endpoints {
 /// The control process.
 #[derive(Default, Debug, Serialize)]
 pub struct Control {
+    pub state: State,
     pub pid: Option<u32>,
     pub api: (),
     pub metrics: Option<String>,
@@ -174,6 +207,7 @@ pub struct Control {
 /// The cluster endpoint.
 #[derive(Default, Debug, Serialize)]
 pub struct Proxy {
+    pub state: State,
     pub pid: Option<u32>,
     pub metrics: Option<String>,
 }
@@ -181,5 +215,6 @@ pub struct Proxy {
 /// The agent.
 #[derive(Default, Debug, Serialize)]
 pub struct Agent {
+    pub running: bool,
     pub metrics: Option<String>,
 }

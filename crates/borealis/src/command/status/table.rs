@@ -1,9 +1,10 @@
 //! `borealis status` for people: one line for each storage node and instance, and what does not get well by itself.
 
-use compute::status::{CacheStatus, ChangeStatus, Quorum};
+use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use volume::SegmentKinds;
 
-use crate::surface::status::{Scrub, Status, Storage, Volume};
+use crate::surface::daemon::State;
+use crate::surface::status::{Instance, Scrub, Status, Storage, Volume};
 use crate::surface::word;
 
 fn progress(done_bytes: u64, all_bytes: u64) -> String {
@@ -55,6 +56,39 @@ fn tails(node: &Storage) -> String {
         Some((1, 1)) => "  tail".to_owned(),
         Some((all, tails)) => format!("  {tails} of {all} segments are tails"),
     }
+}
+
+fn quorums(status: &Status) -> String {
+    if super::health::is_down(status) {
+        return "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned();
+    }
+    let quorum = &status.volume.quorum;
+    let missing = if quorum.missing.is_empty() {
+        "none".to_owned()
+    } else {
+        quorum.missing.join(", ")
+    };
+    let mut out = format!(
+        "quorum: write {}, read {}; missing: {missing}\n",
+        word(&quorum.write),
+        word(&quorum.read)
+    );
+    out += &lost_quorums(&status.volume);
+    out.extend(quorum.hint.iter().map(|hint| format!("hint:  {hint}\n")));
+    out
+}
+
+/// A writer whose commits wait is not shown as available.
+fn instance_state(instance: &Instance, volume: &Volume) -> String {
+    match (instance.role, instance.state, volume.quorum.write) {
+        (Some(Role::Writer), State::Available, Quorum::Lost) => "no-quorum".to_owned(),
+        _ => word(&instance.state),
+    }
+}
+
+fn pending_restart(instance: &Instance) -> Option<String> {
+    let names = instance.pending_restart.as_ref().filter(|names| !names.is_empty())?;
+    Some(format!("pending restart of {}: {}\n", instance.name, names.join(", ")))
 }
 
 /// Which copies a quorum that is lost waits for.
@@ -110,25 +144,10 @@ pub(super) fn of(status: &Status) -> String {
         word(&volume.id),
         word(&volume.epoch),
         word(&volume.durable_lsn),
-        volume.size_bytes.unwrap_or(0) >> 20,
+        word(&volume.size_bytes.map(|bytes| bytes >> 20)),
         volume.engine.facts().title,
     );
-    let quorum = &volume.quorum;
-    let missing = &quorum.missing;
-    let missing = if missing.is_empty() {
-        "none".to_owned()
-    } else {
-        missing.join(", ")
-    };
-    out += &format!(
-        "quorum: write {}, read {}; missing: {missing}\n{}",
-        word(&quorum.write),
-        word(&quorum.read),
-        lost_quorums(volume)
-    );
-    if let Some(hint) = quorum.hint.as_deref() {
-        out += &format!("hint:  {hint}\n");
-    }
+    out += &quorums(status);
     if volume.retention_gives_way == Some(true) {
         out += "a storage node's disk is nearly full: old versions go before their time\n";
     }
@@ -177,7 +196,7 @@ pub(super) fn of(status: &Status) -> String {
             "{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
             instance.name,
             word(&instance.role),
-            word(&instance.state),
+            instance_state(instance, volume),
             word(&instance.process_pid),
             instance.address,
             activity.or(lag).unwrap_or_default(),
@@ -186,6 +205,7 @@ pub(super) fn of(status: &Status) -> String {
             out += &format!("error: {failure}\n");
         }
     }
+    out.extend(status.instances.iter().filter_map(pending_restart));
     out.extend(
         status
             .instances

@@ -1,0 +1,76 @@
+//! Resets the administrator's password, in the database and in `DIR/secrets/password`.
+//!
+//! Invariant: the new password is durable in a pending file before the database gets it, and that file replaces the old one only after
+//! the commit. The agent retries for as long as a pending file exists, so the two agree again after any crash.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use compute::status::InstanceState;
+use tokio::sync::Mutex;
+
+use super::orders::Shared;
+use crate::asking::instance_status;
+use crate::layout::Layout;
+use crate::maintenance::{self, Request};
+use crate::surface::order::{Answer, Password};
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Held while a pending file is written or applied.
+static RESETTING: Mutex<()> = Mutex::const_new(());
+
+pub(super) async fn reset(agent: &Shared, Password(password): &Password) -> Result<Answer> {
+    let _resetting = RESETTING.lock().await;
+    let layout = agent.borrow().layout.clone();
+    let writer = available_writer(agent).await.context("the password is unchanged")?;
+    compute::files::replace(&pending_file(&layout), format!("{password}\n").as_bytes())?;
+    apply(&layout, &writer).await.map_err(|error| {
+        anyhow!("{error:#}\nhint:  the reset is retried until it succeeds; `borealis connection-string` then shows the new password")
+    })?;
+    Ok(Answer::Done("the password is reset".to_owned()))
+}
+
+/// Completes the interrupted resets of all clusters. It never returns.
+pub(super) async fn complete_interrupted(first: Shared) {
+    loop {
+        for agent in super::all(&first) {
+            let (_resetting, layout) = (RESETTING.lock().await, agent.borrow().layout.clone());
+            if pending_file(&layout).exists()
+                && let Ok(writer) = available_writer(&agent).await
+                && let Err(error) = apply(&layout, &writer).await
+            {
+                tracing::warn!(cluster = layout.name(), "password.reset: {error:#}");
+            }
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn available_writer(agent: &Shared) -> Result<String> {
+    let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
+    let writer = writer.context("no instance is the writer")?.name;
+    let status = instance_status(&layout, &writer).await.unwrap_or_default();
+    ensure!(
+        status.state == InstanceState::Available,
+        "the writer is not available\nhint:  `borealis status` shows why"
+    );
+    super::write_quorum::require(&layout).await?;
+    Ok(writer)
+}
+
+async fn apply(layout: &Layout, writer: &str) -> Result<()> {
+    let (pending, current) = (pending_file(layout), layout.secret_file("password"));
+    let password = fs::read_to_string(&pending).with_context(|| format!("read {}", pending.display()))?;
+    maintenance::ask::<()>(layout, writer, Request::RestoreAccount(password.trim().to_owned())).await?;
+    fs::rename(&pending, &current).with_context(|| format!("rename {}", pending.display()))?;
+    File::open(current.parent().context("a file has a folder")?)?.sync_all()?;
+    tracing::info!(cluster = layout.name(), "password.reset");
+    Ok(())
+}
+
+fn pending_file(layout: &Layout) -> PathBuf {
+    layout.secret_file("password.pending")
+}

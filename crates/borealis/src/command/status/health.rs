@@ -1,0 +1,270 @@
+//! Sums up a cluster's status in one word, with the reasons.
+
+use compute::status::{Quorum, Role};
+
+use crate::members::LAG_MS_MAX;
+use crate::surface::backup::Backup;
+use crate::surface::daemon::State;
+use crate::surface::status::{Health, HealthState, Instance, Status, Storage};
+use crate::surface::word;
+
+/// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
+pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
+    let (outages, impairments) = (outages(status), impairments(status));
+    let (state, reasons) = if is_down(status) {
+        (HealthState::Stopped, vec!["no process is running".to_owned()])
+    } else if is_stopped {
+        (
+            HealthState::Stopped,
+            vec!["`borealis cluster stop` has stopped it".to_owned()],
+        )
+    } else if !outages.is_empty() {
+        (HealthState::Unavailable, [outages, impairments].concat())
+    } else if !impairments.is_empty() {
+        (HealthState::Degraded, impairments)
+    } else {
+        (HealthState::Healthy, Vec::new())
+    };
+    Health { state, reasons }
+}
+
+/// Whether nothing runs, as after `borealis down`.
+pub(super) fn is_down(status: &Status) -> bool {
+    !status.agent.running
+        && status.control.pid.or(status.proxy.pid).is_none()
+        && status.storage.iter().all(|node| node.pid.is_none())
+        && status.instances.iter().all(|instance| instance.process_pid.is_none())
+}
+
+/// Why a new client of the cluster endpoint cannot commit.
+fn outages(status: &Status) -> Vec<String> {
+    let writer = match status
+        .instances
+        .iter()
+        .find(|instance| instance.role == Some(Role::Writer))
+    {
+        Some(writer) => instance_problem(&format!("the writer {}", writer.name), writer),
+        None => Some("no instance is the writer".to_owned()),
+    };
+    let quorum = (status.volume.quorum.write == Quorum::Lost).then(|| "the volume has no write quorum".to_owned());
+    [quorum, writer, state_problem("the proxy", status.proxy.state)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// What reduces redundancy or needs attention, while commits may still succeed.
+fn impairments(status: &Status) -> Vec<String> {
+    let (mut reasons, missing) = (Vec::new(), &status.volume.quorum.missing);
+    reasons.extend(
+        status
+            .storage
+            .iter()
+            .filter_map(|node| storage_problem(node, missing.contains(&node.name))),
+    );
+    let readers = status
+        .instances
+        .iter()
+        .filter(|instance| instance.role == Some(Role::Reader));
+    reasons.extend(readers.filter_map(|reader| instance_problem(&reader.name, reader)));
+    reasons.extend(state_problem("the control process", status.control.state));
+    if !status.agent.running {
+        reasons.push("the agent is not running, so nothing is restarted or replaced".to_owned());
+    }
+    if status.volume.retention_gives_way == Some(true) {
+        reasons.push("a storage node's disk is nearly full".to_owned());
+    }
+    reasons.extend(status.backup.iter().flat_map(backup_problems));
+    if status.unfetched.as_ref().is_some_and(|rest| rest.error.is_some()) {
+        reasons.push("restored data cannot be fetched from the backup".to_owned());
+    }
+    reasons
+}
+
+fn state_problem(subject: &str, state: State) -> Option<String> {
+    match state {
+        State::Available => None,
+        State::Failed => Some(format!("{subject} keeps failing")),
+        _ => Some(format!("{subject} is {}", word(&state).replace('-', " "))),
+    }
+}
+
+fn instance_problem(subject: &str, instance: &Instance) -> Option<String> {
+    let problem = match instance {
+        Instance {
+            state: State::Starting,
+            failure: Some(_),
+            ..
+        } => "cannot start",
+        Instance {
+            state: State::Available,
+            hears_writer: Some(false),
+            ..
+        } if instance.role == Some(Role::Reader) => "receives no log from the writer",
+        Instance {
+            state: State::Available,
+            lag_ms: Some(lag_ms),
+            ..
+        } if LAG_MS_MAX < *lag_ms => "lags too far to get clients",
+        _ => return state_problem(subject, instance.state),
+    };
+    Some(format!("{subject} {problem}"))
+}
+
+fn storage_problem(node: &Storage, is_missing: bool) -> Option<String> {
+    let problem = match node {
+        Storage {
+            stopped_because: Some(_),
+            ..
+        } => "accepts no writes",
+        Storage {
+            damaged: Some(true), ..
+        } => "has a damaged segment",
+        Storage { lost: Some(1..), .. } => "has lost segments",
+        Storage {
+            stranded: Some(true), ..
+        } => "cannot catch up",
+        Storage {
+            state: State::Available,
+            ..
+        } if is_missing => "does not count towards the quorum",
+        _ => return state_problem(&node.name, node.state),
+    };
+    Some(format!("{} {problem}", node.name))
+}
+
+/// Damage counts as a failing task until a new base copy has replaced it.
+fn backup_problems(backup: &Backup) -> Vec<String> {
+    let Some(report) = &backup.archive else {
+        return vec!["the backup process does not answer".to_owned()];
+    };
+    report
+        .troubles
+        .iter()
+        .map(|trouble| format!("the backup is failing ({})", trouble.task))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::surface::backup::{Report, Time, Trouble};
+
+    fn healthy() -> Status {
+        let state = State::Available;
+        let instance = |name: &str, role| Instance {
+            name: name.to_owned(),
+            role: Some(role),
+            process_pid: Some(1),
+            state,
+            ..Instance::default()
+        };
+        let mut status = Status {
+            instances: vec![instance("instance-1", Role::Writer), instance("reader-1", Role::Reader)],
+            storage: vec![Storage {
+                name: "storage-1".to_owned(),
+                state,
+                ..Storage::default()
+            }],
+            ..Status::default()
+        };
+        (status.proxy.state, status.control.state) = (state, state);
+        (status.agent.running, status.volume.quorum.write) = (true, Quorum::Ok);
+        status
+    }
+
+    #[track_caller]
+    fn check(change: impl FnOnce(&mut Status), expected: &str) {
+        let mut status = healthy();
+        change(&mut status);
+        assert_eq!(assess(&status, false).to_string(), expected);
+    }
+
+    #[test]
+    fn a_pending_restart_is_healthy_and_a_stop_is_no_outage() {
+        check(
+            |status| status.instances[0].pending_restart = Some(vec!["max_connections".to_owned()]),
+            "healthy",
+        );
+        check(|status| *status = Status::default(), "stopped: no process is running");
+        assert_eq!(assess(&healthy(), true).state, HealthState::Stopped);
+    }
+
+    #[test]
+    fn whatever_prevents_commits_is_unavailable_and_is_named_first() {
+        check(
+            |status| (status.volume.quorum.write, status.storage[0].state) = (Quorum::Lost, State::Stopped),
+            "unavailable: the volume has no write quorum; storage-1 is stopped",
+        );
+        check(
+            |status| status.instances[0].state = State::Unresponsive,
+            "unavailable: the writer instance-1 is unresponsive",
+        );
+        check(
+            |status| status.proxy.state = State::Paused,
+            "unavailable: the proxy is paused",
+        );
+        check(
+            |status| status.instances[0].role = None,
+            "unavailable: no instance is the writer",
+        );
+    }
+
+    #[test]
+    fn lost_redundancy_is_degraded() {
+        check(
+            |status| status.storage[0].damaged = Some(true),
+            "degraded: storage-1 has a damaged segment",
+        );
+        check(
+            |status| status.instances[1].state = State::Unresponsive,
+            "degraded: reader-1 is unresponsive",
+        );
+        check(|status| status.instances[1].lag_ms = Some(LAG_MS_MAX), "healthy");
+        check(
+            |status| status.instances[1].lag_ms = Some(LAG_MS_MAX + 1),
+            "degraded: reader-1 lags too far to get clients",
+        );
+        check(
+            |status| status.instances[1].hears_writer = Some(false),
+            "degraded: reader-1 receives no log from the writer",
+        );
+        check(
+            |status| status.agent.running = false,
+            "degraded: the agent is not running, so nothing is restarted or replaced",
+        );
+    }
+
+    #[test]
+    fn a_failing_or_silent_backup_is_degraded() {
+        let trouble = Trouble {
+            task: "upload".to_owned(),
+            since: Time::of_micros(0),
+            error: String::new(),
+            hint: String::new(),
+        };
+        for (archive, expected) in [
+            (Some(Report::default()), "healthy"),
+            (
+                Some(Report {
+                    troubles: vec![trouble],
+                    ..Report::default()
+                }),
+                "degraded: the backup is failing (upload)",
+            ),
+            (None, "degraded: the backup process does not answer"),
+        ] {
+            let url = serde_json::from_value("s3://bucket/prefix".into()).unwrap();
+            let backup = Backup {
+                url,
+                keep_seconds: 1,
+                every_seconds: 1,
+                backlog_bytes: 1,
+                pid: None,
+                metrics: None,
+                archive,
+            };
+            check(|status| status.backup = Some(backup), expected);
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Maintenance requests to a PostgreSQL instance.
+
+use anyhow::{Result, anyhow};
+use compute_postgresql::config::InstanceConfig;
+use compute_postgresql::maintenance::{self, PendingRestart, account, trial_start};
+use compute_postgresql::settings_check::SettingsError;
+use postgres_protocol::password::scram_sha_256;
+
+use crate::maintenance::Maintenance;
+
+pub(super) struct Instance {
+    pub(super) config: InstanceConfig,
+    pub(super) pending: PendingRestart,
+}
+
+impl Maintenance for Instance {
+    fn check_settings(&mut self) -> Result<()> {
+        super::settings::check_files(&self.config.directory)?;
+        trial_start(&self.config).map_err(|error| match error {
+            SettingsError::Refused(why) => anyhow!(
+                "PostgreSQL does not start with these settings:\n{why}\nhint:  correct them, or run `borealis settings restore`"
+            ),
+            error => error.into(),
+        })
+    }
+
+    fn reload(&mut self) -> Result<()> {
+        Ok(maintenance::reload(&self.config)?)
+    }
+
+    fn pending_restart(&mut self) -> Result<Vec<String>> {
+        Ok(self.pending.names(&self.config)?)
+    }
+
+    fn drain(&mut self) -> Result<()> {
+        Ok(maintenance::drain(&self.config)?)
+    }
+
+    fn set_password(&mut self, password: &str) -> Result<bool> {
+        Ok(account::set_password(
+            &self.config,
+            &scram_sha_256(password.as_bytes()),
+        )?)
+    }
+
+    fn restore_account(&mut self, password: &str) -> Result<()> {
+        Ok(account::restore(&self.config, &scram_sha_256(password.as_bytes()))?)
+    }
+}

@@ -1,0 +1,132 @@
+//! Maintenance requests to an instance process: one line of JSON each way on `DIR/run/NAME.maintenance`.
+//!
+//! The instance carries them out in a session that needs no account, so they work whatever users have done to theirs.
+//!
+//! Invariants:
+//! - Requests run on a thread of their own, so no commit waits for them.
+//! - They run one at a time and in order, so a server that hangs has at most one maintenance session.
+
+use std::fs::Permissions;
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, to_value};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::files::remove_file;
+use crate::layout::Layout;
+
+const REQUEST_BYTES_MAX: u64 = 64 << 10;
+/// How long a caller may take to send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a caller waits for the reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after a failed connection, for example when file descriptors have run out.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What an engine does for these requests. Every method may block.
+pub trait Maintenance: Send {
+    /// Fails if the server would not start with the settings files as they are now.
+    fn check_settings(&mut self) -> Result<()>;
+
+    /// Applies the settings that can change while the server runs.
+    fn reload(&mut self) -> Result<()>;
+
+    /// The names of the changed settings that only a restart applies.
+    fn pending_restart(&mut self) -> Result<Vec<String>>;
+
+    /// Gives running transactions a few seconds to end.
+    fn drain(&mut self) -> Result<()>;
+
+    /// Changes the administrator's password and nothing else. Returns whether that account exists.
+    fn set_password(&mut self, password: &str) -> Result<bool>;
+
+    /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
+    fn restore_account(&mut self, password: &str) -> Result<()>;
+}
+
+/// Calls the method of [`Maintenance`] with the same name. It is not `Debug`, because it may hold a password.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    CheckSettings,
+    Reload,
+    PendingRestart,
+    Drain,
+    SetPassword(String),
+    RestoreAccount(String),
+}
+
+/// Sends a request to an instance. `T` is what the request's method returns.
+pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
+    let exchange = async {
+        let mut stream = tokio::net::UnixStream::connect(socket(layout, instance)).await?;
+        let line = serde_json::to_string(&request)? + "\n";
+        stream.write_all(line.as_bytes()).await?;
+        let mut reply = Vec::new();
+        stream.read_to_end(&mut reply).await?;
+        anyhow::ensure!(!reply.is_empty(), "it closed the connection");
+        Ok(serde_json::from_slice::<Result<T, String>>(&reply)?)
+    };
+    let reply = tokio::time::timeout(REPLY_TIMEOUT, exchange).await;
+    match reply.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(reply) => reply.map_err(anyhow::Error::msg),
+        Err(error) => Err(anyhow!(
+            "{instance} does not answer: {error}\nhint:  `borealis status` shows its state"
+        )),
+    }
+}
+
+/// Serves an instance's requests until its process ends.
+pub fn serve(layout: &Layout, instance: &str, mut engine: Box<dyn Maintenance>) -> Result<()> {
+    let path = socket(layout, instance);
+    remove_file(&path)?;
+    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
+    std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    std::thread::Builder::new()
+        .name("maintenance".to_owned())
+        .spawn(move || {
+            for stream in listener.incoming() {
+                if let Err(error) = stream.and_then(|stream| answer(&stream, &mut *engine)) {
+                    tracing::debug!(%error, "maintenance.disconnect");
+                    std::thread::sleep(RETRY_PAUSE);
+                }
+            }
+        })?;
+    Ok(())
+}
+
+fn socket(layout: &Layout, instance: &str) -> PathBuf {
+    layout.status_socket(instance).with_extension("maintenance")
+}
+
+fn answer(mut stream: &UnixStream, engine: &mut dyn Maintenance) -> std::io::Result<()> {
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    let mut line = String::new();
+    BufReader::new(stream.take(REQUEST_BYTES_MAX)).read_line(&mut line)?;
+    // JSON ignores this blank. It detects a caller that gave up while its request was queued.
+    match stream.write_all(b" ") {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
+        written => written?,
+    }
+    let reply = carry_out(serde_json::from_str(&line)?, engine).map_err(|error| format!("{error:#}"));
+    stream.write_all(&serde_json::to_vec(&reply)?)
+}
+
+fn carry_out(request: Request, engine: &mut dyn Maintenance) -> Result<Value> {
+    let value = match request {
+        Request::CheckSettings => engine.check_settings().map(to_value),
+        Request::Reload => engine.reload().map(to_value),
+        Request::PendingRestart => engine.pending_restart().map(to_value),
+        Request::Drain => engine.drain().map(to_value),
+        Request::SetPassword(password) => engine.set_password(&password).map(to_value),
+        Request::RestoreAccount(password) => engine.restore_account(&password).map(to_value),
+    };
+    Ok(value??)
+}
