@@ -2,6 +2,9 @@
 //!
 //! A transaction that begins too late waits. That of a lent client waits unread, and the next writer runs it. Any other waits before
 //! its first statement does anything, and is lost with its connection. If the failover does not come, both go on.
+//!
+//! `nextval` hands out values on the strength of a WAL record that another transaction has written and not flushed. So the drain makes
+//! all WAL durable, and for a while afterwards no backend answers its client before the WAL written until then is durable.
 
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,11 +14,13 @@ use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
 use crate::client_places::{self, Client};
-use crate::shared_memory;
+use crate::{log_position, shared_memory};
 
 /// How long new transactions wait for a failover.
 const HOLD_US: i64 = 2_000_000;
-/// What they wait for meanwhile; `pg_stat_activity` calls it `Extension`.
+/// How long answers wait for durable WAL. On a busy host, the writer may be fenced well after new transactions have resumed.
+const DURABLE_ANSWERS_US: i64 = 10_000_000;
+/// What new transactions wait for; `pg_stat_activity` calls it `Extension`.
 const HELD: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
 /// `WAIT_EVENT_CLIENT_READ`.
 const IDLE: u32 = pg_sys::PG_WAIT_CLIENT;
@@ -75,15 +80,49 @@ fn hold(since: i64, take_interrupts: impl Fn()) {
     }
 }
 
+/// Before a backend sends anything to its client: during a planned failover, waits until all WAL written so far is durable.
+#[inline]
+pub fn hold_answer() {
+    let since = shared_memory::held_since().load(Ordering::SeqCst);
+    // SAFETY: variables of this process. Both counts are zero only if it holds no LWLock, is not exiting and is in no signal handler
+    // that sends a message.
+    let can_wait = || unsafe {
+        pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND
+            && (pg_sys::InterruptHoldoffCount, pg_sys::CritSectionCount) == (0, 0)
+    };
+    // SAFETY: reads the clock.
+    let is_recent = || (since..since + DURABLE_ANSWERS_US).contains(&unsafe { pg_sys::GetCurrentTimestamp() });
+    if since != 0 && can_wait() && is_recent() {
+        make_wal_durable(is_recent);
+    }
+}
+
+/// Flushes all WAL, and waits for the write quorum while `has_time`. Returns whether it is durable. A reader writes none.
+fn make_wal_durable(has_time: impl Fn() -> bool) -> bool {
+    if log_position::replayed().is_some() {
+        return true;
+    }
+    let (began, end) = (Instant::now(), log_position::inserted());
+    log_position::flush(end);
+    while log_position::durable() < end && has_time() {
+        std::thread::sleep(PAUSE.max(began.elapsed() / 32));
+    }
+    end <= log_position::durable()
+}
+
 /// Takes the step; in a process of the instance's own.
 pub fn take(step: Drain) {
     if step == Drain::Hold {
         // SAFETY: reads the clock.
-        shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::Release);
+        shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::SeqCst);
         // A sleep that began before this would end in a kill (`life`).
         client_places::wake_all();
     }
     let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());
+    // The first step has the longer limit, and leaves little for the second one to flush.
+    if !make_wal_durable(|| began.elapsed() < step.limit()) && step == Drain::Hold {
+        pgrx::log!("borealis: the latest WAL is not durable yet, so sequences may repeat values as after a crash");
+    }
     let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {
         (Drain::Finish, Some(now), Some(before)) => now.transaction != 0 && now.transaction == before.transaction,
         (Drain::Hold, Some(now), _) => now.waits_for != HELD && (now.transaction, now.waits_for) != (0, IDLE),

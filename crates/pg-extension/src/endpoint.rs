@@ -31,6 +31,11 @@ pub fn call(call: Call, files: &[BorrowedFd<'_>]) -> io::Result<Option<UnixStrea
 
 /// The files that come with the endpoint's answer, if that is yes.
 pub fn answer(stream: &UnixStream) -> io::Result<Option<Vec<OwnedFd>>> {
+    any_answer(stream).map(|(word, files)| (word == YES).then_some(files))
+}
+
+/// The endpoint's answer, and the files that come with it.
+pub fn any_answer(stream: &UnixStream) -> io::Result<(u8, Vec<OwnedFd>)> {
     let deadline = Instant::now() + ANSWER_LIMIT;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -41,7 +46,7 @@ pub fn answer(stream: &UnixStream) -> io::Result<Option<Vec<OwnedFd>>> {
         match hear(stream) {
             // A signal, or the end of the time.
             Err(Errno::INTR | Errno::AGAIN) => {}
-            heard => return Ok(heard.map(|(word, files)| (word == YES).then_some(files))?),
+            heard => return Ok(heard?),
         }
     }
 }

@@ -16,7 +16,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use pgrx::pg_sys;
-use wire_format::handover::{Call, Handover, cancel_key};
+use wire_format::handover::{Call, FULL, Handover, YES, cancel_key};
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
 use crate::lending::{self, SharedBoard};
@@ -67,8 +67,12 @@ pub fn ask_whether_returning() -> bool {
         let stream = endpoint::call(Call::IsReturning(ends), &[]).ok()??;
         endpoint::answer(&stream).ok()?
     };
-    IS_RETURNING.store(asking().is_some(), Ordering::Relaxed);
-    IS_RETURNING.load(Ordering::Relaxed)
+    let is_returning = asking().is_some();
+    IS_RETURNING.store(is_returning, Ordering::Relaxed);
+    if is_returning {
+        lending::reserve_names();
+    }
+    is_returning
 }
 
 #[pgrx::pg_guard]
@@ -138,8 +142,19 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
     let Some(endpoint) = endpoint::call(Call::Handover(handover), &[])? else {
         return Ok(None);
     };
-    let Some(mut files) = endpoint::answer(&endpoint)?.map(Vec::into_iter) else {
-        return Ok(None);
+    let mut files = match endpoint::any_answer(&endpoint)? {
+        (YES, files) => files.into_iter(),
+        (FULL, client) => {
+            client.into_iter().for_each(client_socket::take_over);
+            let code = pgrx::PgSqlErrorCode::ERRCODE_TOO_MANY_CONNECTIONS;
+            pgrx::ereport!(
+                FATAL,
+                code,
+                "sorry, too many clients already",
+                "Pooling is off, so every session needs its own backend."
+            );
+        }
+        _ => return Ok(None),
     };
     let map = |slate| SharedBoard::map(slate, client.as_raw_fd());
     Ok(Some(Given {

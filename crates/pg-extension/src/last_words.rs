@@ -17,6 +17,7 @@ use pgrx::pg_guard;
 use pgrx::pg_sys;
 
 use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::drain;
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.
 const BUFFER_BYTES: usize = 8192;
@@ -87,8 +88,9 @@ fn stock() -> &'static Methods {
     unsafe { &*STOCK }
 }
 
-/// Ends this process if the postmaster is dead. Nobody is left who would miss what an orderly end cleans up.
+/// Precedes every send. Ends this process if the postmaster is dead. Nobody is left who would miss what an orderly end cleans up.
 pub fn look() {
+    drain::hold_answer();
     // SAFETY: a read of one byte from a pipe that is open, does not block and never holds any; `errno` is put back. Then a plain
     // end.
     unsafe {

@@ -12,6 +12,7 @@
 mod board;
 mod caches;
 mod catalog;
+pub mod connected;
 mod contexts;
 mod libraries;
 mod library_names;
@@ -22,6 +23,7 @@ mod party;
 mod placeholders;
 mod prepared;
 mod random;
+mod readmission;
 mod reply;
 mod resumption;
 mod routines;
@@ -46,6 +48,7 @@ pub use libraries::warn_of_unknown_libraries;
 pub use loan::outlives_server;
 pub use login::keep_rules;
 use pgrx::{pg_guard, pg_sys};
+pub use readmission::reserve_names;
 use slate::{Change, Slate, Topic};
 pub use statements::{Utility, before_execution};
 
@@ -67,7 +70,6 @@ pub fn install() {
 
 /// The client of this `board` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.
 pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
-    loan::IS_SUPERUSER.get_or_init(|| is_superuser);
     let left = board.left();
     transport::begin(board.socket());
     let mut slate = Slate::take_up(board, left);
@@ -88,6 +90,10 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
     }
     watch::begin(endpoint);
     drain::leave_holding_to_reads();
+    loan::IS_SUPERUSER.get_or_init(|| match left.has_begun() {
+        true => readmission::begin(left.identity),
+        false => is_superuser,
+    });
     // SAFETY: the function lives as long as the library.
     unsafe { pg_sys::before_shmem_exit(Some(before_exit), pg_sys::Datum::null()) };
 }

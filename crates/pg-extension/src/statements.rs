@@ -11,6 +11,7 @@ use pgrx::pg_sys::{self, NodeTag, ObjectAccessType, Oid, PlannedStmt, Transactio
 use pgrx::{PgSqlErrorCode, pg_guard};
 
 use crate::c_string::text;
+use crate::lending::connected::{self, ExclusiveUse};
 use crate::{
     auto_settings, commit_guard, databases, drain, errors, lending, protected_settings, range_maps, tablespaces,
 };
@@ -119,7 +120,10 @@ unsafe extern "C-unwind" fn utility(
         guarded(|| match prepared.afterwards {
             Afterwards::Nothing => {}
             Afterwards::DatabaseCopied => range_maps::log(),
-            Afterwards::DatabaseGone(database) => databases::forget(database),
+            Afterwards::DatabaseGone(database) => {
+                databases::forget(database);
+                connected::note_dropped(database);
+            }
             Afterwards::SettingsWritten => auto_settings::keep(),
             Afterwards::TablespaceCreated => tablespaces::created(),
             Afterwards::TablespaceGone(tablespace) => tablespaces::dropped(tablespace),
@@ -166,6 +170,7 @@ unsafe fn prepare(
     let (mut afterwards, mut needs_quorum) = (Afterwards::Nothing, false);
     // SAFETY: see above; each cast below follows the node's tag.
     unsafe {
+        connected::expect(exclusive_use((*planned).utilityStmt));
         match (*(*planned).utilityStmt).type_ {
             NodeTag::T_CreateTableSpaceStmt => afterwards = Afterwards::TablespaceCreated,
             NodeTag::T_DropTableSpaceStmt => {
@@ -258,6 +263,39 @@ unsafe fn prepare(
     }
 }
 
+/// What the statement does to a database in which there must be no other session.
+///
+/// # Safety
+/// The statement must be PostgreSQL's.
+unsafe fn exclusive_use(statement: *mut pg_sys::Node) -> Option<ExclusiveUse> {
+    // SAFETY: see above; each cast follows the node's tag. `TEMPLATE DEFAULT` has no argument.
+    unsafe {
+        let option = |list, name: &str| {
+            options(list)
+                .into_iter()
+                .find(|option| text((**option).defname) == name)
+        };
+        match (*statement).type_ {
+            NodeTag::T_DropdbStmt => {
+                let force = option((*statement.cast::<pg_sys::DropdbStmt>()).options, "force");
+                Some(force.map_or(ExclusiveUse::Drop, |_| ExclusiveUse::ForcedDrop))
+            }
+            NodeTag::T_RenameStmt => {
+                let kind = (*statement.cast::<pg_sys::RenameStmt>()).renameType;
+                (kind == pg_sys::ObjectType::OBJECT_DATABASE).then_some(ExclusiveUse::Rename)
+            }
+            NodeTag::T_CreatedbStmt => {
+                let name = match option((*statement.cast::<pg_sys::CreatedbStmt>()).options, "template") {
+                    Some(template) if !(*template).arg.is_null() => pg_sys::defGetString(template).cast_const(),
+                    _ => c"template1".as_ptr(),
+                };
+                Some(ExclusiveUse::Template(pg_sys::get_database_oid(name, true)))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Refuses a function that would set what Borealis owns.
 ///
 /// # Safety
@@ -307,6 +345,9 @@ unsafe extern "C-unwind" fn object_access(
         if let Some(previous) = PREVIOUS_ACCESS {
             pg_sys::ffi::pg_guard_ffi_boundary(|| previous(access, class, object, sub_object, argument));
         }
+    }
+    if class == pg_sys::DatabaseRelationId {
+        connected::check_access(access, object);
     }
     if access == ObjectAccessType::OAT_POST_CREATE && sub_object == 0 {
         match class {

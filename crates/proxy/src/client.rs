@@ -1,5 +1,6 @@
 //! One client, from its first message to its end.
 
+mod detached;
 mod lending;
 mod mysql;
 mod party;
@@ -21,7 +22,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::Instant;
-use wire_format::handover::Handover;
+use wire_format::handover::{Handover, Server};
 
 use crate::access::Access;
 use crate::backend::{Backend, First};
@@ -30,7 +31,7 @@ use crate::handover::{Handovers, Introduced, Login, Wanted};
 use crate::loan::{Loan, Notes};
 use crate::lock::locked;
 use crate::logins::Logins;
-use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, TO_FREE_BACKENDS, refused};
+use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS, refused};
 use crate::origin::Origin;
 use crate::passage::OneWay;
 use crate::pool::{Pools, Seat};
@@ -146,7 +147,7 @@ impl Endpoint {
         }
         // Before version 17, libpq sends its cancel requests without TLS.
         if startup.is_cancel() {
-            if self.cancel_lent(&startup).await? {
+            if self.cancel_lent(&startup).await {
                 return Ok(None);
             }
             // The request starts a PostgreSQL process, as a login does.
@@ -170,7 +171,7 @@ impl Endpoint {
                 HANDED_OVER.increment();
                 TO_FREE_BACKENDS.increment();
                 let client = client.into_std()?;
-                let loan = Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans);
+                let loan = self.register(notes, &client);
                 loan.unpack(&Parcel::default(), &free.slate)?;
                 Ok(Some((Lent::to_free(client, seat, free).await, loan)))
             }
@@ -180,10 +181,10 @@ impl Endpoint {
     }
 
     /// Carries out a cancel request. `false`: its key belongs to no client that the endpoint has lent.
-    async fn cancel_lent(&self, request: &Startup) -> io::Result<bool> {
+    async fn cancel_lent(&self, request: &Startup) -> bool {
         match request.cancel_key() {
             Some(key) => self.handovers.loans.cancel(key).await,
-            None => Ok(false),
+            None => false,
         }
     }
 
@@ -276,14 +277,20 @@ impl Endpoint {
         };
         // No longer watched for what the client says: that is the backend's now.
         let client = client.into_std()?;
+        if login
+            .as_ref()
+            .is_some_and(|(startup, _)| !self.has_room(startup, &routed.instance, &wanted.handover))
+        {
+            refused(Reason::NoBackend);
+            // Only the backend can tell a client with TLS.
+            wanted.reject(client.as_fd()).await;
+            return Ok(None);
+        }
         HANDED_OVER.increment();
         if let Some((startup, seat)) = login {
             let Handover { key, is_superuser, .. } = wanted.handover;
             let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
-            let (loan, slate) = (
-                Loan::new(notes, client.peer_addr().ok(), &self.handovers.loans),
-                SlateFile::new()?,
-            );
+            let (loan, slate) = (self.register(notes, &client), SlateFile::new()?);
             loan.unpack(&Parcel::default(), &slate)?;
             let login = (is_plain && startup.can_reuse_backend() && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
@@ -304,6 +311,16 @@ impl Endpoint {
         Ok(None)
     }
 
+    /// Whether an authenticated client may begin a session on this instance.
+    fn has_room(&self, startup: &Startup, instance: &Instance, handover: &Handover) -> bool {
+        let server = Server {
+            port: handover.ends.server_port,
+            is_writer: self.writer.borrow().as_ref() == Some(instance),
+        };
+        (self.pools.as_ref())
+            .is_none_or(|pools| pools.admits(&self.handovers.loans, server, &startup.class(), handover))
+    }
+
     /// A client with TLS before 1.3 is introduced only if it sends a cancel request.
     async fn seat_when_introduced(
         &self,
@@ -320,7 +337,7 @@ impl Endpoint {
         };
         match introduced {
             Ok(request) if request.startup.is_cancel() => {
-                if !self.cancel_lent(&request.startup).await? {
+                if !self.cancel_lent(&request.startup).await {
                     self.broadcast_cancel(&request.startup).await;
                 }
                 Ok(None)

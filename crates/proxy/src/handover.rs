@@ -13,24 +13,26 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
 use supervision::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{
-    Call, CancelKey, Ends, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, PARTED, Parting, RETURNED,
-    YES,
+    Call, CancelKey, Ends, FULL, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, PARTED, Parting,
+    RETURNED, YES,
 };
 
-use crate::loan::Loans;
 use crate::lock::locked;
 use crate::origin::Origin;
+use crate::sessions::Sessions;
 use crate::slate_file::SlateFile;
 use crate::startup::Startup;
 
 /// How long a backend may take to ask.
 const ASK_LIMIT: Duration = Duration::from_secs(5);
+/// The longest request to terminate sessions, which is more than a command line holds.
+const SELECTION_BYTES_MAX: u64 = 4 << 20;
 /// The pause after an accept that failed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Clients of an earlier proxy that wait for one endpoint; the backends of any more call again.
@@ -47,6 +49,11 @@ impl Wanted {
     pub(crate) async fn refuse(mut self) {
         // A backend that has gone meanwhile ends the session by itself.
         let _ = self.stream.write_all(&[NO]).await;
+    }
+
+    /// Has the backend tell this client that there are too many sessions.
+    pub(crate) async fn reject(self, client: BorrowedFd<'_>) {
+        Given::new(self.stream).say(FULL, &[client]).await;
     }
 
     /// Hands over the socket, and the slate if there is one. A backend that has gone meanwhile counts as one that ends next.
@@ -172,6 +179,14 @@ impl Given {
         }
     }
 
+    /// Signals the backend and its children, as `pg_cancel_backend` does. The caller has just seen that it has not ended.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let pid = self.pid.and_then(Pid::from_raw).ok_or(rustix::io::Errno::SRCH);
+        if let Err(error) = pid.and_then(|pid| kill_process_group(pid, signal)) {
+            tracing::warn!(%error, pid = self.pid, "proxy.signal");
+        }
+    }
+
     /// Ends the backend at once, also one that is paused.
     pub(crate) fn kill(&self) -> io::Result<()> {
         let pid = self.pid.ok_or(io::ErrorKind::Unsupported)?;
@@ -203,7 +218,7 @@ struct Expected {
 pub(crate) struct Handovers {
     sessions: Mutex<HashMap<Ends, Expected>>,
     /// The clients that were given away with a slate.
-    pub(crate) loans: Arc<Loans>,
+    pub(crate) loans: Arc<Sessions>,
     /// The endpoints, by the ports of their clients.
     endpoints: Mutex<HashMap<u16, mpsc::Sender<Rejoined>>>,
 }
@@ -357,6 +372,21 @@ impl Handovers {
                 Ok(())
             }
             (Call::List, _) => stream.write_all(&serde_json::to_vec(&self.loans.list(false))?).await,
+            (Call::Sessions(server), _) => stream.write_all(&[vec![YES], self.loans.counts(server)].concat()).await,
+            (Call::Dropped(server, database), _) => {
+                self.loans.terminate_database(server, database);
+                stream.write_all(&[YES]).await
+            }
+            (Call::Terminate, _) => {
+                let mut selection = Vec::new();
+                stream.write_all(&[YES]).await?;
+                (&mut stream)
+                    .take(SELECTION_BYTES_MAX)
+                    .read_to_end(&mut selection)
+                    .await?;
+                let outcome = self.loans.terminate(&serde_json::from_slice(&selection)?).await;
+                stream.write_all(&serde_json::to_vec(&outcome)?).await
+            }
             (Call::Rejoin(number), files) => {
                 let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
                 let client = std::net::TcpStream::from(client);

@@ -20,13 +20,14 @@ mod passage;
 mod pool;
 mod postmaster;
 mod seats;
+mod sessions;
 mod slate_file;
 mod spread;
 mod startup;
 
 pub use access::{Access, ListenError};
 pub use client::Protocol;
-pub use loan::LentClient;
+pub use sessions::{LentClient, Selection, Termination};
 pub use spread::Members;
 
 use std::collections::HashMap;
@@ -51,12 +52,12 @@ use crate::spread::Spread;
 use access::Listeners;
 use client::Endpoint;
 use handover::Handovers;
-use loan::Loans;
 use logins::Logins;
 use metrics::{ACCEPTED, OPEN, PROXY, Reason, TIED, WRITER_CHANGES, WRITER_UNKNOWN, refused};
 use pool::Pools;
 use postmaster::Postmasters;
 use seats::Limits;
+use sessions::Sessions;
 use startup::StartupError;
 
 /// How often the control process is asked who the writer is, while no client is held.
@@ -99,6 +100,9 @@ pub struct ProxyConfig {
     /// How long a client is held while there is no writer, in milliseconds.
     #[serde(default = "default_hold")]
     pub hold_ms_max: u64,
+    /// Whether sessions share backends. If not, a login beyond the limits is refused; sessions still survive a failover.
+    #[serde(default = "default_pooling")]
+    pub pooling: bool,
     /// Backends of one instance; without it, as many as its `max_connections` leaves.
     #[serde(default)]
     pub backends_max: Option<NonZeroUsize>,
@@ -130,6 +134,10 @@ pub struct ProxyConfig {
 
 fn default_connections() -> usize {
     20_000
+}
+
+fn default_pooling() -> bool {
+    true
 }
 
 fn default_wait() -> u64 {
@@ -172,13 +180,14 @@ async fn serve(
     let following = tokio::spawn(follow_writer(control, told, config.writer_file, asking.clone()));
     let handovers = Arc::<Handovers>::default();
     let at_most = |limit: Option<NonZeroUsize>| limit.map_or(usize::MAX, NonZeroUsize::get);
-    let pools = Arc::new(Pools::new(Limits {
+    let limits = Limits {
         all: at_most(config.backends_max),
         reserve: 0,
         of_role: at_most(config.role_backends_max),
         of_database: at_most(config.database_backends_max),
         moves_always: config.moves_always,
-    }));
+    };
+    let pools = Arc::new(Pools::new(limits).with_pooling(config.pooling));
     let retiring = tokio::spawn(pools.clone().retire_after(Duration::from_millis(config.idle_ms_max)));
     let pools = config.handover_socket.as_ref().map(|_| pools);
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
@@ -213,7 +222,7 @@ async fn serve(
     Ok(())
 }
 
-fn count_ties(loans: &Loans, scrape: &mut Scrape) {
+fn count_ties(loans: &Sessions, scrape: &mut Scrape) {
     let clients = loans.list(true);
     for name in Tie::NAMES {
         let tied = clients.iter().filter(|client| client.tie.as_deref() == Some(name));

@@ -2,99 +2,19 @@
 //!
 //! Its notes stand on the slate of the client's backend, too: they are all that a later proxy needs to go on with the client.
 
-use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use control_plane::message::Instance;
-use rustix::process::{Pid, Signal, kill_process_group};
-use serde::{Deserialize, Serialize};
 use slate::{Parcel, fields};
-use tokio::sync::mpsc;
+use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 
-use crate::lock::locked;
 use crate::seats::Class;
+use crate::sessions::{Entry, Interrupt, LentClient, Sessions, Stay, port_of};
 use crate::slate_file::SlateFile;
 use crate::startup::Startup;
-
-/// A client as `borealis clients` shows it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LentClient {
-    /// Where it connects from; `None` if it has just left.
-    pub address: Option<SocketAddr>,
-    /// The role that it logged in as.
-    pub role: String,
-    /// Its database.
-    pub database: String,
-    /// The `application_name` that it began with.
-    pub application: String,
-    /// Where it has its backend, or had the last one.
-    pub instance: String,
-    /// Of its backend, if it has one just now.
-    pub pid: Option<i32>,
-    /// What ties it to that, if anything does.
-    pub tie: Option<String>,
-}
-
-/// How a backend has a client.
-pub(crate) enum Stay {
-    /// It has no other one.
-    Alone(SlateFile),
-    /// A message here asks the party to end. It is closed when each guest's entry tells where that is afterwards.
-    Guest(mpsc::Sender<()>),
-}
-
-/// All clients that are lent, by the cancel keys that their first backends gave them.
-#[derive(Default)]
-pub(crate) struct Loans(Mutex<HashMap<CancelKey, (LentClient, Option<Stay>)>>);
-
-impl Loans {
-    /// Cancels the statement of the client that has this key, as PostgreSQL's postmaster does. `false`: there is no such client.
-    pub(crate) async fn cancel(&self, key: CancelKey) -> io::Result<bool> {
-        let party = match locked(&self.0).get(&key) {
-            Some((_, Some(Stay::Guest(party)))) => Some(party.clone()),
-            _ => None,
-        };
-        // A signal might meet another guest's statement. One that still runs at the party's end stays with the backend.
-        if let Some(party) = party
-            && party.send(()).await.is_ok()
-        {
-            party.closed().await;
-        }
-        // While this is locked, the backend gets no other client.
-        let loans = locked(&self.0);
-        if let Some((client, Some(Stay::Alone(_)))) = loans.get(&key)
-            && let Some(pid) = client.pid.and_then(Pid::from_raw)
-        {
-            kill_process_group(pid, Signal::INT)?;
-        }
-        Ok(loans.contains_key(&key))
-    }
-
-    /// Whether a client has this key.
-    pub(crate) fn has(&self, key: CancelKey) -> bool {
-        locked(&self.0).contains_key(&key)
-    }
-
-    /// All of them, or those that have a backend of their own: only these can be tied.
-    pub(crate) fn list(&self, alone_only: bool) -> Vec<LentClient> {
-        let loans = locked(&self.0);
-        let slates = loans.values().map(|(client, stay)| match stay {
-            Some(Stay::Alone(slate)) => (client, Some(slate)),
-            Some(Stay::Guest(_)) | None => (client, None),
-        });
-        let wanted = slates.filter(|(_, slate)| slate.is_some() || !alone_only);
-        let listed = wanted.map(|(client, slate)| LentClient {
-            tie: slate
-                .and_then(|slate| slate.heads().ok()?.pin_reason())
-                .map(str::to_owned),
-            ..client.clone()
-        });
-        listed.collect()
-    }
-}
 
 /// What the endpoint notes on a slate.
 pub(crate) struct Notes {
@@ -154,13 +74,20 @@ pub(crate) struct Loan {
     pub(crate) notes: Notes,
     /// Whose backends it can have.
     pub(crate) class: Class,
-    loans: Arc<Loans>,
+    sessions: Arc<Sessions>,
+    wakeup: Arc<Notify>,
 }
 
 impl Loan {
-    pub(crate) fn new(notes: Notes, address: Option<SocketAddr>, loans: &Arc<Loans>) -> Loan {
+    pub(crate) fn new(
+        notes: Notes,
+        address: Option<SocketAddr>,
+        follows_writer: bool,
+        sessions: &Arc<Sessions>,
+    ) -> Loan {
         let class = notes.startup.class();
         let client = LentClient {
+            id: 0,
             address,
             role: class.role.to_string(),
             database: class.database.to_string(),
@@ -173,18 +100,22 @@ impl Loan {
             pid: None,
             tie: None,
         };
-        locked(&loans.0).insert(notes.key, (client, None));
+        let wakeup = sessions.insert(notes.key, client, (!follows_writer).then(|| port_of(&notes.instance)));
         Loan {
             notes,
             class,
-            loans: loans.clone(),
+            sessions: sessions.clone(),
+            wakeup,
         }
     }
 
     /// A backend of this instance is about to get the client.
     pub(crate) fn note_instance(&mut self, instance: Instance) {
         if self.notes.instance != instance {
-            self.change(|(client, _)| client.instance.clone_from(&instance.name));
+            self.change(|entry| {
+                entry.client.instance.clone_from(&instance.name);
+                entry.port = entry.port.map(|_| port_of(&instance));
+            });
             self.notes.instance = instance;
         }
     }
@@ -194,20 +125,38 @@ impl Loan {
         slate.unpack(parcel, &self.notes.encode())
     }
 
-    /// The backend with this pid has the client; `None`: it has none.
-    pub(crate) fn note_backend(&self, pid: Option<i32>, stay: Option<Stay>) {
-        self.change(|known| (known.0.pid, known.1) = (pid, stay));
+    /// The backend with this pid has the client.
+    pub(crate) fn note_backend(&self, pid: Option<i32>, stay: Stay) {
+        self.change(|entry| entry.set_backend(pid, Some(stay)));
     }
 
-    fn change(&self, change: impl FnOnce(&mut (LentClient, Option<Stay>))) {
-        if let Some(known) = locked(&self.loans.0).get_mut(&self.notes.key) {
-            change(known);
+    /// Takes the session off the slate of a backend that has given it back, or has ended.
+    pub(crate) fn detach(&self, slate: &SlateFile) -> io::Result<Parcel> {
+        let parcel = slate.pack()?;
+        self.change(|entry| {
+            entry.identity = parcel.heads().identity();
+            entry.set_backend(None, None);
+        });
+        Ok(parcel)
+    }
+
+    /// Waits for a request to cancel or terminate. Cancel-safe.
+    pub(crate) async fn interrupted(&self) -> Interrupt {
+        loop {
+            match self.change(Entry::take_interrupt).flatten() {
+                Some(interrupt) => return interrupt,
+                None => self.wakeup.notified().await,
+            }
         }
+    }
+
+    fn change<R>(&self, change: impl FnOnce(&mut Entry) -> R) -> Option<R> {
+        self.sessions.change(self.notes.key, change)
     }
 }
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        locked(&self.loans.0).remove(&self.notes.key);
+        self.sessions.remove(self.notes.key);
     }
 }

@@ -38,6 +38,10 @@ telemetry::metrics! {
     /// Such connections that were closed at their backend's end.
     pub(crate) CLOSED_TIED: CounterBy<{ Tie::ALL.len() }> =
         CounterBy::new("proxy_connections_closed_tied_total", &["reason"], Tie::NAMES);
+    /// Requests that were cancelled while they waited for a backend.
+    pub(crate) CANCELLED: Counter = Counter::new("proxy_requests_cancelled_total");
+    /// Sessions that the proxy was asked to end, by `borealis clients terminate` or `DROP DATABASE ... WITH (FORCE)`.
+    pub(crate) TERMINATED: Counter = Counter::new("proxy_connections_terminated_total");
     /// Connections that were cut, since the writer was replaced.
     pub(crate) CUT: Counter = Counter::new("proxy_connections_cut_total");
     /// Times that another writer was named, or the first one.

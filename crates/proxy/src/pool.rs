@@ -1,4 +1,6 @@
 //! The backends of each instance, which all endpoints share: the shell around [`Seats`].
+//!
+//! With pooling off there is always a seat, so no backend is recalled. The limits then apply to sessions, at their logins.
 
 use std::collections::HashMap;
 use std::net::TcpStream;
@@ -8,12 +10,13 @@ use std::time::{Duration, Instant};
 use control_plane::message::Instance;
 use slate::Parcel;
 use tokio::sync::{mpsc, oneshot, watch};
-use wire_format::handover::{Handover, Turn};
+use wire_format::handover::{Handover, Server, Turn};
 
 use crate::handover::Borrower;
 use crate::loan::Loan;
 use crate::lock::locked;
 use crate::seats::{Class, Grant, Limits, Seats};
+use crate::sessions::Sessions;
 
 /// How often free backends are retired, and the reserve is thought of.
 const TICK: Duration = Duration::from_millis(250);
@@ -26,6 +29,7 @@ const FIRST_SEATS: usize = 32;
 pub(crate) struct Pools {
     /// As the settings have them.
     limits: Limits,
+    is_pooling: bool,
     pools: Mutex<HashMap<Instance, Arc<Pool>>>,
 }
 
@@ -33,8 +37,24 @@ impl Pools {
     pub(crate) fn new(limits: Limits) -> Pools {
         Pools {
             limits,
+            is_pooling: true,
             pools: Mutex::default(),
         }
+    }
+
+    /// With pooling off, no backend serves a second session.
+    pub(crate) fn with_pooling(self, is_pooling: bool) -> Pools {
+        Pools { is_pooling, ..self }
+    }
+
+    /// Whether a new session may begin. With pooling off, a backend stays reserved for each session that is detached.
+    pub(crate) fn admits(&self, sessions: &Sessions, server: Server, class: &Class, handover: &Handover) -> bool {
+        let reserve = if handover.is_superuser { handover.reserve } else { 0 };
+        let all = self.limits.all.min(handover.room as usize) + reserve as usize;
+        self.is_pooling
+            || (sessions.count(server, |_| true) < all
+                && sessions.count(server, |other| *other.role == *class.role) < self.limits.of_role
+                && sessions.count(server, |other| *other.database == *class.database) < self.limits.of_database)
     }
 
     pub(crate) fn of(&self, instance: &Instance) -> Arc<Pool> {
@@ -42,11 +62,20 @@ impl Pools {
         if let Some(pool) = pools.get(instance) {
             return pool.clone();
         }
-        let limits = Limits {
-            all: self.limits.all.min(FIRST_SEATS),
-            ..self.limits
+        let limits = match self.is_pooling {
+            true => Limits {
+                all: self.limits.all.min(FIRST_SEATS),
+                ..self.limits
+            },
+            false => Limits {
+                all: usize::MAX,
+                of_role: usize::MAX,
+                of_database: usize::MAX,
+                ..self.limits
+            },
         };
         let pool = Arc::new(Pool {
+            is_pooling: self.is_pooling,
             seats_max: self.limits.all,
             seats: Mutex::new(Seats::new(Instant::now(), limits)),
             recall: watch::Sender::new(None),
@@ -69,6 +98,7 @@ impl Pools {
 
 /// Those of one instance. A free backend ends when its connection is dropped.
 pub(crate) struct Pool {
+    is_pooling: bool,
     seats_max: usize,
     seats: Mutex<AllSeats>,
     /// After which turn backends are to give their clients back, if they are.
@@ -193,6 +223,9 @@ pub(crate) struct Seat {
 impl Seat {
     /// Takes what the seat's new backend says of its server and its role.
     pub(crate) fn note(&self, handover: &Handover) {
+        if !self.pool.is_pooling {
+            return;
+        }
         self.pool.change(|seats, _| {
             seats.limits.all = self.pool.seats_max.min(handover.room.max(1) as usize);
             seats.limits.reserve = handover.reserve as usize;
@@ -244,9 +277,9 @@ impl Seat {
         }
     }
 
-    /// Its backend has given its client back.
+    /// Its backend has given its client back. With pooling off it ends.
     pub(crate) fn free(mut self, kin: u64, backend: Borrower) {
-        if let Some(class) = self.class.take() {
+        if let Some(class) = self.class.take_if(|_| self.pool.is_pooling) {
             let startup = backend.login.as_ref().map(|login| login.startup.clone());
             self.pool
                 .change(|seats, now| seats.give_back(now, &class, kin, startup, backend));

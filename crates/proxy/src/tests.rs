@@ -250,6 +250,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
         database_backends_max: None,
         wait_ms_max: 10_000,
         idle_ms_max: 3_000,
+        pooling: true,
         moves_always: false,
         listen: address.clone(),
         control_socket: folder.join("nobody.sock"),

@@ -1,6 +1,9 @@
 //! How far a client and its backend are: the small value that the backend publishes after each step.
 
-use crate::layout::{Area, BOX_BYTES};
+use std::time::{Duration, SystemTime};
+
+use crate::fixed::{Fixed, fixed_fields, fixed_variants};
+use crate::layout::{self, Area, BOX_BYTES, CONVERSATION_AT, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SENT_AT};
 use crate::message::HEAD_BYTES;
 use crate::outlook::{Outlook, Tie};
 use crate::patience::Patience;
@@ -8,6 +11,15 @@ use crate::record::{Alert, KeyUpdateReader, Number};
 
 /// So many backends may take a client up without finishing a request. Perhaps it is the request that ends them.
 const ATTEMPTS_MAX: u8 = 5;
+
+/// The OIDs of the role and the database that a session has logged in to. Their names may change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Identity {
+    /// In `pg_authid`.
+    pub role: u32,
+    /// In `pg_database`.
+    pub database: u32,
+}
 
 /// Whether the session is in a transaction block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -123,6 +135,13 @@ pub(crate) struct Records {
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Conversation {
+    /// Known from the end of the greeting on.
+    pub identity: Identity,
+    /// The idle timeout that began with the last `ReadyForQuery`, and when that was since 1970; 0: there is none.
+    pub(crate) idle_timeout_ms: u32,
+    pub(crate) idle_since_ms: u64,
+    /// The unnamed statement does not fit on the slate, and pins the session until it is replaced.
+    pub(crate) has_oversized_unnamed: bool,
     pub(crate) phase: Phase,
     /// Bytes of the inbox that the backend has got, and that the client has sent.
     pub(crate) handed: usize,
@@ -152,7 +171,61 @@ pub struct Conversation {
     pub patience: [Patience; 2],
 }
 
+fixed_variants! { Block { 0 => None, 1 => Open, 2 => Failed } }
+fixed_variants! { Rest { 0 => Nothing, 1 => Completion(completion: Completion), 2 => Unknown } }
+fixed_variants! { Phase { 0 => Greeting, 1 => Open, 2 => Over } }
+fixed_variants! { Sending { 0 => Data(count: u16), 1 => KeyUpdate, 2 => Alert(alert: Alert) } }
+fixed_fields! { Identity { role: u32, database: u32 } }
+fixed_fields! { Completion { tag: u32, rows: u64 } }
+fixed_fields! { Commit { epoch: u64, transaction: u64, has_come_through: bool, rest: Rest } }
+fixed_fields! { Written { released: usize, written: usize } }
+fixed_fields! {
+    Request {
+        repeatable_from: Option<usize>, awaits_ready: bool, is_copying: bool, has_failed: bool, leaves_block: bool,
+        commit: Option<Commit>, has_committed: bool,
+    }
+}
+fixed_fields! {
+    Records {
+        is_used: bool, receiving: Number, sending: Number, opened: u32, received: u32, at_hand: Option<Sending>, sent: u32,
+        owes_update: bool, key_update: KeyUpdateReader, is_closed: bool,
+    }
+}
+fixed_fields! {
+    Conversation {
+        identity: Identity, idle_timeout_ms: u32, idle_since_ms: u64, has_oversized_unnamed: bool, phase: Phase, handed: usize,
+        received: usize, unhanded: usize, sent: usize, outbox: Written, records: Records, journal: Written, is_second_journal: bool,
+        session_bytes: u32, block: Block, request: Option<Request>, ties: u16, attempts: u8, volume: [u8; 16], seen: u64,
+        has_preload_pin: bool, patience: [Patience; 2],
+    }
+}
+
+const _: () = assert!(CONVERSATION_AT + Conversation::BYTES <= layout::HEAD_BYTES);
+
 impl Conversation {
+    /// Writes it into a head, and resets the kernel's counts there.
+    pub fn write_head(&self, head: &mut [u8; layout::HEAD_BYTES]) {
+        self.outlook().encode().put(head);
+        self.has_preload_pin.put(&mut head[layout::PRELOAD_PIN_AT..]);
+        0_u32.put(&mut head[RECEIVED_AT..]);
+        0_u32.put(&mut head[SENT_AT..]);
+        head[NUMBERS_AT..NEEDED_AT].copy_from_slice(self.numbers().as_flattened());
+        head[NEEDED_AT..CONVERSATION_AT].copy_from_slice(self.needed().as_flattened().as_flattened());
+        self.put(&mut head[CONVERSATION_AT..]);
+    }
+
+    /// The conversation in a head that nobody writes any more, with the kernel's counts. `None`: the head is damaged.
+    pub fn read_head(head: &[u8; layout::HEAD_BYTES]) -> Option<Conversation> {
+        let (received, sent) = (u32::get(&head[RECEIVED_AT..])?, u32::get(&head[SENT_AT..])?);
+        Some(Conversation::get(&head[CONVERSATION_AT..])?.with_counts(received as usize, sent as usize))
+    }
+
+    /// When the session ends if its client stays silent.
+    pub fn idle_deadline(&self) -> Option<SystemTime> {
+        let at = Duration::from_millis(self.idle_since_ms + u64::from(self.idle_timeout_ms));
+        (self.idle_timeout_ms != 0).then_some(SystemTime::UNIX_EPOCH + at)
+    }
+
     /// Adds what the kernel has counted since this was published.
     pub fn with_counts(mut self, received: usize, sent: usize) -> Conversation {
         if self.records.is_used {
@@ -208,6 +281,11 @@ impl Conversation {
             Outlook::Over
         } else if let Some(&tie) = Tie::ALL.get(self.ties.trailing_zeros() as usize) {
             Outlook::Tied { tie, has_all }
+        } else if self.has_oversized_unnamed {
+            Outlook::Tied {
+                tie: Tie::Size,
+                has_all,
+            }
         } else if has_all && self.request.is_none() && self.has_handed_all() {
             Outlook::Idle
         } else {

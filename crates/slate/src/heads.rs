@@ -2,7 +2,11 @@
 
 use std::ops::Range;
 
-use crate::layout::{Area, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at};
+use crate::conversation::{Conversation, Identity};
+use crate::fixed::Fixed;
+use crate::layout::{
+    Area, CONVERSATION_AT, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at,
+};
 use crate::message::request;
 use crate::outlook::Outlook;
 use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
@@ -29,6 +33,16 @@ impl Heads {
             Outlook::Tied { tie, .. } => Some(tie.name()),
             _ => (self.head()[PRELOAD_PIN_AT] != 0).then_some("preloaded"),
         }
+    }
+
+    /// Whose session it is; `None` before the end of its login, and once it is over. A backend may be writing the slate meanwhile.
+    pub fn identity(&self) -> Option<Identity> {
+        Identity::get(&self.head()[CONVERSATION_AT..]).filter(|_| self.outlook() != Outlook::Over)
+    }
+
+    /// How far a detached session is.
+    pub fn conversation(&self) -> Option<Conversation> {
+        Conversation::read_head(self.head().first_chunk()?)
     }
 
     /// The bytes that tell a client these messages, if [it may be told](Outlook::may_be_told). No backend may get it afterwards.

@@ -15,12 +15,16 @@ use crate::record::SECRETS_BYTES;
 pub const HEAD_BYTES: usize = 512;
 /// In a head: the `u32` in which the kernel counts the bytes that the backend has received since it published that head.
 pub const RECEIVED_AT: usize = 64;
+/// In a head: the same for the bytes that it has sent.
+pub const SENT_AT: usize = 128;
 /// In a head: [`Conversation::numbers`](crate::Conversation::numbers).
 pub const NUMBERS_AT: usize = 136;
 /// In a head: [`Conversation::needed`](crate::Conversation::needed).
 pub const NEEDED_AT: usize = 152;
 /// Where a head says whether a preloaded library pins the session.
 pub const PRELOAD_PIN_AT: usize = 2;
+/// In a head: the conversation itself, which begins with its [`Identity`](crate::Identity).
+pub const CONVERSATION_AT: usize = 184;
 /// What the endpoint reads to know how a client stands.
 pub const HEADS_BYTES: usize = head_at(2) + SECRETS_BYTES;
 /// The endpoint's own notes. A startup message has 10,000 bytes at most.
@@ -29,8 +33,10 @@ pub const ORIGIN: Range<usize> = HEADS_BYTES..16 << 10;
 pub const BOX_BYTES: usize = 64 << 10;
 /// What a session's settings and statements may take.
 pub const SESSION_BYTES_MAX: usize = 16 << 20;
+/// What its unnamed statement may take beside them.
+pub const UNNAMED_BYTES_MAX: usize = 8 << 20;
 /// A journal is written anew when it has twice the session's size.
-const JOURNAL_BYTES: usize = 3 * SESSION_BYTES_MAX;
+const JOURNAL_BYTES: usize = 3 * SESSION_BYTES_MAX + 2 * UNNAMED_BYTES_MAX;
 /// The length of a slate.
 pub const SLATE_BYTES: usize = Area::Journal(true).range().end;
 /// A file has one for each guest of a party. Each guest takes one of the 330 open files that PostgreSQL leaves to a library by default.

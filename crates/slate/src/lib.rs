@@ -10,8 +10,10 @@
 //! - A client whose request was cut off sees what it would see had the running statement failed, or the answer to a commit that
 //!   came through.
 
+mod cancellation;
 mod conversation;
 pub mod fields;
+mod fixed;
 mod heads;
 pub mod layout;
 pub mod message;
@@ -22,7 +24,8 @@ pub mod record;
 mod session;
 mod slate;
 
-pub use conversation::{Block, Commit, Completion, Conversation, Rest};
+pub use cancellation::{Cancellation, Progress};
+pub use conversation::{Block, Commit, Completion, Conversation, Identity, Rest};
 pub use heads::{GOODBYE_BYTES_MAX, Heads};
 pub use outlook::{Outlook, Tie};
 pub use parcel::Parcel;

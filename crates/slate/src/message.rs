@@ -8,6 +8,8 @@ pub(crate) mod request {
     pub(crate) const QUERY: u8 = b'Q';
     pub(crate) const FUNCTION_CALL: u8 = b'F';
     pub(crate) const PARSE: u8 = b'P';
+    pub(crate) const BIND: u8 = b'B';
+    pub(crate) const DESCRIBE: u8 = b'D';
     pub(crate) const CLOSE: u8 = b'C';
     pub(crate) const FLUSH: u8 = b'H';
     pub(crate) const SYNC: u8 = b'S';
@@ -39,6 +41,9 @@ pub const SYNC: [u8; HEAD_BYTES] = head(request::SYNC, 0);
 
 /// A whole `Close` of the statement without a name.
 pub const CLOSE_UNNAMED: [u8; HEAD_BYTES + 2] = [request::CLOSE, 0, 0, 0, 6, b'S', 0];
+
+/// A whole `Parse` of an empty unnamed statement.
+pub(crate) const PARSE_EMPTY: [u8; HEAD_BYTES + 4] = [request::PARSE, 0, 0, 0, 8, 0, 0, 0, 0];
 
 /// What stands before a body of so many bytes.
 #[inline]

@@ -3,6 +3,8 @@
 //! That pays for a client that goes on at once, and is lost on one that thinks. One late request says little on a busy machine, where
 //! each needless change of clients makes the others later still. So patience ends by degrees.
 
+use crate::fixed::fixed_fields;
+
 /// A client that is always late is waited for once, and then not in so many turns.
 const TURNS_UNAWAITED_MAX: u8 = 15;
 
@@ -23,6 +25,8 @@ pub struct Patience {
     /// What that becomes when the next wait is in vain.
     next_turns_unawaited: u8,
 }
+
+fixed_fields! { Patience { turns_unawaited: u8, next_turns_unawaited: u8 } }
 
 impl Patience {
     /// Whether the backend waits. If not, it takes only a request that is there.

@@ -8,6 +8,8 @@
 use ring::aead::{self, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{self, KeyType, Prk};
 
+use crate::fixed::fixed_fields;
+
 /// A record's kind, version and length.
 const HEAD_BYTES: usize = 5;
 /// What one record carries.
@@ -58,6 +60,10 @@ impl Alert {
 pub(crate) struct KeyUpdateReader {
     received_bytes: u8,
 }
+
+fixed_fields! { KeyUpdateReader { received_bytes: u8 } }
+fixed_fields! { Alert { 0: u8 } }
+fixed_fields! { Number { 0: u64 } }
 
 impl KeyUpdateReader {
     /// Whether a message is incomplete. No other content may come before its end.

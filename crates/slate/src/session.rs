@@ -7,7 +7,7 @@ use crate::fields;
 /// What a value is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Topic {
-    /// The role and the database that the client was let in to, and the application's name that it began with.
+    /// The application's name and the certificate with which the client has logged in.
     Identity,
     /// The libraries that the backend has loaded.
     Libraries,
@@ -17,7 +17,7 @@ pub enum Topic {
     Parameter,
     /// Each prepared statement that has a name.
     Statement,
-    /// The `Parse` message of the one that has none.
+    /// The one that has none.
     Unnamed,
     /// What `currval` and `lastval` know, while the session has no backend.
     Sequences,
@@ -98,12 +98,12 @@ impl<'a> Session<'a> {
         Some(Session { topics })
     }
 
-    /// Whether a journal comes to a statement without a name.
-    pub(crate) fn has_unnamed(mut journal: &[u8]) -> bool {
-        std::iter::from_fn(|| Change::take(&mut journal)).fold(false, |has, change| match change {
-            Change::Set(Topic::Unnamed, ..) => true,
-            Change::Clear(Topic::Unnamed) => false,
-            _ => has,
+    /// The size of the unnamed statement that a journal comes to; 0: there is none.
+    pub(crate) fn unnamed_bytes(mut journal: &[u8]) -> usize {
+        std::iter::from_fn(|| Change::take(&mut journal)).fold(0, |bytes, change| match change {
+            Change::Set(Topic::Unnamed, _, statement) => statement.len(),
+            Change::Clear(Topic::Unnamed) => 0,
+            _ => bytes,
         })
     }
 

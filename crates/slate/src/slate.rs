@@ -7,13 +7,15 @@ mod journal;
 mod output;
 mod records;
 mod resumption;
+mod unnamed;
 
 use std::io;
 use std::ops::Range;
+use std::time::SystemTime;
 
 pub use resumption::{Answer, Loss, Resumption, Verdict};
 
-use crate::conversation::{Commit, Conversation, Phase, Request, Rest};
+use crate::conversation::{Commit, Conversation, Identity, Phase, Request, Rest};
 use crate::layout::Area;
 use crate::message::request;
 use crate::outlook::Tie;
@@ -65,9 +67,7 @@ pub struct Slate<B> {
     is_discarding: bool,
     /// The kind of the message at hand; of a `Parse` or `Close`, all of it as far as a box would take it.
     message: Vec<u8>,
-    /// The `Parse` of the statement without a name, if the journal does not have it yet; empty: there is none any more.
-    unnamed: Option<Vec<u8>>,
-    has_unnamed: bool,
+    unnamed: unnamed::Unnamed,
     /// The outbox ends amid a message.
     is_amid_message: bool,
 }
@@ -82,8 +82,7 @@ impl<B: Board> Slate<B> {
             catching: None,
             is_discarding: left.unhanded != 0,
             message: Vec::new(),
-            unnamed: None,
-            has_unnamed: false,
+            unnamed: unnamed::Unnamed::default(),
             is_amid_message: false,
         };
         slate.conversation.attempts += 1;
@@ -125,6 +124,20 @@ impl<B: Board> Slate<B> {
     pub fn note_volume(&mut self, volume: [u8; 16]) {
         if self.conversation.volume != volume {
             (self.conversation.volume, self.conversation.seen) = (volume, 0);
+        }
+    }
+
+    /// The client has logged in as this.
+    pub fn note_identity(&mut self, identity: Identity) {
+        self.conversation.identity = identity;
+    }
+
+    /// Before `ReadyForQuery`: the session ends if its client is silent for so long. With 0 it never does, and the clock is not read.
+    pub fn start_idle_timeout(&mut self, timeout_ms: u32, now: impl FnOnce() -> SystemTime) {
+        self.conversation.idle_timeout_ms = timeout_ms;
+        if timeout_ms != 0 {
+            let since = now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            self.conversation.idle_since_ms = since.as_millis() as u64;
         }
     }
 

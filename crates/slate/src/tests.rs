@@ -1,5 +1,6 @@
 //! A small server on a slate, killed before and after each of its steps, and a client that sends all its requests at once.
 
+mod detached;
 mod encryption;
 mod world;
 
@@ -320,6 +321,8 @@ fn a_change_of_the_session_counts_once_its_answer_is_released() {
     while let Some((kind, _)) = hear(&mut slate) {
         if let Some(name) = slate.name_parsed().map(<[u8]>::to_vec) {
             slate.keep_statement(&name, b"as the backend has it");
+        } else if kind == b'P' {
+            slate.keep_unnamed(parse(""));
         }
         match kind {
             b'P' => say(&mut slate, message::PARSED, b""),

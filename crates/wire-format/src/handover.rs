@@ -16,6 +16,8 @@ pub const LINE_BYTES_MAX: usize = 224;
 pub const YES: u8 = b'y';
 /// There is no such connection, or bytes are on their way in it. Everything stays as it is.
 pub const NO: u8 = b'n';
+/// Answers [`Call::Handover`] while pooling is off: every backend is needed for another session, so the login is refused.
+pub const FULL: u8 = b'f';
 /// A backend has given its client back. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can
 /// have each other's clients.
 pub const RETURNED: u8 = b'b';
@@ -165,6 +167,15 @@ pub struct Handover {
     pub is_superuser: bool,
 }
 
+/// The instance that asks about its sessions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Server {
+    /// Its own port.
+    pub port: u16,
+    /// The sessions of the cluster endpoint are the writer's, wherever they had their last backends.
+    pub is_writer: bool,
+}
+
 /// What a backend asks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Call {
@@ -187,6 +198,13 @@ pub enum Call {
     Rejoin(u8),
     /// A command asks which clients there are. The answer is JSON, up to the end of the connection.
     List,
+    /// Asks which sessions an instance has, attached or not. The answer is [`YES`] and then, up to the end of the connection, three
+    /// little-endian `u32` for each group: the OID of a role, that of a database, and the number of sessions.
+    Sessions(Server),
+    /// The instance has dropped the database with this OID by force. [`YES`]: its sessions are being terminated.
+    Dropped(Server, u32),
+    /// A command asks to terminate sessions. After [`YES`] it says which, as JSON, and shuts its side. The answer is JSON, too.
+    Terminate,
 }
 
 /// A line that is not a [`Call`].
@@ -217,6 +235,11 @@ impl fmt::Display for Call {
                 ends.endpoint, ends.server_port
             ),
             Call::Rejoin(slate) => writeln!(out, "{GREETING} rejoin {slate}"),
+            Call::Sessions(Server { port, is_writer }) => writeln!(out, "{GREETING} sessions {port} {is_writer}"),
+            Call::Dropped(Server { port, is_writer }, database) => {
+                writeln!(out, "{GREETING} dropped {port} {is_writer} {database}")
+            }
+            Call::Terminate => writeln!(out, "{GREETING} terminate"),
             Call::List => writeln!(out, "{GREETING} list"),
         }
     }
@@ -235,6 +258,12 @@ impl FromStr for Call {
             Ok(Ends {
                 endpoint: parsed(endpoint)?,
                 server_port: parsed(server_port)?,
+            })
+        };
+        let server = |port, is_writer| {
+            Ok(Server {
+                port: parsed(port)?,
+                is_writer: parsed(is_writer)?,
             })
         };
         match words[..] {
@@ -263,6 +292,11 @@ impl FromStr for Call {
                 is_superuser: parsed(is_superuser)?,
             })),
             [GREETING, "rejoin", slate] => parsed(slate).map(Call::Rejoin),
+            [GREETING, "sessions", port, is_writer] => server(port, is_writer).map(Call::Sessions),
+            [GREETING, "dropped", port, is_writer, database] => {
+                Ok(Call::Dropped(server(port, is_writer)?, parsed(database)?))
+            }
+            [GREETING, "terminate"] => Ok(Call::Terminate),
             [GREETING, "list"] => Ok(Call::List),
             _ => Err(NotACall),
         }
@@ -295,6 +329,10 @@ mod tests {
                 reserve: u32::MAX,
                 is_superuser: false,
             };
+            let server = Server {
+                port: u16::MAX,
+                is_writer: true,
+            };
             for call in [
                 Call::IsReturning(ends),
                 Call::Introduce(ends),
@@ -303,6 +341,9 @@ mod tests {
                 Call::Handover(handover),
                 Call::Rejoin(u8::MAX),
                 Call::List,
+                Call::Sessions(server),
+                Call::Dropped(server, u32::MAX),
+                Call::Terminate,
             ] {
                 let line = call.to_string();
                 assert!(line.len() <= LINE_BYTES_MAX, "{line}");

@@ -11,37 +11,31 @@ use std::rc::Rc;
 use std::sync::atomic::{Ordering, compiler_fence};
 
 use slate::layout::{
-    Area, FILE_BYTES, HEAD_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at,
-    slate_behind,
+    Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, SENT_AT, SLATE_BYTES, head_at, slate_behind,
 };
 use slate::{Board, Conversation};
 
-/// What is published. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
+/// The start of a head. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
 /// on the slate even if the process never runs again.
 #[repr(C)]
 struct Head {
-    outlook: [u8; 2],
-    has_preload_pin: bool,
+    /// The outlook and the preload pin.
+    summary: [u8; 8],
     receiving: libc::mmsghdr,
     sending: libc::mmsghdr,
-    numbers: [[u8; 8]; 2],
-    needed: [[[u8; 4]; 2]; 4],
-    conversation: Conversation,
 }
 
 const _: () = {
-    assert!(size_of::<Head>() <= HEAD_BYTES);
+    assert!(size_of::<Head>() <= NUMBERS_AT);
     assert!(offset_of!(Head, receiving) + offset_of!(libc::mmsghdr, msg_len) == RECEIVED_AT);
-    assert!(offset_of!(Head, has_preload_pin) == PRELOAD_PIN_AT);
-    assert!(offset_of!(Head, numbers) == NUMBERS_AT);
-    assert!(offset_of!(Head, needed) == NEEDED_AT);
+    assert!(offset_of!(Head, sending) + offset_of!(libc::mmsghdr, msg_len) == SENT_AT);
     assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
 };
 
 /// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
-/// [`Conversation`], which is kept as it stands in memory. Another version of the library takes no client up.
+/// [`Conversation`]. Another version of the library takes no client up.
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
-const VERSION: u32 = 4;
+const VERSION: u32 = 5;
 
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
@@ -105,9 +99,7 @@ impl SharedBoard {
             return Conversation::default();
         }
         // SAFETY: a backend of this version has published this head, and is gone.
-        let head = unsafe { &*self.head(self.selector()) };
-        let [received, sent] = [&head.receiving, &head.sending].map(|header| header.msg_len as usize);
-        head.conversation.with_counts(received, sent)
+        Conversation::read_head(unsafe { &*self.head(self.selector()).cast() }).expect("it was published whole")
     }
 
     pub(super) fn socket(&self) -> c_int {
@@ -189,12 +181,7 @@ impl Board for SharedBoard {
         // SAFETY: the head that does not count, and the mapping's first word. Others read them once this process is gone, so only
         // the compiler could change the order.
         unsafe {
-            (*head).outlook = conversation.outlook().encode();
-            (*head).has_preload_pin = conversation.has_preload_pin;
-            (*head).numbers = conversation.numbers();
-            (*head).needed = conversation.needed();
-            ((*head).receiving.msg_len, (*head).sending.msg_len) = (0, 0);
-            (&raw mut (*head).conversation).write(*conversation);
+            conversation.write_head(&mut *head.cast::<[u8; HEAD_BYTES]>());
             compiler_fence(Ordering::SeqCst);
             self.memory.cast::<u32>().write_volatile(next);
             compiler_fence(Ordering::SeqCst);

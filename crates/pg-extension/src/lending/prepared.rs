@@ -3,9 +3,13 @@
 //! The next backend only parses the text. It takes the statement for one that a change of the catalog has made invalid, so
 //! PostgreSQL analyses it at its first use, and refuses it if its columns are others by then.
 //!
+//! The unnamed statement is not even parsed before a message refers to it.
+//!
 //! Source: postgres.c (`exec_parse_message`), prepare.c (`PrepareQuery`), plancache.c (`RevalidateCachedQuery`) of PostgreSQL 15.
 
+use std::cell::LazyCell;
 use std::ffi::{CStr, CString, c_int};
+use std::mem::offset_of;
 use std::ptr::null_mut;
 
 use pgrx::pg_sys::{self, CachedPlanSource, FormData_pg_attribute, Oid, RawStmt};
@@ -24,13 +28,58 @@ pub(super) fn note(name: &[u8]) {
     let statement = unsafe {
         pg_sys::FetchPreparedStatement(key.as_ptr(), false)
             .as_ref()
-            .map(|entry| encode(entry))
+            .map(|entry| encode(&*entry.plansource, entry.from_sql))
     };
     loan::with(|loan| match statement {
         Some(statement) => loan.slate.keep_statement(name, &statement),
         // The name is in the client's encoding, and has other bytes in the server's.
         None => loan.slate.set_tie(Tie::Size, true),
     });
+}
+
+/// Before `ParseComplete`. Returns whether that answers a message of the client, and not one that the slate has injected.
+pub(super) fn note_parsed() -> bool {
+    if let Some(name) = loan::with(|loan| loan.slate.name_parsed().map(<[u8]>::to_vec)).flatten() {
+        note(&name);
+        return true;
+    }
+    // SAFETY: PostgreSQL has just saved the unnamed statement, in a transaction. After an injected message it is an empty one.
+    unsafe {
+        let source = &mut *last_saved();
+        if let Some(statement) = loan::with(|loan| loan.slate.unnamed_to_restore().map(<[u8]>::to_vec)).flatten() {
+            fill(source, &statement);
+            loan::with(|loan| loan.slate.note_unnamed_restored());
+            return false;
+        }
+        let statement = encode(source, false);
+        loan::with(|loan| loan.slate.keep_unnamed(statement));
+    }
+    true
+}
+
+/// The statement that this process has saved last. PostgreSQL exports neither the unnamed statement nor its list of saved ones, but
+/// the list is a ring, so its head follows a statement that was just appended.
+///
+/// # Safety
+/// In a transaction, and there must be a saved statement.
+unsafe fn last_saved() -> *mut CachedPlanSource {
+    thread_local! {
+        // SAFETY: the probe is this function's own, and the head is a static variable of PostgreSQL.
+        static HEAD: LazyCell<*mut pg_sys::dlist_node> = LazyCell::new(|| unsafe {
+            let probe = empty();
+            pg_sys::SaveCachedPlan(probe);
+            let head = (*probe).node.next;
+            pg_sys::DropCachedPlan(probe);
+            head
+        });
+    }
+    // SAFETY: see above; every node of the ring but its head is a field of a statement.
+    unsafe {
+        (*HEAD.with(|head| **head))
+            .prev
+            .byte_sub(offset_of!(CachedPlanSource, node))
+            .cast()
+    }
 }
 
 /// # Safety
@@ -44,13 +93,12 @@ unsafe fn bytes_of<'a, T>(first: *const T, count: c_int) -> &'a [u8] {
 }
 
 /// # Safety
-/// The entry must be one of PostgreSQL's table.
-unsafe fn encode(entry: &pg_sys::PreparedStatement) -> Vec<u8> {
+/// The statement must be complete.
+unsafe fn encode(source: &CachedPlanSource, from_sql: bool) -> Vec<u8> {
     // SAFETY: see above; an empty statement has no tree.
     unsafe {
-        let source = &*entry.plansource;
         let columns = source.resultDesc;
-        let flags: Flags = [entry.from_sql, !columns.is_null(), pg_sys::standard_conforming_strings].map(u8::from);
+        let flags: Flags = [from_sql, !columns.is_null(), pg_sys::standard_conforming_strings].map(u8::from);
         let location = source.raw_parse_tree.as_ref().map_or(0, |tree| tree.stmt_location);
         fields::join(&[
             &flags,
@@ -74,63 +122,95 @@ pub(super) fn discard(name: &[u8]) {
 }
 
 /// In a transaction, whose memory takes what PostgreSQL does not keep.
-pub(super) fn restore(name: &[u8], mut statement: &[u8]) {
-    let Some(
-        [
-            &[from_sql, has_columns, is_conforming],
-            text,
-            &[a, b, c, d],
-            types,
-            columns,
-        ],
-    ) = fields::take(&mut statement)
-    else {
-        unreachable!("`encode` has written it");
-    };
-    let name = CString::new(name).expect("a name ends before its first zero");
-    let mut types: Vec<Oid> = types
-        .as_chunks()
-        .0
-        .iter()
-        .map(|four| u32::from_ne_bytes(*four).into())
-        .collect();
-    let (text, count) = (text.as_ptr().cast(), types.len() as c_int);
-    // SAFETY: the calls that PostgreSQL makes for a new statement, but for the analysis of one that it analyses again by itself. An
-    // error ends the process, so the setting need not be put back then.
+pub(super) fn restore(name: &[u8], statement: &[u8]) {
+    let (name, source) = (CString::new(name).expect("a name ends before its first zero"), empty());
+    // SAFETY: a new statement, which PostgreSQL owns afterwards.
     unsafe {
-        let own = pg_sys::standard_conforming_strings;
-        pg_sys::standard_conforming_strings = is_conforming == 1;
-        let tree = tree_at(
-            pg_sys::pg_parse_query(text),
-            c_int::from_le_bytes([a, b, c, d]),
-            from_sql == 1,
-        );
-        pg_sys::standard_conforming_strings = own;
-        let tag = tree.as_ref().map_or(pg_sys::CommandTag::CMDTAG_UNKNOWN, |tree| {
-            pg_sys::CreateCommandTag(tree.stmt)
-        });
-        let source = pg_sys::CreateCachedPlan(tree, text, tag);
-        let is_analysed_at_use = !tree.is_null() && pg_sys::stmt_requires_parse_analysis(tree);
-        // Without a query it has no columns yet. One that needs no analysis is only wrapped.
-        let queries = match tree.is_null() || is_analysed_at_use {
-            true => null_mut(),
-            false => pg_sys::pg_analyze_and_rewrite_fixedparams(tree, text, types.as_ptr(), count, null_mut()),
-        };
-        let options = pg_sys::CURSOR_OPT_PARALLEL_OK as c_int;
+        let from_sql = fill(&mut *source, statement);
+        pg_sys::StorePreparedStatement(name.as_ptr(), source, from_sql);
+    }
+}
+
+/// A new statement without text, in the current memory context.
+fn empty() -> *mut CachedPlanSource {
+    let options = pg_sys::CURSOR_OPT_PARALLEL_OK as c_int;
+    // SAFETY: the calls that PostgreSQL makes for an empty `Parse`.
+    unsafe {
+        let source = pg_sys::CreateCachedPlan(null_mut(), c"".as_ptr(), pg_sys::CommandTag::CMDTAG_UNKNOWN);
         pg_sys::CompleteCachedPlan(
             source,
             null_mut(),
             null_mut(),
-            types.as_mut_ptr(),
-            count,
+            null_mut(),
+            0,
             None,
             null_mut(),
             options,
             true,
         );
-        complete(&mut *source, queries, (has_columns == 1).then_some(columns));
-        (*source).is_valid = !is_analysed_at_use;
-        pg_sys::StorePreparedStatement(name.as_ptr(), source, from_sql == 1);
+        source
+    }
+}
+
+/// Turns an empty statement into the one that [`encode`] has written, without reading the catalog, which may have changed. Returns
+/// whether `PREPARE` made it.
+///
+/// # Safety
+/// The source must be complete and empty.
+unsafe fn fill(source: &mut CachedPlanSource, mut statement: &[u8]) -> bool {
+    let Some([flags, text, location, types, columns]) = fields::take(&mut statement) else {
+        unreachable!("`encode` has written it");
+    };
+    let [from_sql, has_columns, is_conforming] = [0, 1, 2].map(|at| flags[at] == 1);
+    let text = CStr::from_bytes_with_nul(text).expect("`encode` has written it");
+    let location = c_int::from_le_bytes(location.as_chunks().0[0]);
+    // SAFETY: see above. All that the source points to afterwards is allocated in its own context.
+    unsafe {
+        let tree = tree_at(parse(text, is_conforming), location, from_sql);
+        let is_analysed_at_use = !tree.is_null() && pg_sys::stmt_requires_parse_analysis(tree);
+        // A statement that needs no analysis is only wrapped.
+        let queries = match tree.is_null() || is_analysed_at_use {
+            true => null_mut(),
+            false => pg_sys::pg_analyze_and_rewrite_fixedparams(tree, text.as_ptr(), null_mut(), 0, null_mut()),
+        };
+        if let Some(tree) = tree.as_ref() {
+            source.commandTag = pg_sys::CreateCommandTag(tree.stmt);
+        }
+        let context = std::ptr::replace(&raw mut pg_sys::CurrentMemoryContext, source.context);
+        source.raw_parse_tree = pg_sys::copyObjectImpl(tree.cast()).cast();
+        source.query_list = pg_sys::copyObjectImpl(queries.cast()).cast();
+        source.query_string = pg_sys::pstrdup(text.as_ptr());
+        pg_sys::MemoryContextSetIdentifier(source.context, source.query_string);
+        source.param_types = pg_sys::palloc(types.len()).cast();
+        std::ptr::copy_nonoverlapping(types.as_ptr(), source.param_types.cast(), types.len());
+        source.num_params = (types.len() / size_of::<Oid>()) as c_int;
+        if has_columns {
+            let count = columns.len() / size_of::<FormData_pg_attribute>();
+            source.resultDesc = pg_sys::CreateTemplateTupleDesc(count as c_int);
+            let first = (*source.resultDesc).attrs.as_mut_ptr();
+            std::ptr::copy_nonoverlapping(columns.as_ptr(), first.cast(), columns.len());
+        }
+        source.is_valid = !is_analysed_at_use;
+        pg_sys::CurrentMemoryContext = context;
+    }
+    from_sql
+}
+
+/// Parses a text as it was parsed the first time, but without the notices that the client got then.
+fn parse(text: &CStr, is_conforming: bool) -> *mut pg_sys::List {
+    struct Saved(bool, c_int);
+    impl Drop for Saved {
+        fn drop(&mut self) {
+            // SAFETY: plain variables of this process.
+            unsafe { (pg_sys::standard_conforming_strings, pg_sys::client_min_messages) = (self.0, self.1) };
+        }
+    }
+    // SAFETY: the same variables, which are put back also after an error; the parser takes any text.
+    unsafe {
+        let _saved = Saved(pg_sys::standard_conforming_strings, pg_sys::client_min_messages);
+        pg_sys::standard_conforming_strings = is_conforming;
+        pg_sys::client_min_messages = pg_sys::PGERROR as c_int;
+        pg_sys::pg_parse_query(text.as_ptr())
     }
 }
 
@@ -159,24 +239,5 @@ unsafe fn tree_at(trees: *mut pg_sys::List, location: c_int, from_sql: bool) -> 
             (*tree).stmt = (*(*tree).stmt.cast::<pg_sys::PrepareStmt>()).query;
         }
         tree
-    }
-}
-
-/// Gives a statement what PostgreSQL would take from the catalog, which may have changed.
-///
-/// # Safety
-/// The source must be complete, and `columns` what `encode` wrote.
-unsafe fn complete(source: &mut CachedPlanSource, queries: *mut pg_sys::List, columns: Option<&[u8]>) {
-    // SAFETY: see above; both are allocated where the source lives.
-    unsafe {
-        let context = std::ptr::replace(&raw mut pg_sys::CurrentMemoryContext, source.context);
-        source.query_list = pg_sys::copyObjectImpl(queries.cast()).cast();
-        if let Some(columns) = columns {
-            let count = columns.len() / size_of::<FormData_pg_attribute>();
-            source.resultDesc = pg_sys::CreateTemplateTupleDesc(count as c_int);
-            let first = (*source.resultDesc).attrs.as_mut_ptr();
-            std::ptr::copy_nonoverlapping(columns.as_ptr(), first.cast(), columns.len());
-        }
-        pg_sys::CurrentMemoryContext = context;
     }
 }

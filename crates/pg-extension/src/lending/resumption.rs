@@ -14,7 +14,7 @@ use slate::{Block, Change, Commit, Completion, Conversation, Resumption, Session
 use super::loan::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{own_transaction, placeholders, prepared, session, settings};
+use super::{own_transaction, placeholders, prepared, readmission, session, settings};
 use crate::{errors, log_position};
 
 /// How long a reader may take to come as far as the session was.
@@ -28,7 +28,10 @@ pub(super) fn overhear(kind: u8, body: &[u8]) {
             parameters.insert(message::first_text(body).to_vec(), body.to_vec())
         })),
         // The last one of the greeting (`PostgresMain`, postgres.c).
-        message::KEY => drop(restore(&Session::default())),
+        message::KEY => {
+            restore(&Session::default());
+            readmission::end();
+        }
         _ => {}
     }
 }
@@ -57,7 +60,7 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
     });
     let journal = journal.flatten().expect("there is a prologue");
     let kept = Session::read(&journal).expect("a session has written it");
-    if kept.get(Topic::Identity, &[]) != Some(&session::identity()) {
+    if conversation.identity != session::identity() {
         errors::die(
             "the session's role or database was replaced".to_owned(),
             "Connect again.",
@@ -120,12 +123,8 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
                 .filter(|(name, body)| kept.get(Topic::Parameter, name) != Some(body))
                 .map(|(name, body)| (name.to_vec(), body.to_vec())),
         );
-        match kept.get(Topic::Unnamed, &[]) {
-            Some(_) if stays(Topic::Unnamed, &[]) => {}
-            Some(parse) => prologue.input.extend(parse.iter().chain(&message::SYNC)),
-            // The last client may have had one that was too long to be noted.
-            None => prologue.input.extend(message::CLOSE_UNNAMED),
-        }
+        // The last client may have left one. This client's own is restored when a message refers to it.
+        prologue.input.extend(message::CLOSE_UNNAMED);
     });
     // SAFETY: as before each `ReadyForQuery`.
     unsafe { pg_sys::ReportChangedGUCOptions() };

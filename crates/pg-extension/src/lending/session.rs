@@ -5,14 +5,14 @@
 
 use std::ffi::CStr;
 use std::sync::OnceLock;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
-use slate::{Change, Tie, Topic};
+use slate::{Change, Identity, Tie, Topic};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
-use super::{libraries, loan, own_transaction, placeholders, prepared, random, sequences, settings, ties};
+use super::{connected, libraries, loan, own_transaction, placeholders, random, sequences, settings, ties};
 use crate::{builtin_functions, log_position};
 
 static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
@@ -32,17 +32,18 @@ unsafe extern "C-unwind" fn set_config(call: FunctionCallInfo) -> Datum {
 }
 
 /// The role and the database that the client was let in to.
-pub(super) fn identity() -> Vec<u8> {
+pub(super) fn identity() -> Identity {
     // SAFETY: both are set before a backend greets its client.
     let both = unsafe { [pg_sys::GetAuthenticatedUserId(), pg_sys::MyDatabaseId] };
-    both.iter().flat_map(|id| id.to_u32().to_le_bytes()).collect()
+    let [role, database] = both.map(pg_sys::Oid::to_u32);
+    Identity { role, database }
 }
 
 /// Of a new client, which has given this name.
 pub(super) fn note_identity(application: &CStr) {
     let (identity, application) = (identity(), application.to_bytes_with_nul());
     loan::with(|loan| {
-        loan.slate.note(Change::Set(Topic::Identity, &[], &identity));
+        loan.slate.note_identity(identity);
         loan.slate
             .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
     });
@@ -54,7 +55,17 @@ pub(super) fn note_ready(is_idle: bool) {
     let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
     let has_named = is_idle && placeholders::have_changed();
     let seen = log_position::durable().raw();
+    // SAFETY: plain variables of this process.
+    let idle_timeout_ms = unsafe {
+        if is_idle {
+            pg_sys::IdleSessionTimeout
+        } else {
+            pg_sys::IdleInTransactionSessionTimeout
+        }
+    };
     let noted = loan::with(|loan| {
+        loan.slate
+            .start_idle_timeout(idle_timeout_ms.cast_unsigned(), SystemTime::now);
         loan.slate.note_seen(seen);
         loan.completion = None;
         loan.answered_at.get_or_insert_with(Instant::now);
@@ -68,6 +79,7 @@ pub(super) fn note_ready(is_idle: bool) {
         return;
     };
     if !conversation.has_begun() {
+        connected::enforce_limits();
         note_identity(&settings::default_of(APPLICATION));
     }
     if has_loaded {
@@ -127,13 +139,6 @@ pub(super) fn note_commit() {
             loan.may_have_changed = true;
             loan.slate.set_tie(Tie::Unsettled, true);
         });
-    }
-}
-
-/// Before `ParseComplete`.
-pub(super) fn note_parsed() {
-    if let Some(name) = loan::with(|loan| loan.slate.name_parsed().map(<[u8]>::to_vec)).flatten() {
-        prepared::note(&name);
     }
 }
 

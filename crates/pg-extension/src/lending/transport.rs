@@ -14,7 +14,7 @@ use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use slate::{Answer, Loss, Topic, message};
 
-use super::{loan, login, party, random, resumption, session, sharing, turns, watch};
+use super::{loan, login, party, prepared, random, resumption, session, sharing, turns, watch};
 use crate::client_socket::FeBeWaitSet;
 use crate::encryption::{Opaque, SSL_get_error, SSL_read};
 use crate::last_words::{self, METHODS, Methods};
@@ -256,7 +256,7 @@ fn put(kind: u8, body: &[u8]) -> c_int {
         message::ERROR if is_doomed => return write(kind, &Loss::Transaction.error()),
         message::COMPLETE => drop(loan::with(|loan| loan.completion = None)),
         message::READY => session::note_ready(body == b"I"),
-        message::PARSED => session::note_parsed(),
+        message::PARSED if !prepared::note_parsed() => return 0,
         _ => {}
     }
     write(kind, body)

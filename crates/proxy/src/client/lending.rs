@@ -10,75 +10,28 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use control_plane::message::Instance;
-use rustix::net::SendFlags;
-use slate::{GOODBYE_BYTES_MAX, Outlook, Parcel};
+use rustix::process::Signal;
+use slate::{Outlook, Parcel};
 use tokio::net::TcpStream;
 use wire_format::handover::Order;
 
 use super::Endpoint;
+use super::detached::Detached;
 use super::party::{self, Gathering};
 use super::routing::{Found, Wish};
 use crate::backend::First;
 use crate::handover::{Borrower, Login, Rejoined, Wanted};
-use crate::loan::{Loan, Notes, Stay};
+use crate::loan::{Loan, Notes};
 use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
 use crate::pool::{Door, Seat, Whereabouts};
+use crate::sessions::{Interrupt, Stay};
 use crate::slate_file::SlateFile;
-use crate::startup::{StartupError, fatal};
+use crate::startup::StartupError;
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
 const REJOIN_GRACE: Duration = Duration::from_secs(1);
 /// The backends of a replaced writer have so long to give their clients up by themselves, which costs less than a kill.
 const REPLACED_GRACE: Duration = Duration::from_millis(50);
-
-/// A client without a backend. If that is dropped, the proxy is ending, and tells the client so.
-struct Kept {
-    client: Option<TcpStream>,
-    parcel: Parcel,
-    /// Whether the client stands between two messages.
-    may_be_told: bool,
-}
-
-impl Kept {
-    fn client(&self) -> &TcpStream {
-        self.client.as_ref().expect("only what consumes it takes the client")
-    }
-
-    /// Closes the client with these whole messages. One that does not read gets none.
-    fn close_with(&mut self, messages: &[u8]) {
-        let tell = |client| rustix::net::send(client, &self.parcel.heads().last_words(messages), SendFlags::NOSIGNAL);
-        if let Some(client) = self.client.take().filter(|_| self.may_be_told)
-            && let Err(error) = tell(client)
-        {
-            tracing::debug!(%error, "proxy.disconnect");
-        }
-    }
-
-    /// Waits until an idle client says something; `false` if that is its goodbye.
-    async fn speaks(&self) -> io::Result<bool> {
-        let mut first = [0; GOODBYE_BYTES_MAX];
-        let count = self.client().peek(&mut first).await?;
-        Ok(!self.parcel.heads().is_goodbye(&mut first[..count]))
-    }
-
-    fn lend(&mut self) -> io::Result<std::net::TcpStream> {
-        self.client.take().expect("it was not closed").into_std()
-    }
-
-    fn into_guest(mut self, door: Door) -> io::Result<Next> {
-        Ok(Next::Guest(door, self.lend()?, std::mem::take(&mut self.parcel)))
-    }
-
-    fn close(&mut self, code: &str, text: &str) {
-        self.close_with(&fatal(code, text));
-    }
-}
-
-impl Drop for Kept {
-    fn drop(&mut self) {
-        self.close("57P01", "terminating connection due to administrator command");
-    }
-}
 
 /// A client and the backend that has it.
 pub(super) struct Lent {
@@ -121,7 +74,27 @@ impl Lent {
         }
     }
 
-    /// Returns when the backend has given the client back, with its kin, or has ended.
+    /// As [`Lent::back`], and passes the session's interrupts on to the backend meanwhile.
+    async fn supervise(&mut self, loan: &Loan) -> Option<u64> {
+        loop {
+            let interrupt = tokio::select! {
+                biased;
+                back = self.back() => return back,
+                interrupt = loan.interrupted() => interrupt,
+            };
+            match interrupt {
+                Interrupt::Cancel(_receipt) => self.backend.given.signal(Signal::INT),
+                Interrupt::Terminate => {
+                    self.backend.given.signal(Signal::TERM);
+                    // It may give the client back first, but it must get no other one.
+                    self.backend.given.ended().await;
+                    return None;
+                }
+            }
+        }
+    }
+
+    /// Returns when the backend has given the client back, with its kin, or has ended. Cancel-safe.
     async fn back(&mut self) -> Option<u64> {
         while !self.is_recalled {
             tokio::select! {
@@ -141,7 +114,23 @@ enum Next {
     Guest(Door, std::net::TcpStream, Parcel),
 }
 
+impl Next {
+    fn guest(door: Door, kept: &mut Detached) -> io::Result<Next> {
+        Ok(Next::Guest(door, kept.take_client()?, std::mem::take(&mut kept.parcel)))
+    }
+}
+
 impl Endpoint {
+    /// Enters a client of this endpoint in the table of sessions.
+    pub(super) fn register(&self, notes: Notes, client: &std::net::TcpStream) -> Loan {
+        Loan::new(
+            notes,
+            client.peer_addr().ok(),
+            self.spread.is_none(),
+            &self.handovers.loans,
+        )
+    }
+
     /// Goes on with a client that an earlier proxy has lent.
     pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
         let Rejoined { client, mut backend } = rejoined;
@@ -149,13 +138,9 @@ impl Endpoint {
             .pools
             .as_ref()
             .ok_or_else(|| io::Error::other("no client is lent any more"))?;
-        let loan = Loan::new(
-            Notes::on(&backend.slate)?,
-            client.peer_addr().ok(),
-            &self.handovers.loans,
-        );
+        let loan = self.register(Notes::on(&backend.slate)?, &client);
         let seat = pools.of(&loan.notes.instance).seat(loan.class.clone());
-        loan.note_backend(backend.given.pid, Some(Stay::Alone(backend.slate.clone())));
+        loan.note_backend(backend.given.pid, Stay::Alone(backend.slate.clone()));
         // Either way the next step finds out whether it has ended.
         let _ = tokio::time::timeout(REJOIN_GRACE, backend.given.ended()).await;
         self.watch(Lent::new(client, seat, backend), loan).await
@@ -204,10 +189,10 @@ impl Endpoint {
 
     /// Waits until the backend has given the client back, or has ended. `None`: the client is cut.
     async fn take_back(&self, mut lent: Lent, loan: &mut Loan) -> io::Result<Option<(std::net::TcpStream, Parcel)>> {
-        loan.note_backend(lent.backend.given.pid, Some(Stay::Alone(lent.backend.slate.clone())));
+        loan.note_backend(lent.backend.given.pid, Stay::Alone(lent.backend.slate.clone()));
         loan.class.kin = tokio::select! {
             biased;
-            back = lent.back() => back,
+            back = lent.supervise(loan) => back,
             () = self.overdue(&loan.notes.instance) => {
                 if !lent.backend.slate.heads()?.outlook().can_move() {
                     CUT.increment();
@@ -220,8 +205,7 @@ impl Endpoint {
                 None
             }
         };
-        loan.note_backend(None, None);
-        let parcel = lent.backend.slate.pack()?;
+        let parcel = loan.detach(&lent.backend.slate)?;
         if let Some(kin) = loan.class.kin {
             lent.seat.free(kin, lent.backend);
         }
@@ -230,13 +214,27 @@ impl Endpoint {
 
     /// Keeps a client without a backend until it needs one, and lends it to that. `None`: the client is closed.
     async fn keep(&self, client: TcpStream, parcel: Parcel, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
-        let (outlook, _counted) = (parcel.heads().outlook(), KEPT.hold());
-        let mut kept = Kept {
-            client: Some(client),
-            parcel,
-            may_be_told: outlook.may_be_told(),
+        let (mut kept, _counted) = (Detached::new(client, parcel), KEPT.hold());
+        let found = loop {
+            let receipt = tokio::select! {
+                biased;
+                interrupt = loan.interrupted() => match interrupt {
+                    Interrupt::Cancel(receipt) => receipt,
+                    Interrupt::Terminate => return Ok(None),
+                },
+                found = self.find_when_needed(&mut kept, loan) => break found?,
+            };
+            Box::pin(kept.cancel(receipt, loan)).await?;
         };
-        match outlook {
+        match found {
+            Some(found) => Box::pin(self.lend(kept, *found, loan)).await,
+            None => Ok(None),
+        }
+    }
+
+    /// `None`: the session has ended instead. Cancel-safe.
+    async fn find_when_needed(&self, kept: &mut Detached, loan: &Loan) -> Result<Option<Box<Found>>, StartupError> {
+        match kept.parcel.heads().outlook() {
             Outlook::Over => return Ok(None),
             Outlook::Tied { tie, .. } => {
                 CLOSED_TIED.add(tie as usize, 1);
@@ -248,17 +246,9 @@ impl Endpoint {
                 kept.close("57P01", &text);
                 return Ok(None);
             }
-            Outlook::Idle if !kept.speaks().await? => {
-                kept.may_be_told = false;
-                return Ok(None);
-            }
+            Outlook::Idle if !kept.speaks().await? => return Ok(None),
             Outlook::Idle | Outlook::Waiting { .. } => {}
         }
-        // Most clients are idle, and need no room for this.
-        Box::pin(self.lend(kept, loan)).await
-    }
-
-    async fn lend(&self, mut kept: Kept, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
         let wish = Wish {
             startup: &loan.notes.startup,
             class: Some(&loan.class),
@@ -266,13 +256,18 @@ impl Endpoint {
             instance: Some(loan.notes.instance.clone()),
             declined: None,
         };
-        let (instance, seat, backend) = match self.find(kept.client(), wish).await? {
+        // Most clients are idle, and need no room for either.
+        Ok(Some(Box::new(Box::pin(self.find(kept.client(), wish)).await?)))
+    }
+
+    async fn lend(&self, mut kept: Detached, found: Found, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
+        let (instance, seat, backend) = match found {
             Found::Free(instance, seat, free) => match Gathering::at(&seat) {
                 None => (instance, seat, Ok(free)),
                 Some(gathering) => {
                     loan.note_instance(instance.clone());
                     let door = gathering.begin(seat, free, self.overdue(instance));
-                    return Ok(Some(kept.into_guest(door)?));
+                    return Ok(Some(Next::guest(door, &mut kept)?));
                 }
             },
             Found::New(routed) => match routed.first {
@@ -284,7 +279,7 @@ impl Endpoint {
             },
             Found::Invited(instance, door) => {
                 loan.note_instance(instance);
-                return Ok(Some(kept.into_guest(door)?));
+                return Ok(Some(Next::guest(door, &mut kept)?));
             }
             Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),
             Found::Nothing(refusal) => {
@@ -299,8 +294,8 @@ impl Endpoint {
             .map_or_else(|_| SlateFile::new(), |free| Ok(free.slate.clone()))?;
         loan.unpack(&kept.parcel, &slate)?;
         Ok(Some(Next::Lent(match backend {
-            Ok(free) => Lent::to_free(kept.lend()?, seat, free).await,
-            Err(new) => Lent::to_new(kept.lend()?, seat, new, slate, None).await,
+            Ok(free) => Lent::to_free(kept.take_client()?, seat, free).await,
+            Err(new) => Lent::to_new(kept.take_client()?, seat, new, slate, None).await,
         })))
     }
 }

@@ -14,9 +14,10 @@ use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{Order, Parting, Turn};
 
 use crate::handover::Borrower;
-use crate::loan::{Loan, Stay};
+use crate::loan::Loan;
 use crate::metrics::GUESTS;
 use crate::pool::{Door, Guest, Seat, Whereabouts};
+use crate::sessions::Stay;
 
 /// A backend that ends its party by itself so soon has met a long turn: half of the term that it has otherwise.
 const EARLY: Duration = Duration::from_millis(500);
@@ -131,9 +132,7 @@ impl Party {
                     send_back(guest, Whereabouts::Kept(parcel));
                     break;
                 }
-                guest
-                    .loan
-                    .note_backend(backend.given.pid, Some(Stay::Guest(ending.clone())));
+                guest.loan.note_backend(backend.given.pid, Stay::Guest(ending.clone()));
                 guests.push(Some(guest));
             }
         }
@@ -163,12 +162,11 @@ impl Party {
             if parting.is_some_and(|parting| parting.staying == place) {
                 guest
                     .loan
-                    .note_backend(self.backend.given.pid, Some(Stay::Alone(slate.clone())));
+                    .note_backend(self.backend.given.pid, Stay::Alone(slate.clone()));
                 staying = Some((guest, slate));
                 continue;
             }
-            guest.loan.note_backend(None, None);
-            match slate.pack() {
+            match guest.loan.detach(&slate) {
                 Ok(parcel) => send_back(guest, Whereabouts::Kept(parcel)),
                 Err(error) => tracing::warn!(%error, "proxy.party: a guest's slate cannot be read, and it is closed"),
             }

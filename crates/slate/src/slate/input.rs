@@ -5,14 +5,14 @@ use std::io;
 use super::{Board, Catching, Slate};
 use crate::conversation::{Block, Request, Rest};
 use crate::layout::{Area, BOX_BYTES};
-use crate::message::{HEAD_BYTES, SYNC, request};
+use crate::message::{HEAD_BYTES, PARSE_EMPTY, SYNC, request};
 use crate::record::CONTENT_BYTES_MAX;
 
 /// Bytes taken from the socket at once, as PostgreSQL does (`PQ_RECV_BUFFER_SIZE`).
 const RECEIVE_BYTES: usize = 8 << 10;
 
 impl<B: Board> Slate<B> {
-    /// Gives the next bytes, as `recv` does: 0 at the end, an error if there are none yet. `into` has room for a `Sync`.
+    /// Gives the next bytes, as `recv` does: 0 at the end, an error if there are none yet. `into` has room for an empty `Parse`.
     pub fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
             if self.conversation.unhanded == 0 && self.catching == Some(Catching::OwesSync) {
@@ -29,6 +29,10 @@ impl<B: Board> Slate<B> {
             }
             if self.conversation.unhanded == 0 {
                 self.begin_message();
+                if self.needs_unnamed() {
+                    into[..PARSE_EMPTY.len()].copy_from_slice(&PARSE_EMPTY);
+                    return Ok(PARSE_EMPTY.len());
+                }
             }
             let conversation = &mut self.conversation;
             let count = (conversation.received - conversation.handed).min(conversation.unhanded);

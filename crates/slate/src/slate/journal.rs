@@ -1,7 +1,7 @@
 //! The session's journal. A change counts once the answer that tells of it is released.
 
 use super::{Board, Slate};
-use crate::layout::{BOX_BYTES, SESSION_BYTES_MAX};
+use crate::layout::SESSION_BYTES_MAX;
 use crate::outlook::Tie;
 use crate::session::{Change, Session, Topic};
 
@@ -50,29 +50,6 @@ impl<B: Board> Slate<B> {
         &self.board.area(self.conversation.journal_area())[..self.conversation.journal.written]
     }
 
-    /// The `Parse` at hand has made the statement without a name. A `Bind` of one that is too long fails on the next backend.
-    pub(super) fn keep_unnamed(&mut self) {
-        match self.kept_message() {
-            parse if parse.len() < BOX_BYTES => (self.unnamed, self.has_unnamed) = (Some(parse.to_vec()), true),
-            _ => self.drop_unnamed(),
-        }
-    }
-
-    pub(super) fn drop_unnamed(&mut self) {
-        if std::mem::take(&mut self.has_unnamed) {
-            self.unnamed = Some(Vec::new());
-        }
-    }
-
-    /// Of many statements without a name in a row, the journal gets the last.
-    pub(super) fn note_unnamed(&mut self) {
-        match self.unnamed.take().as_deref() {
-            None => {}
-            Some([]) => self.note(Change::Clear(Topic::Unnamed)),
-            Some(parse) => self.note(Change::Set(Topic::Unnamed, &[], parse)),
-        }
-    }
-
     /// The caller publishes the conversation before it changes anything else.
     pub(super) fn release_journal(&mut self) {
         self.note_unnamed();
@@ -85,7 +62,7 @@ impl<B: Board> Slate<B> {
             self.board.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
             conversation.set_tie(
                 Tie::Size,
-                conversation.is_tied(Tie::Size) || SESSION_BYTES_MAX < journal.len(),
+                conversation.is_tied(Tie::Size) || SESSION_BYTES_MAX + self.unnamed.journal_bytes < journal.len(),
             );
         }
         self.conversation.journal.released = self.conversation.journal.written;

@@ -97,7 +97,6 @@ impl<B: Board> Slate<B> {
     fn note_put(&mut self, kind: u8, body: &[u8]) {
         match (kind, self.kept_message()) {
             (message::PARAMETER, _) => self.note(Change::Set(Topic::Parameter, first_text(body), body)),
-            (message::PARSED, [request::PARSE, _, _, _, _, 0, ..]) => self.keep_unnamed(),
             (message::ERROR, [request::PARSE, _, _, _, _, 0, ..]) => self.drop_unnamed(),
             (message::CLOSED, [request::CLOSE, _, _, _, _, b'S', 0]) => self.drop_unnamed(),
             (message::CLOSED, [request::CLOSE, _, _, _, _, b'S', name @ ..]) => {

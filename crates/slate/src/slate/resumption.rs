@@ -3,7 +3,6 @@
 use super::{Board, Catching, Slate};
 use crate::conversation::{Block, Completion, Rest, Written};
 use crate::message;
-use crate::session::Session;
 
 /// Whether a commit came through, as far as the next backend can tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,12 +118,21 @@ impl<B: Board> Slate<B> {
             (conversation.sent, conversation.outbox) = (0, Written::default());
         }
         self.publish();
-        self.has_unnamed = Session::has_unnamed(self.journal());
+        self.resume_unnamed();
         if matches!(resumption.answer, Answer::Error(_)) {
             // The request may have replaced it.
             self.drop_unnamed();
             self.note_unnamed();
         }
         resumption
+    }
+
+    /// Discards the rest of the request at hand, as PostgreSQL does after an error. The next message that is read is a `Sync`.
+    pub(crate) fn skip_request(&mut self) {
+        self.is_discarding = true;
+        self.catching = self.conversation.request.map(|request| match request.awaits_ready {
+            true => Catching::OwesSync,
+            false => Catching::UntilSync,
+        });
     }
 }

@@ -66,22 +66,31 @@ impl World {
     pub(super) fn heads(&self) -> Heads {
         let mut heads = Heads(*self.memory.first_chunk().expect("a slate"));
         let head = &mut heads.0[layout::head_at(0)..];
+        self.published.write_head(head.first_chunk_mut().expect("a head"));
         head[layout::RECEIVED_AT..][..4].copy_from_slice(&(self.counts.0 as u32).to_le_bytes());
-        head[layout::NUMBERS_AT..][..16].copy_from_slice(self.published.numbers().as_flattened());
-        head[layout::NEEDED_AT..][..32].copy_from_slice(self.published.needed().as_flattened().as_flattened());
+        head[layout::SENT_AT..][..4].copy_from_slice(&(self.counts.1 as u32).to_le_bytes());
+        assert_eq!(heads.conversation(), Some(self.left()));
         heads
+    }
+
+    /// What the endpoint keeps once the backend is gone.
+    pub(super) fn detach(&mut self) -> Parcel {
+        let heads = self.heads();
+        self.memory[..HEADS_BYTES].copy_from_slice(&heads.0);
+        let last = std::mem::replace(&mut self.memory, vec![0; SLATE_BYTES]);
+        Parcel::pack(|at, bytes| (&last[at..]).read_exact(bytes)).expect("all parts lie within the slate")
+    }
+
+    pub(super) fn attach(&mut self, parcel: &Parcel) -> Slate<&mut World> {
+        let unpacked = parcel.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
+        unpacked.expect("all parts lie within the slate");
+        Slate::take_up(self, parcel.heads().conversation().expect("it was published"))
     }
 
     /// Another backend, whose slate has nothing but what the endpoint brings.
     pub(super) fn take_up(&mut self) -> Slate<&mut World> {
-        let heads = self.heads();
-        self.memory[..HEADS_BYTES].copy_from_slice(&heads.0);
-        let last = std::mem::replace(&mut self.memory, vec![0; SLATE_BYTES]);
-        let parcel = Parcel::pack(|at, bytes| (&last[at..]).read_exact(bytes)).expect("all parts lie within the slate");
-        let unpacked = parcel.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
-        unpacked.expect("and within the next one");
-        let left = self.left();
-        Slate::take_up(self, left)
+        let parcel = self.detach();
+        self.attach(&parcel)
     }
 }
 

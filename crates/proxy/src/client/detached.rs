@@ -1,0 +1,151 @@
+//! A client without a backend, and what the proxy does for it in a backend's place: idle timeouts, cancellation and termination.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::time::SystemTime;
+
+use rustix::net::{RecvFlags, SendFlags};
+use slate::{Cancellation, GOODBYE_BYTES_MAX, Parcel, Progress};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+
+use crate::loan::Loan;
+use crate::metrics::CANCELLED;
+use crate::sessions::{Interrupt, Receipt};
+use crate::startup::fatal;
+
+/// See the module. When it is dropped, the client is told that an administrator has ended its session.
+pub(super) struct Detached {
+    client: Option<TcpStream>,
+    pub(super) parcel: Parcel,
+}
+
+impl Detached {
+    pub(super) fn new(client: TcpStream, parcel: Parcel) -> Detached {
+        Detached {
+            client: Some(client),
+            parcel,
+        }
+    }
+
+    pub(super) fn client(&self) -> &TcpStream {
+        self.client.as_ref().expect("it was neither closed nor attached")
+    }
+
+    /// Takes the socket, for a backend.
+    pub(super) fn take_client(&mut self) -> io::Result<std::net::TcpStream> {
+        self.client
+            .take()
+            .expect("it was neither closed nor attached")
+            .into_std()
+    }
+
+    pub(super) fn close(&mut self, code: &str, text: &str) {
+        self.close_with(&fatal(code, text));
+    }
+
+    /// Closes the client with these whole messages. One that does not read, or is amid another message, gets none.
+    pub(super) fn close_with(&mut self, messages: &[u8]) {
+        let heads = self.parcel.heads();
+        if let Some(client) = self.client.take().filter(|_| heads.outlook().may_be_told())
+            && let Err(error) = rustix::net::send(client, &heads.last_words(messages), SendFlags::NOSIGNAL)
+        {
+            tracing::debug!(%error, "proxy.disconnect");
+        }
+    }
+
+    /// Waits until an idle client sends a request. `false`: it has left or timed out, and is closed. Cancel-safe.
+    pub(super) async fn speaks(&mut self) -> io::Result<bool> {
+        let mut first = [0; GOODBYE_BYTES_MAX];
+        let timeout = self.parcel.heads().conversation().and_then(|conversation| {
+            let left = conversation.idle_deadline()?.duration_since(SystemTime::now());
+            let error = match conversation.is_between_transactions() {
+                true => ("57P05", "terminating connection due to idle-session timeout"),
+                false => ("25P03", "terminating connection due to idle-in-transaction timeout"),
+            };
+            Some((left.unwrap_or_default(), error))
+        });
+        if let Some((left, (code, text))) = timeout
+            && Box::pin(tokio::time::timeout(left, self.client().peek(&mut first)))
+                .await
+                .is_err()
+        {
+            self.close(code, text);
+            return Ok(false);
+        }
+        let count = self.client().peek(&mut first).await?;
+        self.client
+            .take_if(|_| self.parcel.heads().is_goodbye(&mut first[..count]));
+        Ok(self.client.is_some())
+    }
+
+    /// Cancels the client's request, if it has one that can be cancelled.
+    pub(super) async fn cancel(&mut self, receipt: Receipt, loan: &Loan) -> io::Result<()> {
+        let client = self.client.as_ref().expect("it was neither closed nor attached");
+        let Some(mut cancellation) = Cancellation::begin(&self.parcel, Socket { client, reads_count: 0 }) else {
+            return Ok(());
+        };
+        // If this ends early, nothing may be sent with the old parcel's TLS record numbers. The default is a session that is over.
+        self.parcel = Parcel::default();
+        let mut progress = cancellation.advance(SystemTime::now())?;
+        drop(receipt);
+        loop {
+            let interest = match progress {
+                Progress::WantsRead => Interest::READABLE,
+                Progress::WantsWrite => Interest::WRITABLE,
+                Progress::Cancelled => break CANCELLED.increment(),
+                Progress::NoRequest => break,
+            };
+            tokio::task::yield_now().await;
+            tokio::select! {
+                ready = client.ready(interest) => drop(ready?),
+                interrupt = loan.interrupted() => if matches!(interrupt, Interrupt::Terminate) {
+                    break;
+                },
+            }
+            progress = cancellation.advance(SystemTime::now())?;
+        }
+        self.parcel = cancellation.finish();
+        Ok(())
+    }
+}
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        self.close("57P01", "terminating connection due to administrator command");
+    }
+}
+
+/// After so many reads of a long request, the proxy's other tasks get a turn.
+const READS_PER_TURN: u64 = 64;
+
+/// The client's socket, for calls that do not wait.
+struct Socket<'a> {
+    client: &'a TcpStream,
+    reads_count: u64,
+}
+
+impl Read for Socket<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.reads_count += 1;
+        if self.reads_count.is_multiple_of(READS_PER_TURN) {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        match self.client.try_read(into) {
+            // The runtime may not have noticed yet a request that arrived just before its cancel request.
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                Ok(rustix::net::recv(self.client, into, RecvFlags::DONTWAIT)?.0)
+            }
+            read => read,
+        }
+    }
+}
+
+impl Write for Socket<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.client.try_write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

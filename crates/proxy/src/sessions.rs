@@ -1,0 +1,292 @@
+//! The table of all sessions, attached or not. They are listed, counted, cancelled and terminated through it.
+//!
+//! A request to cancel or terminate is only noted here. The session's own task carries it out, because only that task can be sure that
+//! a backend does not serve another session by then.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+use control_plane::message::Instance;
+use serde::{Deserialize, Serialize};
+use slate::Identity;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{Instant, timeout_at};
+use wire_format::handover::{CancelKey, Server};
+
+use crate::lock::locked;
+use crate::metrics::TERMINATED;
+use crate::slate_file::SlateFile;
+
+/// How long a request to cancel or terminate waits for its effect. It stays in force afterwards.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A client as `borealis clients` shows it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LentClient {
+    /// Names the session until the proxy restarts, and never another one.
+    #[serde(default)]
+    pub id: u64,
+    /// Where it connects from; `None` if it has just left.
+    pub address: Option<SocketAddr>,
+    /// The role that it logged in as.
+    pub role: String,
+    /// Its database.
+    pub database: String,
+    /// The `application_name` that it began with.
+    pub application: String,
+    /// Where it has its backend, or had the last one.
+    pub instance: String,
+    /// Of its backend, if it has one just now.
+    pub pid: Option<i32>,
+    /// What ties it to that, if anything does.
+    pub tie: Option<String>,
+}
+
+/// The sessions that match all of the given conditions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Selection {
+    /// Any of these; any at all if the list is empty.
+    pub ids: Vec<u64>,
+    /// The name with which it has logged in.
+    pub role: Option<String>,
+    /// The same for its database.
+    pub database: Option<String>,
+}
+
+impl Selection {
+    fn matches(&self, client: &LentClient) -> bool {
+        (self.ids.is_empty() || self.ids.contains(&client.id))
+            && self.role.as_ref().is_none_or(|role| *role == client.role)
+            && self
+                .database
+                .as_ref()
+                .is_none_or(|database| *database == client.database)
+    }
+}
+
+/// The outcome of a request to terminate sessions.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Termination {
+    /// These have ended.
+    pub terminated: Vec<LentClient>,
+    /// These end as soon as their backends react.
+    pub pending: Vec<LentClient>,
+}
+
+/// How a backend has a client.
+pub(crate) enum Stay {
+    /// It has no other one.
+    Alone(SlateFile),
+    /// A message here asks the party to end.
+    Guest(mpsc::Sender<()>),
+}
+
+/// What a session's task has to do.
+pub(crate) enum Interrupt {
+    Cancel(Receipt),
+    Terminate,
+}
+
+/// The senders of a request wait until this is dropped.
+pub(crate) type Receipt = watch::Sender<()>;
+
+/// A row of the table.
+pub(crate) struct Entry {
+    pub(crate) client: LentClient,
+    stay: Option<Stay>,
+    /// Known once the session was detached. Before that only its slate has it.
+    pub(crate) identity: Option<Identity>,
+    /// The port of its instance; `None` for a session of the cluster endpoint, which follows the writer.
+    pub(crate) port: Option<u16>,
+    cancel: Option<Receipt>,
+    termination: Option<Receipt>,
+    wakeup: Arc<Notify>,
+}
+
+impl Entry {
+    pub(crate) fn set_backend(&mut self, pid: Option<i32>, stay: Option<Stay>) {
+        (self.client.pid, self.stay) = (pid, stay);
+        if self.cancel.is_some() || self.termination.is_some() {
+            self.wake();
+        }
+    }
+
+    /// A cancel request is taken once. A termination stays until the session has ended.
+    pub(crate) fn take_interrupt(&mut self) -> Option<Interrupt> {
+        let cancel = self.cancel.take().map(Interrupt::Cancel);
+        self.termination.as_ref().map(|_| Interrupt::Terminate).or(cancel)
+    }
+
+    fn terminate(&mut self) -> watch::Receiver<()> {
+        if self.termination.is_none() {
+            let LentClient { id, role, database, .. } = &self.client;
+            tracing::info!(id, ?role, ?database, "proxy.terminate");
+            TERMINATED.increment();
+        }
+        self.wake();
+        self.termination.get_or_insert_default().subscribe()
+    }
+
+    fn wake(&self) {
+        self.wakeup.notify_one();
+        if let Some(Stay::Guest(party)) = &self.stay {
+            // The task gets its session back when the party ends. If the channel is full or closed, it is ending already.
+            let _ = party.try_send(());
+        }
+    }
+
+    fn belongs_to(&self, server: Server) -> bool {
+        self.port.map_or(server.is_writer, |port| port == server.port)
+    }
+
+    /// `None` if the session is another instance's, has not finished its login, or is over.
+    fn identity_on(&self, server: Server) -> Option<Identity> {
+        match &self.stay {
+            _ if !self.belongs_to(server) => None,
+            Some(Stay::Alone(slate)) => slate.heads().map_or(self.identity, |heads| heads.identity()),
+            Some(Stay::Guest(_)) | None => self.identity,
+        }
+    }
+}
+
+/// The port by which an instance knows itself.
+pub(crate) fn port_of(instance: &Instance) -> u16 {
+    let port = instance.address.rsplit(':').next();
+    port.and_then(|port| port.parse().ok()).unwrap_or_default()
+}
+
+#[derive(Default)]
+struct Table {
+    /// By the cancel keys that their first backends gave them.
+    entries: HashMap<CancelKey, Entry>,
+    last_id: u64,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Sessions(Mutex<Table>);
+
+impl Sessions {
+    /// Adds a session and gives it an id. Returns what tells its task of an [`Interrupt`].
+    pub(crate) fn insert(&self, key: CancelKey, client: LentClient, port: Option<u16>) -> Arc<Notify> {
+        let (mut table, wakeup) = (locked(&self.0), Arc::<Notify>::default());
+        // Ids follow the clock, so that the next proxy does not repeat them.
+        let now_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        table.last_id = now_us.max(table.last_id + 1);
+        let client = LentClient {
+            id: table.last_id,
+            ..client
+        };
+        let entry = Entry {
+            client,
+            stay: None,
+            identity: None,
+            port,
+            cancel: None,
+            termination: None,
+            wakeup: wakeup.clone(),
+        };
+        table.entries.insert(key, entry);
+        wakeup
+    }
+
+    pub(crate) fn change<R>(&self, key: CancelKey, change: impl FnOnce(&mut Entry) -> R) -> Option<R> {
+        locked(&self.0).entries.get_mut(&key).map(change)
+    }
+
+    pub(crate) fn remove(&self, key: CancelKey) {
+        locked(&self.0).entries.remove(&key);
+    }
+
+    /// Whether a client has this key.
+    pub(crate) fn has(&self, key: CancelKey) -> bool {
+        locked(&self.0).entries.contains_key(&key)
+    }
+
+    /// Cancels the request of the session with this key, and returns when that cannot hit a later one. `false`: there is no such session.
+    pub(crate) async fn cancel(&self, key: CancelKey) -> bool {
+        let request = |entry: &mut Entry| {
+            entry.wake();
+            entry.cancel.get_or_insert_default().subscribe()
+        };
+        let Some(done) = self.change(key, request) else {
+            return false;
+        };
+        is_done_by(Instant::now() + EFFECT_TIMEOUT, done).await;
+        true
+    }
+
+    /// Terminates these sessions, and waits for their end.
+    pub(crate) async fn terminate(&self, selection: &Selection) -> Termination {
+        let asked: Vec<_> = (locked(&self.0).entries.values_mut())
+            .filter(|entry| selection.matches(&entry.client))
+            .map(|entry| (entry.client.clone(), entry.terminate()))
+            .collect();
+        let (deadline, mut outcome) = (Instant::now() + EFFECT_TIMEOUT, Termination::default());
+        for (client, done) in asked {
+            match is_done_by(deadline, done).await {
+                true => outcome.terminated.push(client),
+                false => outcome.pending.push(client),
+            }
+        }
+        outcome
+    }
+
+    /// Terminates an instance's sessions in the database with this OID, without waiting.
+    pub(crate) fn terminate_database(&self, server: Server, database: u32) {
+        for entry in locked(&self.0).entries.values_mut() {
+            if entry
+                .identity_on(server)
+                .is_some_and(|identity| identity.database == database)
+            {
+                entry.terminate();
+            }
+        }
+    }
+
+    /// The answer to [`Call::Sessions`](wire_format::handover::Call::Sessions).
+    pub(crate) fn counts(&self, server: Server) -> Vec<u8> {
+        let mut counts = BTreeMap::<Identity, u32>::new();
+        for identity in locked(&self.0)
+            .entries
+            .values()
+            .filter_map(|entry| entry.identity_on(server))
+        {
+            *counts.entry(identity).or_default() += 1;
+        }
+        let words = counts
+            .into_iter()
+            .flat_map(|(identity, count)| [identity.role, identity.database, count]);
+        words.flat_map(u32::to_le_bytes).collect()
+    }
+
+    /// How many of an instance's sessions meet a condition.
+    pub(crate) fn count(&self, server: Server, condition: impl Fn(&LentClient) -> bool) -> usize {
+        let counts = |entry: &&Entry| entry.belongs_to(server) && condition(&entry.client);
+        locked(&self.0).entries.values().filter(counts).count()
+    }
+
+    /// All of them, or those that have a backend of their own: only these can be tied.
+    pub(crate) fn list(&self, alone_only: bool) -> Vec<LentClient> {
+        let table = locked(&self.0);
+        let slates = table.entries.values().map(|entry| match &entry.stay {
+            Some(Stay::Alone(slate)) => (&entry.client, Some(slate)),
+            Some(Stay::Guest(_)) | None => (&entry.client, None),
+        });
+        let wanted = slates.filter(|(_, slate)| slate.is_some() || !alone_only);
+        let listed = wanted.map(|(client, slate)| LentClient {
+            tie: slate
+                .and_then(|slate| slate.heads().ok()?.pin_reason())
+                .map(str::to_owned),
+            ..client.clone()
+        });
+        listed.collect()
+    }
+}
+
+/// Whether a request's [`Receipt`] is dropped in time.
+async fn is_done_by(deadline: Instant, mut receipt: watch::Receiver<()>) -> bool {
+    timeout_at(deadline, receipt.changed()).await.is_ok()
+}
