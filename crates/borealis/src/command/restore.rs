@@ -7,7 +7,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use archive::{ArchiveError, Catalog, Wanted};
 use clap::Args;
 use compute::fork::Forking;
-use object_store::{Location, Store};
+use object_store::{Access, Location, Store};
 use units::ByteCount;
 
 use super::backup::shown_from;
@@ -81,20 +81,33 @@ pub(super) struct Found {
 }
 
 impl StateArguments {
-    /// Whether they name a state.
-    pub(super) fn are_given(&self) -> bool {
-        self.at.is_some() || self.snapshot.is_some()
+    fn is_newest(&self) -> bool {
+        self.at.is_none() && self.snapshot.is_none()
+    }
+
+    /// The name of one of these options that is on the command line.
+    pub(super) fn any_given(&self) -> Option<&'static str> {
+        let own = [
+            self.at.as_ref().and(Some("--at")),
+            self.snapshot.as_ref().and(Some("--snapshot")),
+            self.fetch_first.then_some("--fetch-first"),
+        ];
+        own.into_iter().flatten().chain(self.access.given()).next()
+    }
+
+    /// The settings with which [`Self::find`] reaches the archive at `from`.
+    pub(super) fn access(&self, layout: &Layout, from: &str) -> Result<Access> {
+        match from {
+            "-" => self.access.for_link(),
+            url => Ok(self.access.reach(layout, Some(&parse_location(url)?))?.1),
+        }
     }
 
     /// Looks for it in the archive at `from`, or in the cluster's own. Nothing changes here.
     pub(super) fn find(&self, layout: &Layout, from: Option<&str>) -> Result<Found> {
         let (filling, way, origin) = match from {
             Some("-") => self.find_behind_link()?,
-            Some(url) if url.starts_with("http") => {
-                let hint = "others can read a command line: name - in its place, and give the link on standard input";
-                return Err(anyhow!("a link is as good as a password\nhint:  {hint}"));
-            }
-            _ => self.find_in_store(layout, from.map(str::parse).transpose().map_err(anyhow::Error::msg)?)?,
+            _ => self.find_in_store(layout, from.map(parse_location).transpose()?)?,
         };
         let (engine, files) = filling.settings()?;
         engines::of(engine).check_programs()?;
@@ -103,7 +116,7 @@ impl StateArguments {
             stores::warn_if_expiring(access, "data that is not fetched yet becomes unreadable");
         }
         Ok(Found {
-            is_latest: !self.are_given() && from != Some("-"),
+            is_latest: self.is_newest() && from != Some("-"),
             filling,
             way,
             origin,
@@ -114,7 +127,7 @@ impl StateArguments {
 
     fn find_behind_link(&self) -> Result<(Filling, Way, String)> {
         ensure!(
-            !self.are_given(),
+            self.is_newest(),
             "a link gives one state\nhint:  leave --at and --snapshot away"
         );
         let link = std::io::stdin().lines().next().transpose()?.unwrap_or_default();
@@ -163,6 +176,15 @@ impl StateArguments {
         let access = Box::new(access);
         Ok((Filling { store, plan }, Way::Store { location, access }, origin))
     }
+}
+
+fn parse_location(url: &str) -> Result<Location> {
+    let hint = "others can read a command line: name - in its place, and give the link on standard input";
+    ensure!(
+        !url.starts_with("http"),
+        "a link is as good as a password\nhint:  {hint}"
+    );
+    url.parse().map_err(anyhow::Error::msg)
 }
 
 /// Has the cluster's backup process upload what is new, unless the store has what is wanted. A restore does without that process.

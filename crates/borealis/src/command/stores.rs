@@ -9,7 +9,7 @@ mod tests;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use object_store::{Access, Account, Location, Patience, Store};
 use units::ByteCount;
 
@@ -17,9 +17,18 @@ use crate::backup::{config, explain};
 use crate::layout::Layout;
 pub use arguments::AccessArguments;
 use environment::Environment;
-pub(super) use environment::{SECRET, TOKEN};
 use resolution::Target;
 
+/// The variable in which root's `up` passes resolved settings to the `up` of the cluster's user, as JSON. That user has another
+/// working directory and home, and cannot read root's credentials files.
+pub(super) const RESOLVED_ACCESS: &str = "BOREALIS_RESOLVED_ACCESS";
+/// No daemon inherits these variables.
+pub(super) const SECRET_VARIABLES: [&str; 4] = [
+    environment::SECRET,
+    environment::TOKEN,
+    environment::CONTAINER_TOKEN,
+    RESOLVED_ACCESS,
+];
 /// How often a command says how far it is.
 const TELLING_PAUSE: Duration = Duration::from_secs(2);
 const RETRY_MINUTES: u64 = 5;
@@ -67,7 +76,13 @@ impl AccessArguments {
     }
 
     fn resolve(&self, target: &Target) -> Result<Access> {
-        let (access, notes) = resolution::resolve(self, &Environment::of_process(), target)?;
+        let environment = Environment::of_process();
+        if let Some(resolved) = environment.get(RESOLVED_ACCESS) {
+            // The parser's message may quote a secret.
+            return serde_json::from_str(&resolved)
+                .map_err(|_| anyhow!("{RESOLVED_ACCESS} is invalid\nhint:  unset it"));
+        }
+        let (access, notes) = resolution::resolve(self, &environment, target)?;
         notes.iter().for_each(|note| eprintln!("note: {note}"));
         Ok(access)
     }

@@ -81,7 +81,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     }
     let mut environment = engines::of(engine).environment()?;
     if rustix::process::geteuid().is_root() {
-        return account::as_postgres(layout);
+        return account::as_postgres(layout, arguments.restoring.resolved_access(layout)?);
     }
     let restoring = arguments.restoring.find(layout)?;
     if let Some(restoring) = &restoring {
@@ -102,6 +102,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
             restoring.as_ref().map(restoring::Restoring::unfinished),
         )?
     } else {
+        arguments.note_creation_options();
         resume(layout, &arguments)?
     };
     restoring
@@ -303,13 +304,15 @@ pub fn living(layout: &Layout) -> Result<Vec<(String, Process)>> {
 /// Starts the agent and waits until it listens.
 pub fn start_agent(layout: &Layout) -> Result<std::process::Child> {
     let errors = std::fs::File::create(layout.error_file("agent")).context("the agent's file for standard error")?;
-    let mut child = Command::new(installation::program(layout))
+    let mut command = Command::new(installation::program(layout));
+    for name in super::stores::SECRET_VARIABLES {
+        command.env_remove(name);
+    }
+    let mut child = command
         .args(["agent", "--dir"])
         .arg(layout.directory())
         .current_dir(layout.directory())
         .env_remove(systemd::SOCKET)
-        .env_remove(super::stores::SECRET)
-        .env_remove(super::stores::TOKEN)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(errors)

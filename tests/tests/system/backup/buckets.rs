@@ -1,10 +1,12 @@
-//! Backups and snapshots in the bucket of a real S3 server, MinIO, which each test starts on loopback, behind a relay that fails.
+//! Backups and snapshots in the bucket of a real S3 server, which each test starts on loopback, behind a relay that fails.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::bucket::{KEY, Relay, SECRET, Server, command};
+use system_tests::bucket::{KEY, Relay, SECRET, Server, command, isolate};
 use system_tests::exposition::get;
 use system_tests::{Cluster, Ledger, SOON, endpoint, random_below};
 
@@ -74,7 +76,7 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
             cluster.borealis(&["snapshot", "share", "kept", "--for", time])?,
         )?;
         let mut command = cluster.borealis_command(&["restore", name, "--from", "-"]);
-        command.stdin(std::fs::File::open(shelf.path(name))?);
+        isolate(&mut command).stdin(std::fs::File::open(shelf.path(name))?);
         Ok(command)
     };
     let mut late = with_link("late", "1s")?;
@@ -99,6 +101,70 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&file.metadata()?) & 0o777, 0o600);
     ensure!(!cluster.borealis(&["status", "--json"])?.contains(SECRET));
     Ok(())
+}
+
+#[test]
+fn credentials_files_are_resolved_and_renewed_and_no_option_is_ignored() -> Result<()> {
+    const URL: &str = "s3://backups/env=prod";
+    let (shelf, cluster) = (Shelf::new("bucket")?, with_table("store-options", "0")?);
+    let server = Server::start(&shelf.path("server"))?;
+    let url = Relay::default().start(&server)?;
+    server.wait_until_ready(&cluster)?;
+    let write_keys = |secret: &str, mode| {
+        let profile = format!("\u{feff}[backup]\r\naws_access_key_id = {KEY}\r\naws_secret_access_key = {secret}\r\n");
+        std::fs::write(shelf.path("keys"), profile)?;
+        std::fs::set_permissions(shelf.path("keys"), Permissions::from_mode(mode))
+    };
+    let with_profile = |cluster: &Cluster, arguments: &[&str]| {
+        let mut command = command(cluster, arguments, (&url, "unused"));
+        succeeds(
+            command
+                .args(["--credentials", "keys"])
+                .env("AWS_PROFILE", "backup")
+                .current_dir(shelf.path("")),
+        )
+    };
+    let refuses = |arguments: &[&str], words| refused(&mut cluster.borealis_command(arguments), words);
+
+    std::os::unix::fs::symlink(cluster.directory(), shelf.path("link"))?;
+    refuses(&["backup", "to", &shelf.url("link/backup")], "lost together")?;
+    refuses(
+        &["backup", "to", &shelf.url("folder"), "--sse", "kms"],
+        "does not apply",
+    )?;
+    refuses(&["up", "--endpoint", &url], "only for a restore")?;
+
+    write_keys(SECRET, 0o644)?;
+    with_profile(&cluster, &["backup", "to", URL, "--credential-source", "file"])?;
+    let mut from_a_session = command(
+        &cluster,
+        &["backup", "to", URL, "--keep", "2 weeks"],
+        (&url, "temporary"),
+    );
+    succeeds(from_a_session.env("AWS_SESSION_TOKEN", "token"))?;
+    write_keys("revoked", 0o644)?;
+    let noted = change(&cluster, 10)?;
+    refuses(&["backup", "now"], "the secret key is wrong")?;
+    write_keys(SECRET, 0o644)?;
+    cluster.wait_for("the renewed key", SOON, |cluster| {
+        cluster.borealis(&["backup", "now"]).map(|_| true)
+    })?;
+    cluster.borealis(&["backup", "verify"])?;
+    cluster.borealis(&["down"])?;
+
+    // Root reads a private file if its own command line names it, but not if the cluster's settings do.
+    write_keys(SECRET, 0o600)?;
+    if rustix::process::geteuid().is_root() {
+        refuses(&["snapshot", "list"], "Permission denied")?;
+    }
+    with_profile(&cluster, &["snapshot", "list"])?;
+    let mut restored = Cluster::prepare("store-options-restored", &[])?;
+    with_profile(
+        &restored,
+        &["up", "--port", &restored.port().to_string(), "--restore", URL],
+    )?;
+    restored.connect()?;
+    check(restored.url(), &noted)
 }
 
 #[test]

@@ -8,8 +8,8 @@ use anyhow::{Context, Result, bail, ensure};
 use object_store::{Access, CredentialSource, Credentials, ProfileFile, Proxy};
 
 pub(super) const KEY: &str = "AWS_ACCESS_KEY_ID";
-pub(in crate::command) const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-pub(in crate::command) const TOKEN: &str = "AWS_SESSION_TOKEN";
+pub(super) const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
+pub(super) const TOKEN: &str = "AWS_SESSION_TOKEN";
 pub(super) const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
 const CONTAINER_METADATA: &str = "http://169.254.170.2";

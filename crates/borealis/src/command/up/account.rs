@@ -16,7 +16,7 @@ use crate::setup;
 const USER: &str = "postgres";
 
 /// Root only prepares: the directory and the programs belong to `postgres`, who does the rest.
-pub(super) fn as_postgres(layout: &Layout) -> Result<ExitCode> {
+pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> Result<ExitCode> {
     let (user, group) = account(USER)?;
     let directory = layout.directory();
     let own = |path: &Path| {
@@ -50,6 +50,7 @@ pub(super) fn as_postgres(layout: &Layout) -> Result<ExitCode> {
         .arg(directory)
         .current_dir("/")
         .env("HOME", directory)
+        .envs(variable)
         .uid(user)
         .gid(group)
         .exec();

@@ -98,6 +98,21 @@ impl UpArguments {
             .map(|()| engine)
     }
 
+    /// Reports the options that an existing cluster does not use. They are accepted, because a service repeats its command line.
+    pub(super) fn note_creation_options(&self) {
+        let given = [
+            self.initdb_arg.first().and(Some("--initdb-arg")),
+            self.group_size.and(Some("--group-size")),
+            self.stripe_size.and(Some("--stripe-size")),
+            (self.segments == SegmentKinds::Full).then_some("--segments"),
+        ];
+        for option in given.into_iter().flatten() {
+            eprintln!(
+                "note: {option} applies only to a new cluster; this one keeps the value that it was created with"
+            );
+        }
+    }
+
     pub(super) fn new_volume(&self, engine: EngineName) -> Result<NewVolume> {
         let stripe = self.stripe_size.unwrap_or(8 << 20);
         let group = self.group_size.unwrap_or(10 << 30);

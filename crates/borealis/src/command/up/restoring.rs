@@ -4,14 +4,14 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use clap::Args;
 use compute::fork::Forking;
 use units::Epoch;
 
 use crate::asking::caller;
 use crate::command::restore::{Found, StateArguments};
-use crate::command::{block_on, done, down};
+use crate::command::{block_on, done, down, stores};
 use crate::engine_name::EngineName;
 use crate::engines;
 use crate::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};
@@ -56,10 +56,9 @@ impl RestoringArguments {
     /// Refuses a restore over a cluster, and a start of one that is not restored yet. Stops what an earlier attempt has left running.
     pub(super) fn make_way(&self, layout: &Layout) -> Result<()> {
         let (directory, is_wanted) = (layout.directory().display(), self.is_wanted());
-        ensure!(
-            is_wanted || !self.state.are_given(),
-            "--at and --snapshot are for a restore\nhint:  name the archive with --restore URL"
-        );
+        if let Some(option) = self.state.any_given().filter(|_| !is_wanted) {
+            bail!("{option} is only for a restore\nhint:  name the archive with --restore URL");
+        }
         match (stage(layout)?, is_wanted) {
             (Some(Stage::Unfinished), true) => down::run(layout).map(drop),
             (Some(Stage::Unfinished), false) => {
@@ -70,6 +69,15 @@ impl RestoringArguments {
             ),
             _ => Ok(()),
         }
+    }
+
+    /// The variable that passes the store's settings, as this user resolves them, to an `up` that runs as another user.
+    pub(super) fn resolved_access(&self, layout: &Layout) -> Result<Option<(&'static str, String)>> {
+        let Some(url) = &self.restore else { return Ok(None) };
+        Ok(Some((
+            stores::RESOLVED_ACCESS,
+            serde_json::to_string(&self.state.access(layout, url)?)?,
+        )))
     }
 
     /// The state that is wanted, if any is. Once that is found, what an earlier attempt has left counts no more.
