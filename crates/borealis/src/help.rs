@@ -173,6 +173,15 @@ Examples:
   borealis log export --from 0/3000000 --to 0/5000000 --into /tmp/wal
   pg_waldump --path /tmp/wal --start 0/3000028     the LSN that `log export` prints";
 
+/// Of `clients terminate`.
+pub const CLIENTS_TERMINATE: &str = "\
+Each session gets error 57P01, as after pg_terminate_backend, and its open transaction is rolled back. The exit code is 1 if an id is
+unknown, or if a session has not ended within 3 seconds.
+
+Examples:
+  borealis clients terminate 1798653900123456
+  borealis clients terminate --role app --database shop";
+
 /// Of `clients`.
 pub const CLIENTS: &str = "\
 Clients share backends once there are more of them than backends. One that is tied keeps its own, and is closed when that ends.

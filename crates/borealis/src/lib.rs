@@ -201,16 +201,9 @@ enum Command {
         #[command(subcommand)]
         what: command::endpoint::EndpointCommand,
     },
-    /// Show who is connected to the endpoints, and who has a backend just now.
+    /// List the sessions of the endpoints, or terminate them.
     #[command(after_help = help::CLIENTS)]
-    Clients {
-        /// Only those whose sessions hold what cannot move to another backend.
-        #[arg(long)]
-        tied: bool,
-        /// For programs.
-        #[arg(long)]
-        json: bool,
-    },
+    Clients(command::clients::ClientsArguments),
     /// Fence the writer, and make a reader or a new instance the next one.
     #[command(after_help = help::FAILOVER)]
     Failover {
@@ -263,7 +256,7 @@ impl Command {
         match self {
             Command::Psql { .. } => Some(Feature::Psql),
             Command::Reader { .. } => Some(Feature::Readers),
-            Command::Clients { .. } => Some(Feature::LentClients),
+            Command::Clients(_) => Some(Feature::LentClients),
             Command::Log { .. } => Some(Feature::LogExport),
             Command::Settings { .. } => Some(Feature::SettingsHistory),
             Command::Snapshot {
@@ -361,7 +354,7 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Snapshot { what } => command::snapshot::run(&layout, what),
         Command::Settings { what } => command::settings::run(&layout, what),
         Command::Reader { what } => command::reader::run(&layout, what),
-        Command::Clients { tied, json } => command::clients::run(&layout, tied, json),
+        Command::Clients(arguments) => command::clients::run(&layout, arguments),
         Command::Endpoint { what } => command::endpoint::run(&layout, what),
         Command::Failover { to } => command::reader::failover(&layout, to.as_deref()),
         Command::Sql { arguments } | Command::Psql { arguments } => command::sql::run(&layout, &arguments),
