@@ -3,7 +3,8 @@
 use std::fmt::Debug;
 
 use archive::{
-    Catalog, Cut, Cuts, Head, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape, Share, Snapshot,
+    Catalog, Cut, Cuts, Damage, Fault, Head, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape,
+    Share, Snapshot,
 };
 use bytes::Bytes;
 use timeline::{Branch, Path};
@@ -15,8 +16,10 @@ use wire_format::versions::{BlockName, Origin, Run};
 pub(crate) fn object(data: &[u8]) {
     let sealed: Bytes = [data, &crc32c::crc32c(data).to_le_bytes()].concat().into();
     if let Some(list) = read::<List>(&sealed) {
-        let unread = Vec::new();
-        let catalog = Catalog { list, unread };
+        let catalog = Catalog {
+            list,
+            ..Catalog::default()
+        };
         assert!(catalog.spans().len() <= catalog.rounds().len());
         assert!(catalog.bytes() == 0 || !catalog.rounds().is_empty());
     }
@@ -36,6 +39,7 @@ pub(crate) fn object(data: &[u8]) {
     read::<Settings>(&sealed);
     read::<Plan>(&sealed);
     read::<Share>(&sealed);
+    read::<Damage>(&sealed);
 }
 
 fn read<T: Object + PartialEq + Debug>(bytes: &Bytes) -> Option<T> {
@@ -139,6 +143,15 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         Cuts(vec![(Lsn::from_raw(12), 50), (Lsn::from_raw(30), 40)]).encode(),
         Settings { files }.encode(),
         plan.encode(),
+        Damage {
+            faults: vec![Fault {
+                name: name(3).text(),
+                corruption: None,
+            }],
+            plans: vec![name(4)],
+            rollback: None,
+        }
+        .encode(),
         Share {
             plan,
             links: vec!["one".to_owned(), "two".to_owned()],

@@ -3,8 +3,10 @@
 //! Invariants:
 //! - The hold is at or below what the newest list, and the rounds under way beside, leave to be fetched.
 //! - No long round takes a step while an ordinary one is under way.
-//! - A list that may have reached the store is offered again, unchanged, until that is known.
-//! - A list's token is kept before the list is written.
+//! - If the newest state cannot be restored, the next round is a base.
+
+mod maintenance;
+mod manifests;
 
 use std::collections::BTreeMap;
 
@@ -13,23 +15,21 @@ use timeline::Path;
 use units::{Lsn, Position};
 
 use crate::catalog::Catalog;
+use crate::check::Scope;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{List, ObjectName, Round, Snapshot};
-use crate::leases::Leased;
 use crate::limits::Limits;
-use crate::objects::{self, is_made};
+use crate::objects;
 use crate::plan::Wanted;
+use crate::snapshots;
 use crate::source::Source;
 use crate::succession::{Next, Succession};
-use crate::sweep::{self, Found};
 use crate::transfer::Transfer;
-use crate::{lists, snapshots};
+use maintenance::Maintenance;
 
 /// While nothing is written, a list says so this often.
 const IDLE_US_MAX: u64 = 300_000_000;
-/// Objects that one step removes.
-const REMOVALS_AT_ONCE: usize = 16;
 
 /// What an archiver does. The others go on while one of them fails.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,6 +40,10 @@ pub enum Task {
     Beside,
     /// Removes what nothing names.
     Sweep,
+    /// Runs one routine integrity check.
+    Check,
+    /// Runs the check that [`Archiver::request_verification`] has asked for.
+    Verify,
 }
 
 /// How far a task is after a step.
@@ -47,7 +51,9 @@ pub enum Task {
 pub enum Progress {
     /// It has more to do now.
     GoesOn,
-    /// It has not.
+    /// It continues when a scan from [`Archiver::take_scans`] has run.
+    Waits,
+    /// It has nothing more to do.
     Done,
 }
 
@@ -57,6 +63,15 @@ pub struct Archiver {
     limits: Limits,
     /// `None`: the store has to be read.
     catalog: Option<Catalog>,
+    /// The catalog from before the store changed unexpectedly, until the store has been read again.
+    previous: Option<Catalog>,
+    revision: u64,
+    /// The newest readable manifest. It is below the catalog's number if later ones were lost.
+    stored_list: u64,
+    first_token: Option<u64>,
+    /// The number of the newest damage report.
+    damage_report: u64,
+    has_unwritten_damage: bool,
     round: Option<Transfer>,
     /// In the order in which they began: their levels fall.
     beside: Vec<Transfer>,
@@ -68,10 +83,9 @@ pub struct Archiver {
     wants_list: bool,
     /// Where the floor was told to wait.
     held: Option<Position>,
-    /// `None`: it has to be looked for.
-    garbage: Option<Vec<String>>,
-    /// What has put the last sweep off.
-    leased: Option<Leased>,
+    maintenance: Maintenance,
+    /// The work of [`Task::Verify`].
+    verification: Option<Scope>,
     /// The last time at which the archive was seen to have everything.
     quiet_us: u64,
     succession: Succession,
@@ -89,14 +103,20 @@ impl Archiver {
             keep_us,
             limits,
             catalog: None,
+            previous: None,
+            revision: 0,
+            stored_list: 0,
+            first_token: None,
+            damage_report: 0,
+            has_unwritten_damage: false,
             round: None,
             beside: Vec::new(),
             offered: None,
             has_written: false,
             wants_list: false,
             held: None,
-            garbage: None,
-            leased: None,
+            maintenance: Maintenance::default(),
+            verification: None,
             quiet_us: 0,
             succession: Succession::default(),
         }
@@ -112,9 +132,9 @@ impl Archiver {
         self.quiet_us
     }
 
-    /// The lease that has put the last sweep off, if one has.
-    pub fn leased(&self) -> Option<&Leased> {
-        self.leased.as_ref()
+    /// A number that changes whenever the catalog does.
+    pub fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// Bytes of a base that is under way, if one is.
@@ -134,10 +154,12 @@ impl Archiver {
             Task::Round => self.step_round(store, source),
             Task::Beside => self.step_beside(store, source),
             Task::Sweep => self.step_sweep(store, source),
+            Task::Check => self.step_check(store, source),
+            Task::Verify => self.step_verify(store, source),
         });
         match (&stepped, task) {
             (Err(ArchiveError::Overtaken { .. }), Task::Round) => {
-                (self.round, self.garbage) = (None, None);
+                (self.round, self.maintenance.is_swept) = (None, false);
                 self.succession.note_failure();
             }
             (Err(ArchiveError::Overtaken { through, .. }), _) => {
@@ -156,7 +178,7 @@ impl Archiver {
         self.succession.note_failure();
         let is_left = |transfer: &Transfer| transfer.look.volume != look.volume;
         if self.round.take_if(|transfer| is_left(transfer)).is_some() {
-            self.garbage = None;
+            self.maintenance.is_swept = false;
         }
         self.drop_beside(is_left);
     }
@@ -165,25 +187,8 @@ impl Archiver {
     fn drop_beside(&mut self, is_lost: impl Fn(&Transfer) -> bool) {
         if self.beside.iter().any(&is_lost) {
             self.beside.retain(|transfer| !is_lost(transfer));
-            self.garbage = None;
+            self.maintenance.is_swept = false;
         }
-    }
-
-    /// Reads the store if need be, and learns what became of the list that was offered.
-    fn settle(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
-        if self.catalog.is_none() {
-            let catalog = Catalog::load(store)?;
-            if catalog.list.number < lists::numbers(store)?.1 {
-                // Nobody knows which snapshots a newest list names that cannot be read.
-                return Err(catalog.unread.first().cloned().unwrap_or(ArchiveError::Foreign));
-            }
-            catalog.require_own(&source.tokens()?)?;
-            self.catalog = Some(catalog);
-        }
-        if self.known().list.number == 0 && self.offered.is_none() {
-            self.offer(source, None, |_| ())?;
-        }
-        self.commit(store, source)
     }
 
     fn known(&self) -> &Catalog {
@@ -192,61 +197,6 @@ impl Archiver {
 
     fn next_number(&self) -> u64 {
         self.known().list.number + 1
-    }
-
-    /// Makes the next list, as yet in memory.
-    fn offer(
-        &mut self,
-        source: &mut dyn Source,
-        round: Option<Round>,
-        change: impl FnOnce(&mut List),
-    ) -> Result<(), ArchiveError> {
-        let catalog = self.known();
-        let mut list = catalog.next_list(source.random()?, round.clone());
-        // Only with a round that goes on, and counting it: after a backtrack the one under way may stand on any other.
-        if let Some(round) = round.filter(|round| !round.is_beside()) {
-            let mut then = catalog.clone();
-            then.list.rounds.push(round);
-            let needed = then.first_needed(source.now_us().saturating_sub(self.keep_us));
-            list.first = list.first.max(needed.unwrap_or(0));
-        }
-        change(&mut list);
-        // One that an earlier process offered under this number may still arrive.
-        let mut tokens = source.tokens()?;
-        let newest = tokens.iter().position(|token| *token == catalog.list.token);
-        tokens.drain(..newest.unwrap_or(0));
-        tokens.push(list.token);
-        source.keep_tokens(&tokens)?;
-        self.offered = Some(list);
-        Ok(())
-    }
-
-    fn commit(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
-        let (Some(list), Some(catalog)) = (&self.offered, &mut self.catalog) else {
-            return Ok(());
-        };
-        let before = List::name(catalog.list.number);
-        if 1 < list.number && store.get(&before)?.is_none() {
-            // Somebody has emptied the store: rounds on what is gone would be good for nothing.
-            *self = Archiver::with_limits(self.keep_us, self.limits);
-            return Err(ArchiveError::Missing(before));
-        }
-        if !is_made(store, &List::name(list.number), &list.encode())? {
-            return Err(self.begin_anew(store, source));
-        }
-        if catalog.list.first < list.first || list.snapshots.len() < catalog.list.snapshots.len() {
-            self.garbage = None;
-        }
-        catalog.advance(list.clone());
-        (self.offered, self.has_written) = (None, true);
-        Ok(())
-    }
-
-    /// The store has a list that this archiver did not write. The answer says whose it is.
-    fn begin_anew(&mut self, store: &dyn Store, source: &mut dyn Source) -> ArchiveError {
-        *self = Archiver::with_limits(self.keep_us, self.limits);
-        let late = || ArchiveError::Source("a list of an earlier backup process has arrived late".to_owned());
-        self.settle(store, source).err().unwrap_or_else(late)
     }
 
     /// Tells the floor to wait for what lies above `cut`, and for the rounds under way beside.
@@ -280,6 +230,7 @@ impl Archiver {
         (self.round, self.wants_list) = (None, false);
         self.commit(store, source)?;
         self.hold(source, &path, end)?;
+        let has_more = has_more || self.known().needs_base();
         Ok(if has_more { Progress::GoesOn } else { Progress::Done })
     }
 
@@ -290,9 +241,14 @@ impl Archiver {
             self.hold(source, &look.path, look.path.position_of(look.durable))?;
         }
         let (seen_us, last) = (source.now_us(), self.known().last().cloned());
-        let Next { look, seam } = self.succession.next(source, last.as_ref())?;
+        let needs_base = self.known().needs_base();
+        let Next { look, seam } = self.succession.next(source, last.as_ref().filter(|_| !needs_base))?;
         self.drop_beside(|transfer| transfer.look.volume != look.volume);
-        let after = self.known().reach(&look.path);
+        let after = if needs_base {
+            Position::ZERO
+        } else {
+            self.known().reach(&look.path)
+        };
         if after != Position::ZERO {
             self.hold(source, &look.path, after)?;
         } else if self.held.is_none() {
@@ -376,38 +332,11 @@ impl Archiver {
             return Ok(());
         };
         let look = source.look()?;
-        if look.volume == last.volume {
+        if look.volume == last.volume && !catalog.needs_base() {
             let transfer = Transfer::beside(source, look, wanted, last.through)?;
             self.beside.push(transfer);
         }
         Ok(())
-    }
-
-    fn step_sweep(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
-        // A list that an earlier process has offered may name objects that look like garbage.
-        if self.garbage.is_none() && self.has_written {
-            let under_way = self
-                .round
-                .iter()
-                .chain(&self.beside)
-                .flat_map(|transfer| &transfer.data);
-            (self.garbage, self.leased) = match sweep::look(store, self.known(), under_way, source.now_us())? {
-                Found::Garbage(garbage) => (Some(garbage), None),
-                Found::Lease(leased) => (None, Some(leased)),
-                Found::LaterList => return Err(self.begin_anew(store, source)),
-            };
-        }
-        let Some(garbage) = &mut self.garbage else {
-            return Ok(Progress::Done);
-        };
-        for _ in 0..REMOVALS_AT_ONCE {
-            let Some(name) = garbage.last() else {
-                return Ok(Progress::Done);
-            };
-            store.remove(name)?;
-            garbage.pop();
-        }
-        Ok(Progress::GoesOn)
     }
 
     /// Keeps the newest cut under a name. After an error of the store the snapshot may still come to be.
@@ -420,6 +349,9 @@ impl Archiver {
         self.settle(store, source)?;
         let catalog = self.known();
         snapshots::require_room(catalog, name)?;
+        if catalog.needs_base() {
+            return Err(catalog.first_loss());
+        }
         let plan = catalog.plan(store, &Wanted::Newest)?;
         let object: ObjectName = objects::write(store, (self.next_number(), source.random()?), &plan.encode())?;
         let snapshot = Snapshot {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use timeline::Path;
 use units::{Lsn, Position};
 
+use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
 use crate::footing::Footing;
 use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
@@ -17,6 +18,10 @@ pub struct Catalog {
     pub list: List,
     /// Why lists could not be read. Their rounds are not known.
     pub unread: Vec<ArchiveError>,
+    /// The numbers of the rounds that the archiver remembers, but that no readable manifest has.
+    pub unreachable: BTreeSet<u64>,
+    /// What is known to be lost. Rounds that depend on it are not used.
+    pub damage: Damage,
 }
 
 /// Times of which each can be had, in microseconds since 1970.
@@ -40,23 +45,40 @@ impl Catalog {
         found.ok_or_else(|| ArchiveError::NoSnapshot(name.to_owned()))
     }
 
-    /// Refuses an archive whose newest list has none of these tokens. A directory that was put back to an earlier state is refused,
-    /// too: it gives epochs out again that the archive has with other log.
-    pub(crate) fn require_own(&self, tokens: &[u64]) -> Result<(), ArchiveError> {
-        let is_own = self.list.number == 0 || (!self.list.is_of_copies && tokens.contains(&self.list.token));
-        is_own.then_some(()).ok_or(ArchiveError::Foreign)
+    /// Whether the newest state has been lost, so that the backup has to continue with a new base.
+    pub fn needs_base(&self) -> bool {
+        let last = self.rounds().iter().rposition(|round| !round.is_beside());
+        last.is_some_and(|last| !self.footing().is_usable(last))
     }
 
-    /// Bytes of the objects that its rounds name.
+    /// The error that explains why a state cannot be restored.
+    pub fn first_loss(&self) -> ArchiveError {
+        let lost = self.unread.first().cloned();
+        lost.or_else(|| self.damage.faults.first().map(Fault::error))
+            .unwrap_or(ArchiveError::Empty)
+    }
+
+    /// The catalog as it would be if all lost objects were put back.
+    pub(crate) fn assumed_intact(&self) -> Catalog {
+        Catalog {
+            list: self.list.clone(),
+            unread: self.unread.clone(),
+            ..Catalog::default()
+        }
+    }
+
+    /// Bytes of the objects that its rounds name, without the lost ones.
     pub fn bytes(&self) -> u64 {
         let objects = self.rounds().iter().flat_map(Round::objects);
         let objects: BTreeMap<u64, &ObjectName> = objects.map(|object| (object.random, object)).collect();
-        bytes_of(objects.into_values())
+        bytes_of(objects.into_values().filter(|object| !self.damage.includes(object)))
     }
 
     /// Which round stands on which.
     pub(crate) fn footing(&self) -> Footing {
-        Footing::of(self.rounds())
+        Footing::of(self.rounds(), |round| {
+            self.unreachable.contains(&round.number) || round.objects().any(|object| self.damage.includes(object))
+        })
     }
 
     /// Each round that can be used, oldest first, with those that it stands on: a restore reads one such chain.
@@ -103,6 +125,8 @@ impl Catalog {
         let whole = footing.whole().map(|place| &self.rounds()[place]);
         for round in whole.filter(|round| !round.is_beside()) {
             let follows = before.is_some_and(|before| match round.begins_us {
+                // A round that was uploaded after a loss may overlap the one before it.
+                _ if before.volume == round.volume && round.covers(before.through.position) => true,
                 Some(begins_us) => begins_us == before.until_us,
                 None => before.through.position == round.after,
             });
@@ -184,6 +208,8 @@ impl Catalog {
     pub(crate) fn advance(&mut self, mut list: List) {
         assert_eq!(list.number, self.list.number + 1, "lists have no holes");
         assert!(self.list.first <= list.first, "what has gone does not come back");
+        self.unreachable
+            .retain(|number| List::reach(list.number) <= list.number - number);
         let mut rounds = std::mem::take(&mut self.list.rounds);
         rounds.extend(list.rounds.pop().filter(|round| round.number == list.number));
         rounds.retain(|round| list.first <= round.number);

@@ -23,8 +23,8 @@ struct Link {
 }
 
 impl Footing {
-    pub(crate) fn of(rounds: &[Round]) -> Footing {
-        let mut places: Vec<usize> = (0..rounds.len()).collect();
+    pub(crate) fn of(rounds: &[Round], is_lost: impl Fn(&Round) -> bool) -> Footing {
+        let mut places: Vec<usize> = (0..rounds.len()).filter(|place| !is_lost(&rounds[*place])).collect();
         // What a round stands on begins lower.
         places.sort_by_key(|place| rounds[*place].after);
         let (links, ends) = (vec![None; rounds.len()], BTreeSet::new());
@@ -50,7 +50,12 @@ impl Footing {
 
     /// The places of the rounds that can be used, rising.
     pub(crate) fn whole(&self) -> impl Iterator<Item = usize> {
-        (0..self.links.len()).filter(|place| self.links[*place].is_some())
+        (0..self.links.len()).filter(|place| self.is_usable(*place))
+    }
+
+    /// Whether the round is intact and leads down to a base.
+    pub(crate) fn is_usable(&self, place: usize) -> bool {
+        self.links[place].is_some()
     }
 
     /// Of those that end at this cut, the one with the shortest chain.

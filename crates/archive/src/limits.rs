@@ -11,6 +11,10 @@ pub struct Limits {
     pub object_bytes: usize,
     /// A round takes no further flushes once it has so many cuts: they are in memory.
     pub cuts_max: usize,
+    /// A routine check reads no further object once it has read this many bytes.
+    pub check_bytes: u64,
+    /// Objects that a check reads at once.
+    pub check_reads_max: usize,
 }
 
 impl Default for Limits {
@@ -20,6 +24,8 @@ impl Default for Limits {
             generation_bytes_min: 256 << 20,
             object_bytes: 8 << 20,
             cuts_max: 1 << 20,
+            check_bytes: 16 << 20,
+            check_reads_max: 16,
         }
     }
 }

@@ -1,22 +1,87 @@
-//! Finds and reads an archive's lists.
+//! Finds and reads an archive's manifests.
+
+use std::collections::BTreeSet;
 
 use object_store::Store;
 
 use crate::catalog::Catalog;
+use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
 use crate::format::List;
-use crate::objects::{damaged, decode, present};
+use crate::objects::{damaged, decode, present, tolerate_loss};
+use crate::ownership::Ownership;
 
-/// Lists that may be lost before nothing lower is looked for.
-const UNREAD_MAX: usize = 4096;
+/// After this many lost manifests, a reader asks only for those that the store lists.
+const PROBES_MAX: usize = 32;
+
+/// The numbers of the newest manifest and the newest damage report in a store; zero where there is none.
+#[derive(Clone, Copy)]
+pub(crate) struct Newest {
+    pub(crate) list: u64,
+    pub(crate) damage_report: u64,
+}
+
+impl Newest {
+    /// Finds them by listing the store.
+    pub(crate) fn listed(store: &dyn Store, ownership: &Ownership) -> Result<Newest, ArchiveError> {
+        let highest = |folder| store.list(folder).map(|names| numbers(&names).max().unwrap_or(0));
+        let mut list = highest(List::FOLDER)?;
+        if list < ownership.list && store.get(&List::name(ownership.list))?.is_some() {
+            list = ownership.list;
+        }
+        Ok(Newest {
+            list: count_up(store, List::name, list)?,
+            damage_report: count_up(store, Damage::name, highest(Damage::FOLDER)?)?,
+        })
+    }
+
+    /// Finds them without a listing, if the store is as this directory left it.
+    pub(crate) fn remembered(store: &dyn Store, ownership: &Ownership) -> Result<Newest, ArchiveError> {
+        let (list, has) = (ownership.list, |number| {
+            store.get(&List::name(number)).map(|list| list.is_some())
+        });
+        if list == 0 || has(list + 1)? || !has(list)? {
+            return Newest::listed(store, ownership);
+        }
+        let damage_report = count_up(store, Damage::name, ownership.damage_report)?;
+        Ok(Newest { list, damage_report })
+    }
+}
 
 impl Catalog {
-    /// The archive in a store. A list that is lost costs its own round and what stands on that, no more.
+    /// The archive in a store. A lost manifest costs its own round and the rounds that depend on it, no more.
     pub fn load(store: &dyn Store) -> Result<Catalog, ArchiveError> {
-        let (lowest, mut number) = numbers(store)?;
-        let (mut catalog, mut older) = (Catalog::default(), Vec::new());
-        while lowest.max(catalog.list.first) <= number && catalog.unread.len() < UNREAD_MAX {
-            match read(store, number) {
+        let catalog = Catalog::load_at(store, Newest::listed(store, &Ownership::default())?)?;
+        match (catalog.list.number, catalog.unread.first()) {
+            (0, Some(lost)) => Err(lost.clone()),
+            _ => Ok(catalog),
+        }
+    }
+
+    /// The archive, if this directory may continue it.
+    pub(crate) fn load_own(store: &dyn Store, newest: Newest, ownership: &Ownership) -> Result<Catalog, ArchiveError> {
+        let catalog = Catalog::load_at(store, newest)?;
+        // The author of a corrupt manifest can be told only by its number.
+        let is_accounted_for = match catalog.list.number {
+            0 => newest.list == 0 || newest.list == ownership.list,
+            _ if !ownership.wrote(&catalog.list) => return Err(ArchiveError::Foreign),
+            readable => {
+                let has_offered_next = ownership.tokens.last() != Some(&catalog.list.token);
+                newest.list <= ownership.list.max(readable + u64::from(has_offered_next))
+            }
+        };
+        match catalog.unread.first() {
+            Some(lost) if !is_accounted_for => Err(lost.clone()),
+            _ => Ok(catalog),
+        }
+    }
+
+    /// The archive as a reader finds it who starts from these objects.
+    pub(crate) fn load_at(store: &dyn Store, newest: Newest) -> Result<Catalog, ArchiveError> {
+        let (mut catalog, mut older, mut number) = (Catalog::default(), Vec::new(), newest.list);
+        let mut listed: Option<BTreeSet<u64>> = None;
+        while catalog.list.first.max(1) <= number {
+            match tolerate_loss(read(store, number))? {
                 Ok(mut list) => {
                     older.push(std::mem::take(&mut list.rounds));
                     if catalog.list.number == 0 {
@@ -24,47 +89,56 @@ impl Catalog {
                     }
                     number -= List::reach(number);
                 }
-                Err(lost @ (ArchiveError::Missing(_) | ArchiveError::Damaged { .. })) => {
+                Err(lost) => {
                     catalog.unread.push(lost);
-                    number -= 1;
+                    if catalog.unread.len() == PROBES_MAX {
+                        listed = Some(numbers(&store.list(List::FOLDER)?).collect());
+                    }
+                    number = match &listed {
+                        Some(listed) => listed.range(..number).next_back().copied().unwrap_or(0),
+                        None => number - 1,
+                    };
                 }
-                Err(error) => return Err(error),
             }
-        }
-        if let (0, Some(lost)) = (catalog.list.number, catalog.unread.first()) {
-            return Err(lost.clone());
         }
         let (rounds, first) = (older.into_iter().rev().flatten(), catalog.list.first);
         catalog.list.rounds = rounds.filter(|round| first <= round.number).collect();
+        catalog.damage = Damage::read(store, newest.damage_report)?;
         catalog.check();
         Ok(catalog)
     }
+
+    /// The numbers of the manifests that could not be read.
+    pub(crate) fn unread_numbers(&self) -> impl Iterator<Item = u64> {
+        self.unread.iter().filter_map(number_of_lost)
+    }
 }
 
-/// The number of the list that has this name.
+/// The number in the name of a manifest or a damage report, or of an unfinished upload of one.
 pub(crate) fn number_of(name: &str) -> Option<u64> {
-    let digits = name.strip_prefix(List::FOLDER)?.strip_prefix('/')?.get(..12)?;
-    digits.parse().ok()
+    name.split_once('/')?.1.get(..12)?.parse().ok()
 }
 
-/// The numbers of the whole lists among these names.
-pub(crate) fn whole(names: &[String]) -> impl Iterator<Item = u64> {
-    let exact = |name: &String| number_of(name).filter(|number| List::name(*number) == *name);
+/// The number of the manifest that this error is about.
+pub(crate) fn number_of_lost(lost: &ArchiveError) -> Option<u64> {
+    number_of(&Fault::of(lost)?.name)
+}
+
+/// The numbers in a listing of manifests or damage reports, without unfinished uploads.
+pub(crate) fn numbers(names: &[String]) -> impl Iterator<Item = u64> {
+    let exact = |name: &String| number_of(name).filter(|number| name.ends_with(&format!("/{number:012}")));
     names.iter().filter_map(exact)
 }
 
-/// The lowest number that a list may have, and that of the newest one; zero if there is none.
-pub(crate) fn numbers(store: &dyn Store) -> Result<(u64, u64), ArchiveError> {
-    let names = store.list(List::FOLDER)?;
-    let mut newest = whole(&names).max().unwrap_or(0);
-    // A store may not name the last ones yet.
-    while store.get(&List::name(newest + 1))?.is_some() {
-        newest += 1;
+/// The last of the consecutive objects after `number`. A store may not list the newest ones yet.
+pub(crate) fn count_up(store: &dyn Store, name: fn(u64) -> String, mut number: u64) -> Result<u64, ArchiveError> {
+    while store.get(&name(number + 1))?.is_some() {
+        number += 1;
     }
-    Ok((whole(&names).min().unwrap_or(1).max(1), newest))
+    Ok(number)
 }
 
-fn read(store: &dyn Store, number: u64) -> Result<List, ArchiveError> {
+pub(crate) fn read(store: &dyn Store, number: u64) -> Result<List, ArchiveError> {
     let name = List::name(number);
     let list: List = decode(&name, present(store, &name)?)?;
     match list.number == number {

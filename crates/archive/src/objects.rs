@@ -119,6 +119,14 @@ pub(crate) fn decode<T: Object>(name: &str, content: Bytes) -> Result<T, Archive
     })
 }
 
+/// Separates the loss of an object, which is the inner error, from a failure of the store.
+pub(crate) fn tolerate_loss<T>(read: Result<T, ArchiveError>) -> Result<Result<T, ArchiveError>, ArchiveError> {
+    match read {
+        Ok(_) | Err(ArchiveError::Missing(_) | ArchiveError::Damaged { .. }) => Ok(read),
+        Err(error) => Err(error),
+    }
+}
+
 pub(crate) fn damaged(name: &str, why: &str) -> ArchiveError {
     ArchiveError::Damaged {
         name: name.to_owned(),
@@ -133,6 +141,9 @@ pub fn read_each<'a, T: Send + 'a>(
 ) -> impl Iterator<Item = (&'a ObjectName, T)> {
     names.chunks(READS_MAX).flat_map(move |names| {
         let read = &read;
+        if let [name] = names {
+            return vec![(name, read(name))];
+        }
         std::thread::scope(|scope| {
             let reading: Vec<_> = names
                 .iter()

@@ -10,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::error::ArchiveError;
 use crate::footing::Footing;
 use crate::format::{Cut, Cuts, Plan, Round};
-use crate::objects::read;
+use crate::objects::{content, read};
 
 /// Which state of the volume.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,11 +34,26 @@ impl Catalog {
 
     /// The same, and whether a time may mean another state.
     pub fn plan_with_doubt(&self, store: &dyn Store, wanted: &Wanted) -> Result<(Plan, Option<Doubt>), ArchiveError> {
+        let (plan, doubt) = match self.choose(store, wanted) {
+            Err(error @ ArchiveError::Store(_)) => return Err(error),
+            // The damage report may be outdated: the lost objects may have been put back while no archiver ran.
+            Err(error) if !self.damage.faults.is_empty() => {
+                self.assumed_intact().choose(store, wanted).or(Err(error))?
+            }
+            chosen => chosen?,
+        };
+        for object in plan.objects().filter(|object| self.damage.includes(object)) {
+            content(store, object)?;
+        }
+        Ok((plan, doubt))
+    }
+
+    fn choose(&self, store: &dyn Store, wanted: &Wanted) -> Result<(Plan, Option<Doubt>), ArchiveError> {
         if let Wanted::Snapshot(name) = wanted {
             return Ok((read(store, &self.snapshot(name)?.plan)?, None));
         }
         let (footing, rounds) = (self.footing(), self.rounds());
-        let nothing = || self.unread.first().cloned().unwrap_or(ArchiveError::Empty);
+        let nothing = || self.first_loss();
         let last = self.last().ok_or_else(nothing)?;
         let holder = |cut| footing.whole().find(|place| rounds[*place].covers(cut));
         let found = match *wanted {
@@ -60,6 +75,7 @@ impl Catalog {
         chain.reverse();
         // Settings change without any log: those of the time that was asked for count, not those of its cut.
         let is_then = |round: &&Round| match *wanted {
+            Wanted::Time(_) if self.damage.includes(&round.settings) => false,
             Wanted::Time(at_us) => round.through.position == cut.position && round.until_us <= at_us,
             _ => *wanted == Wanted::Newest && round.number == last.number,
         };

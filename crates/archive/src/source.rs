@@ -9,6 +9,7 @@ use wire_format::message::{VersionCursor, Versions};
 
 use crate::error::ArchiveError;
 use crate::format::{Settings, Shape};
+use crate::ownership::Ownership;
 
 /// How the volume stands.
 #[derive(Clone, Debug)]
@@ -78,9 +79,9 @@ pub trait Source {
     /// The cluster's settings.
     fn settings(&mut self) -> Result<Settings, ArchiveError>;
 
-    /// The tokens that were kept last.
-    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError>;
+    /// What [`Source::keep_ownership`] has stored last.
+    fn ownership(&mut self) -> Result<Ownership, ArchiveError>;
 
-    /// Keeps the tokens of the lists that may be the newest of this directory, durably.
-    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError>;
+    /// Stores it durably in the cluster's directory.
+    fn keep_ownership(&mut self, ownership: &Ownership) -> Result<(), ArchiveError>;
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use object_store::Store;
 
 use crate::catalog::Catalog;
+use crate::damage::Damage;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::expiring::{self, LEASES, SHARES};
@@ -14,19 +15,17 @@ use crate::{lists, objects};
 
 /// What a sweep finds.
 pub(crate) enum Found {
-    /// These may go.
-    Garbage(Vec<String>),
+    /// These may be removed, the last one first, if the archiver itself wrote the store's newest manifest.
+    Garbage { names: Vec<String>, newest_list: u64 },
     /// Nothing may: a restore still reads.
     Lease(Leased),
-    /// The store has a later list than the catalog.
-    LaterList,
 }
 
 /// `under_way` are objects that a later list is to name.
-pub(crate) fn look<'a>(
+pub(crate) fn look(
     store: &dyn Store,
-    catalog: &'a Catalog,
-    under_way: impl Iterator<Item = &'a ObjectName>,
+    catalog: &Catalog,
+    under_way: &[ObjectName],
     now_us: u64,
 ) -> Result<Found, ArchiveError> {
     let leases = store.list(LEASES)?;
@@ -36,9 +35,13 @@ pub(crate) fn look<'a>(
     let list = &catalog.list;
     let of_rounds = catalog.rounds().iter().flat_map(Round::objects);
     let mut named: BTreeSet<String> = of_rounds.chain(under_way).map(ObjectName::text).collect();
+    // A lost manifest or plan may be put back, so the objects that it may name are kept.
+    let mut uncertain = vec![list.first..=catalog.unread_numbers().max().unwrap_or(0)];
     for snapshot in &list.snapshots {
-        let plan: Plan = objects::read(store, &snapshot.plan)?;
-        named.extend(plan.objects().chain([&snapshot.plan]).map(ObjectName::text));
+        match objects::tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))? {
+            Ok(plan) => named.extend(plan.objects().chain([&snapshot.plan]).map(ObjectName::text)),
+            Err(_) => uncertain.push(1..=snapshot.plan.list),
+        }
     }
     let is_over = |name: &String| expiring::end_us(name).is_some_and(|end_us| end_us < now_us);
     let (over, shares): (Vec<String>, Vec<String>) = store.list(SHARES)?.into_iter().partition(is_over);
@@ -50,17 +53,31 @@ pub(crate) fn look<'a>(
     }
     let mut garbage = store.list(ObjectName::FOLDER)?;
     // An object that was written after the newest list may be another archiver's, whose list is still to come.
-    let is_earlier = |name: &str| expiring::numbers(name).is_some_and(|(number, _)| number <= list.number);
-    garbage.retain(|name| is_earlier(name) && !named.contains(name));
+    let is_known = |(number, _)| number <= list.number && !uncertain.iter().any(|range| range.contains(&number));
+    garbage.retain(|name| expiring::numbers(name).is_some_and(is_known) && !named.contains(name));
     let listed = store.list(List::FOLDER)?;
     // Readers count up from the last list that the store names: that one stays, and so do all that lead from it to the newest.
-    let first_kept = list.first.min(lists::whole(&listed).max().unwrap_or(0));
-    let is_old = |name: &String| lists::number_of(name).is_some_and(|number| number < first_kept);
-    garbage.extend(listed.into_iter().filter(is_old));
+    let last_listed = lists::numbers(&listed).max().unwrap_or(0);
+    garbage.extend(below(listed, list.first.min(last_listed)));
+    let reports = store.list(Damage::FOLDER)?;
+    let last_report = lists::numbers(&reports).max().unwrap_or(0);
+    garbage.extend(below(reports, last_report));
     garbage.extend(leases.into_iter().filter(is_over).chain(over));
-    // Last: an archiver that has slept knows nothing of what later lists name.
-    Ok(match lists::numbers(store)?.1 == list.number {
-        true => Found::Garbage(garbage),
-        false => Found::LaterList,
+    // Manifests are removed oldest first, so that one without a successor is always the newest.
+    garbage.sort_by(|one, other| other.cmp(one));
+    let newest_list = lists::count_up(store, List::name, last_listed)?;
+    if newest_list < list.number {
+        // A store that went back in time may still need what has expired since.
+        objects::present(store, &List::name(list.number))?;
+    }
+    Ok(Found::Garbage {
+        names: garbage,
+        newest_list,
     })
+}
+
+fn below(names: Vec<String>, first_kept: u64) -> impl Iterator<Item = String> {
+    names
+        .into_iter()
+        .filter(move |name| lists::number_of(name).is_some_and(|number| number < first_kept))
 }

@@ -6,13 +6,18 @@ use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
 
 use crate::catalog::{Catalog, Span};
+use crate::damage::Fault;
 use crate::error::ArchiveError;
 use crate::format::{ObjectName, Plan, Round, bytes_of};
-use crate::objects::{self, read_each};
+use crate::lists::Newest;
+use crate::objects::{self, read_each, tolerate_loss};
+use crate::ownership::Ownership;
 
 /// What an archive is good for.
 #[derive(Clone, Debug)]
 pub struct Verdict {
+    /// The newest state and all snapshots can be restored, and the damage report already has every fault.
+    pub is_sound: bool,
     /// Objects that were read.
     pub objects_count: usize,
     /// Their bytes.
@@ -27,15 +32,12 @@ pub struct Verdict {
 
 /// Compares every object with its digest, and tells how many bytes of how many are read.
 pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u64)) -> Result<Verdict, ArchiveError> {
-    let is_fault = |error: &ArchiveError| matches!(error, ArchiveError::Missing(_) | ArchiveError::Damaged { .. });
     let mut of_snapshots = Vec::new();
     for snapshot in &catalog.list.snapshots {
         let mut names = vec![snapshot.plan.clone()];
-        match objects::read::<Plan>(store, &snapshot.plan) {
-            Ok(plan) => names.extend(plan.objects().cloned()),
-            // It is read again below, and found there.
-            Err(error) if is_fault(&error) => {}
-            Err(error) => return Err(error),
+        // A lost plan is read again below, and reported there.
+        if let Ok(plan) = tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))? {
+            names.extend(plan.objects().cloned());
         }
         of_snapshots.push((snapshot.name.clone(), names));
     }
@@ -46,21 +48,23 @@ pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u6
     let (bytes, mut done) = (bytes_of(&names), 0u64);
     let (mut faults, mut lost) = (catalog.unread.clone(), BTreeSet::new());
     for (name, read) in read_each(&names, |name| objects::content(store, name).map(drop)) {
-        match read {
-            Ok(()) => {}
-            Err(error) if is_fault(&error) => {
-                faults.push(error);
-                lost.insert(name.text());
-            }
-            Err(error) => return Err(error),
+        if let Err(error) = tolerate_loss(read)? {
+            faults.push(error);
+            lost.insert(name.text());
         }
         done = done.saturating_add(name.bytes);
         tell(done, bytes);
     }
     let is_lost = |name: &ObjectName| lost.contains(&name.text());
-    let left = catalog.without(|round| round.objects().any(is_lost));
+    let is_reported = |fault: Fault| catalog.damage.fault(&fault.name).is_some();
+    let mut confirmed = catalog.clone();
+    confirmed.damage.faults.retain(|fault| lost.contains(&fault.name));
+    let left = confirmed.without(|round| round.objects().any(is_lost));
     of_snapshots.retain(|(_, names)| names.iter().any(is_lost));
     Ok(Verdict {
+        is_sound: faults.iter().filter_map(Fault::of).all(is_reported)
+            && of_snapshots.is_empty()
+            && !confirmed.needs_base(),
         objects_count: names.len(),
         bytes,
         faults,
@@ -69,10 +73,10 @@ pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u6
     })
 }
 
-/// Whether a directory that has these tokens may write its archive here. The answer says why objects cannot be removed, if so:
+/// Whether a directory may write its archive here. The answer says why objects cannot be removed, if so:
 /// an archive can do without, but grows.
-pub fn probe(store: &dyn Store, tokens: &[u64], random: u64) -> Result<Option<StoreError>, ArchiveError> {
-    Catalog::load(store)?.require_own(tokens)?;
+pub fn probe(store: &dyn Store, ownership: &Ownership, random: u64) -> Result<Option<StoreError>, ArchiveError> {
+    Catalog::load_own(store, Newest::listed(store, ownership)?, ownership)?;
     let name = format!("{}/{:012}-{random:016x}", ObjectName::FOLDER, 0);
     store.create(&name, &Bytes::from("first"))?;
     let second = store.create(&name, &Bytes::from("second"))?;

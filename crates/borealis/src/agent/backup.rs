@@ -69,11 +69,11 @@ fn try_store(layout: &Layout, settings: &BackupSettings) -> Result<String> {
         }
     }
     let store = (settings.location.open(&settings.access)).map_err(|error| explain(error.into()))?;
-    let tokens = || config::tokens(layout, &settings.location);
-    let mut probed = archive::probe(&*store, &tokens()?, random()?);
+    let ownership = || config::ownership(layout, &settings.location);
+    let mut probed = archive::probe(&*store, &ownership()?, random()?);
     if probed == Err(archive::ArchiveError::Foreign) {
         // The backup process may have written a list since its tokens were read.
-        probed = archive::probe(&*store, &tokens()?, random()?);
+        probed = archive::probe(&*store, &ownership()?, random()?);
     }
     let kept = probed.map_err(explain)?;
     Ok(kept.map_or(String::new(), |error| {

@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
+use archive::Ownership;
 use object_store::Location;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub struct Config {
     pub is_of_original: bool,
 }
 
-/// The tokens of the lists that this directory wrote last, by the URLs of their stores.
+/// The tokens of the lists that this directory wrote last, by the URLs of their stores. See also [`numbers_key`].
 type Tokens = BTreeMap<String, Vec<u64>>;
 
 fn settings_file(layout: &Layout) -> PathBuf {
@@ -112,14 +113,26 @@ fn all_tokens(layout: &Layout) -> Result<Tokens> {
     Ok(own.map(|(tokens, _)| tokens).unwrap_or_default())
 }
 
-/// The tokens of the lists that this directory wrote there last.
-pub fn tokens(layout: &Layout, location: &Location) -> Result<Vec<u64>> {
-    Ok(all_tokens(layout)?.remove(&location.to_string()).unwrap_or_default())
+/// The key of the numbers of the newest manifest and damage report in a store. Earlier releases do not write it.
+fn numbers_key(location: &Location) -> String {
+    format!("numbers of {location}")
 }
 
-/// Keeps them, durably.
-pub fn keep_tokens(layout: &Layout, location: &Location, tokens: &[u64]) -> Result<()> {
+/// What this directory has written to the store.
+pub fn ownership(layout: &Layout, location: &Location) -> Result<Ownership> {
     let mut all = all_tokens(layout)?;
-    all.insert(location.to_string(), tokens.to_vec());
+    let mut numbers = all.remove(&numbers_key(location)).into_iter().flatten();
+    Ok(Ownership {
+        tokens: all.remove(&location.to_string()).unwrap_or_default(),
+        list: numbers.next().unwrap_or(0),
+        damage_report: numbers.next().unwrap_or(0),
+    })
+}
+
+/// Stores it durably.
+pub fn keep_ownership(layout: &Layout, location: &Location, ownership: &Ownership) -> Result<()> {
+    let mut all = all_tokens(layout)?;
+    all.insert(location.to_string(), ownership.tokens.clone());
+    all.insert(numbers_key(location), vec![ownership.list, ownership.damage_report]);
     write(layout, &tokens_file(layout), all)
 }

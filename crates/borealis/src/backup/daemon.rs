@@ -13,19 +13,20 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use units::Lsn;
 
-use super::worker::{Job, Told, Worker};
+use super::jobs::Job;
+use super::worker::{Told, Worker};
 use super::{NAME, config, metrics};
 use crate::asking::instance_status;
 use crate::files::remove_file;
 use crate::layout::{Cluster, Layout};
-use crate::surface::backup::{Question, Reply, Report};
+use crate::surface::backup::{Question, Reply, Report, Time};
 
 /// Between two looks at the writer.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How long the last round may take when the process is asked to end.
 const LAST_ROUND_LIMIT: Duration = Duration::from_secs(3);
-/// Of a question.
-const QUESTION_BYTES_MAX: u64 = 4096;
+/// Of a question, which may name a million lost objects.
+const QUESTION_BYTES_MAX: u64 = 64 << 20;
 const QUESTION_LIMIT: Duration = Duration::from_secs(5);
 /// Questions that wait for the worker.
 const JOBS_MAX: usize = 16;
@@ -59,7 +60,7 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
         ended = ended => ended.context("the thread that writes the archive has ended")??,
         _ = stop.wait_for(|stop| *stop) => {}
     }
-    let last = timeout(LAST_ROUND_LIMIT, desk.answer(Question::Round)).await;
+    let last = timeout(LAST_ROUND_LIMIT, desk.answer(Question::Upload)).await;
     let last = last.unwrap_or_else(|_| Err("it takes too long".to_owned()));
     if let Err(why) = last {
         tracing::warn!(why, "backup.end: the last commits wait for the next start");
@@ -122,13 +123,22 @@ impl Desk {
 }
 
 fn look_up(report: &Report, (began, backlog_bytes): (Timestamp, u64), scrape: &mut Scrape) {
-    let newest = report.spans.last().map_or(began, |span| span.until.0);
-    let age = Timestamp::now().duration_since(newest).as_secs().max(0);
+    let age_ns = |at: Option<Time>| {
+        let age = Timestamp::now().duration_since(at.map_or(began, |at| at.0));
+        age.as_secs().max(0).unsigned_abs().saturating_mul(1_000_000_000)
+    };
     scrape.set(
         &metrics::AGE_SECONDS,
         &[],
-        age.unsigned_abs().saturating_mul(1_000_000_000),
+        age_ns(report.spans.last().map(|span| span.until)),
     );
+    scrape.set(&metrics::CHECK_AGE_SECONDS, &[], age_ns(report.checked_at));
+    let (objects, snapshots) = report
+        .damage
+        .as_ref()
+        .map_or((0, 0), |damage| (damage.objects, damage.snapshots.len()));
+    scrape.set(&metrics::DAMAGED_OBJECTS, &[], objects as u64);
+    scrape.set(&metrics::DAMAGED_SNAPSHOTS, &[], snapshots as u64);
     scrape.set_known(&metrics::LAG_BYTES, &[], report.lag_bytes);
     scrape.set(&metrics::BACKLOG_LIMIT_BYTES, &[], backlog_bytes);
     scrape.set(&metrics::GAPS, &[], report.spans.len().saturating_sub(1) as u64);

@@ -17,6 +17,12 @@ telemetry::metrics! {
     pub(super) STORED_BYTES: Sampled = Sampled::gauge("backup_stored_bytes", &[]);
     /// Whether something fails just now (1); `borealis backup` says what.
     pub(super) FAILING: Sampled = Sampled::gauge("backup_failing", &[]);
+    /// Objects that are missing or damaged. They count until they expire or are put back.
+    pub(super) DAMAGED_OBJECTS: Sampled = Sampled::gauge("backup_damaged_objects", &[]);
+    /// Snapshots that cannot be restored.
+    pub(super) DAMAGED_SNAPSHOTS: Sampled = Sampled::gauge("backup_damaged_snapshots", &[]);
+    /// Time since the last integrity check ended; before the first one, since the process started.
+    pub(super) CHECK_AGE_SECONDS: Sampled = Sampled::seconds("backup_check_age_seconds", &[]);
     /// Steps that failed, and are taken again.
     pub(super) FAILURES: Counter = Counter::new("backup_failures_total");
     /// Bytes of versions that storage nodes gave for the store.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use archive::{ArchiveError, Left, Look, Settings, Shape, Source};
+use archive::{ArchiveError, Left, Look, Ownership, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
 use control_plane::message::{BackupHold, Histories};
@@ -402,11 +402,11 @@ impl Source for Nodes {
         self.settings_files().map_err(of_source)
     }
 
-    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError> {
-        config::tokens(&self.layout, &self.settings.location).map_err(of_source)
+    fn ownership(&mut self) -> Result<Ownership, ArchiveError> {
+        config::ownership(&self.layout, &self.settings.location).map_err(of_source)
     }
 
-    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError> {
-        config::keep_tokens(&self.layout, &self.settings.location, tokens).map_err(of_source)
+    fn keep_ownership(&mut self, ownership: &Ownership) -> Result<(), ArchiveError> {
+        config::keep_ownership(&self.layout, &self.settings.location, ownership).map_err(of_source)
     }
 }

@@ -1,6 +1,7 @@
 //! The thread that writes the archive: it gives the archiver's tasks their turns, and tells what became of them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -8,12 +9,13 @@ use anyhow::{Result, anyhow};
 use archive::{ArchiveError, Archiver, Catalog, Leased, Progress, Task};
 use jiff::Timestamp;
 use object_store::Store;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use units::Lsn;
 
 use super::config::Config;
+use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
-use super::{explain, metrics};
+use super::{explain, metrics, report};
 use crate::layout::Layout;
 use crate::surface::backup::{Question, Report, Sparing, Time, Trouble};
 
@@ -24,42 +26,18 @@ const IDLE_PAUSE: Duration = Duration::from_millis(100);
 /// Before a round that failed goes on, and before a long upload does.
 const ROUND_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// For how long rounds may fail before a person who waits for one hears of it: a writer may be starting.
-const JOB_PATIENCE: Duration = Duration::from_secs(5);
+/// Between two looks at a scan that a client waits for.
+const SCAN_POLL: Duration = Duration::from_millis(5);
+/// A routine integrity check runs once in this many upload intervals, and at least hourly.
+const INTERVALS_PER_CHECK: u32 = 20;
+const CHECK_PAUSE_MAX: Duration = Duration::from_secs(3600);
+/// The pause after a routine check is at least this many times its duration.
+const CHECK_PAUSE_FACTOR: u32 = 10;
 /// How often it looks whether restores still need the old objects.
 const SPARING_PAUSE: Duration = Duration::from_secs(2);
-/// Sweeps that a lease or an error puts off grow rarer up to this: each asks the store, and either may stay for days.
-const SWEEP_PAUSE_MAX: Duration = Duration::from_secs(60);
-const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
-
-/// A question that takes work.
-pub(super) struct Job {
-    question: Question,
-    asked_at: Instant,
-    /// A round has begun since.
-    is_served: bool,
-    done: oneshot::Sender<Result<()>>,
-}
-
-impl Job {
-    /// With where its outcome arrives.
-    pub(super) fn new(question: Question) -> (Job, oneshot::Receiver<Result<()>>) {
-        let (done, outcome) = oneshot::channel();
-        let job = Job {
-            question,
-            asked_at: Instant::now(),
-            is_served: false,
-            done,
-        };
-        (job, outcome)
-    }
-
-    fn end(self, outcome: Result<()>) {
-        if self.done.send(outcome).is_err() {
-            tracing::debug!(question = ?self.question, "backup.answer: nobody waits any more");
-        }
-    }
-}
+/// Scans that a lease or an error puts off grow rarer up to this: each asks the store, and either may stay for days.
+const SCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
+const TASKS: [Task; 5] = [Task::Round, Task::Verify, Task::Beside, Task::Sweep, Task::Check];
 
 /// What the worker tells.
 #[derive(Default)]
@@ -79,18 +57,21 @@ impl Told {
 /// The archiver, and when each of its tasks has its next turn.
 pub(super) struct Worker {
     archiver: Archiver,
-    store: Box<dyn Store>,
+    store: Arc<dyn Store>,
     nodes: Nodes,
     every: Duration,
     due: BTreeMap<Task, Instant>,
     /// When the round began that has not ended.
     round_began: Option<Instant>,
-    /// Since when a lease or an error puts the sweep off.
-    put_off_since: Option<Instant>,
+    /// Since when a lease or an error postpones a task.
+    postponed_since: BTreeMap<Task, Instant>,
+    check_began: Option<Instant>,
     jobs: Vec<Job>,
     troubles: BTreeMap<Task, Trouble>,
-    /// The number of the list that was told of last.
-    told_list: Option<u64>,
+    /// Why the newest state cannot be restored.
+    unrestorable: Option<Trouble>,
+    /// The revision of the catalog that was published last.
+    published: u64,
     tell: watch::Sender<Told>,
 }
 
@@ -109,15 +90,19 @@ impl Worker {
         }
         let mut worker = Worker {
             archiver: Archiver::new(settings.keep_seconds.saturating_mul(1_000_000)),
-            store: (settings.location.open(&settings.access)).map_err(|error| explain(error.into()))?,
+            store: (settings.location.open(&settings.access))
+                .map_err(|error| explain(error.into()))?
+                .into(),
             nodes,
             every: Duration::from_secs(settings.every_seconds),
             due: [(Task::Round, Instant::now())].into(),
             round_began: None,
-            put_off_since: None,
+            postponed_since: BTreeMap::new(),
+            check_began: None,
             jobs: Vec::new(),
             troubles: BTreeMap::new(),
-            told_list: None,
+            unrestorable: None,
+            published: 0,
             tell,
         };
         tracing::info!(url = %settings.location, "backup.start");
@@ -133,9 +118,7 @@ impl Worker {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
             let is_behind = Some(ROUND_LOG_BYTES) <= worker.tell.borrow().lag_bytes(*durable.borrow());
-            if worker.round_began.is_none() && (is_behind || !worker.jobs.is_empty()) {
-                worker.due.insert(Task::Round, Instant::now());
-            }
+            worker.schedule(is_behind);
             for task in TASKS {
                 if worker.due.get(&task).is_some_and(|at| *at <= Instant::now()) {
                     worker.take_turn(task);
@@ -144,53 +127,123 @@ impl Worker {
         }
     }
 
-    fn take_turn(&mut self, task: Task) {
-        if task == Task::Sweep && self.nodes.is_restored_from() {
-            self.note_sparing(Some(for_own_restore(&self.nodes.silent())));
-            self.due.insert(task, Instant::now() + SPARING_PAUSE);
-            return;
-        }
-        if task == Task::Round && self.round_began.is_none() {
-            self.round_began = Some(Instant::now());
-            for job in &mut self.jobs {
-                job.is_served = true;
-                self.archiver.want_list();
-            }
-        }
-        let stepped = self.archiver.step(task, &*self.store, &mut self.nodes);
-        self.note(task, stepped.as_ref().err());
-        if task == Task::Sweep {
-            self.note_sparing(self.archiver.leased().map(for_lease));
-            let is_put_off = stepped.is_err() || self.archiver.leased().is_some();
-            self.put_off_since = self.put_off_since.filter(|_| is_put_off);
-        }
+    /// Starts the tasks that cannot wait for their regular time.
+    fn schedule(&mut self, is_behind: bool) {
         let now = Instant::now();
-        match (stepped, task) {
-            (Ok(Progress::GoesOn), _) => drop(self.due.insert(task, now)),
-            (Ok(Progress::Done), Task::Round) => {
-                self.due
-                    .insert(task, self.round_began.take().unwrap_or(now) + self.every);
-                self.due.entry(Task::Beside).or_insert(now);
-                self.due.entry(Task::Sweep).or_insert(now);
-                self.end_served_jobs();
-            }
-            // No round need come when the lease goes.
-            (Ok(Progress::Done), Task::Sweep) if self.archiver.leased().is_some() => self.put_sweep_off(now),
-            (Ok(Progress::Done), _) => drop(self.due.remove(&task)),
-            (Err(error), Task::Round) => {
-                self.due.insert(task, now + ROUND_RETRY_PAUSE);
-                let hopeless = self.jobs.extract_if(.., |job| JOB_PATIENCE <= job.asked_at.elapsed());
-                hopeless.for_each(|job| job.end(Err(explain(error.clone()))));
-            }
-            (Err(_), Task::Sweep) => self.put_sweep_off(now),
-            (Err(_), Task::Beside) => drop(self.due.insert(task, now + RETRY_PAUSE)),
+        if self.round_began.is_none() && (is_behind || self.job_in(Stage::Queued).is_some()) {
+            self.due.insert(Task::Round, now);
+        }
+        if self.archiver.wants_check() && !self.postponed_since.contains_key(&Task::Check) {
+            self.due.insert(Task::Check, now);
+        }
+        if let (None, Some(index)) = (self.job_in(Stage::Checking), self.job_in(Stage::Uploaded))
+            && let Some(scope) = self.jobs[index].scope()
+        {
+            self.jobs[index].enter(Stage::Checking);
+            self.archiver.request_verification(scope);
+            self.due.insert(Task::Verify, now);
         }
     }
 
-    fn put_sweep_off(&mut self, now: Instant) {
-        let waited = now - *self.put_off_since.get_or_insert(now);
-        let pause = (waited / 4).clamp(SPARING_PAUSE, SWEEP_PAUSE_MAX);
-        self.due.insert(Task::Sweep, now + pause);
+    fn job_in(&self, stage: Stage) -> Option<usize> {
+        self.jobs.iter().position(|job| job.stage == stage)
+    }
+
+    fn take_turn(&mut self, task: Task) {
+        match task {
+            Task::Sweep if self.nodes.is_restored_from() => {
+                self.note_sparing(Some(for_own_restore(&self.nodes.silent())));
+                self.due.insert(task, Instant::now() + SPARING_PAUSE);
+                return;
+            }
+            Task::Round if self.round_began.is_none() => {
+                self.round_began = Some(Instant::now());
+                for job in self.jobs.iter_mut().filter(|job| job.stage == Stage::Queued) {
+                    job.enter(Stage::Uploading);
+                    self.archiver.want_list();
+                }
+            }
+            Task::Check if self.check_began.is_none() => self.check_began = Some(Instant::now()),
+            _ => {}
+        }
+        let revision = self.archiver.revision();
+        let stepped = self.archiver.step(task, &*self.store, &mut self.nodes);
+        for scan in self.archiver.take_scans() {
+            let store = self.store.clone();
+            std::thread::spawn(move || scan.run(&*store));
+        }
+        // A task that only waits has not recovered yet.
+        if stepped != Ok(Progress::Waits) {
+            self.note(task, stepped.as_ref().err());
+        }
+        self.publish();
+        match task {
+            Task::Sweep => self.note_sparing(self.archiver.leased().map(for_lease)),
+            // What the check has found to be lost is uploaded again at once.
+            Task::Check | Task::Verify if revision != self.archiver.revision() => {
+                self.due.insert(Task::Round, Instant::now());
+            }
+            _ => {}
+        }
+        let pause = match stepped {
+            Ok(Progress::GoesOn) => Some(Duration::ZERO),
+            Ok(Progress::Waits) => Some(if task == Task::Verify { SCAN_POLL } else { IDLE_PAUSE }),
+            // No round need come when the lease ends.
+            Ok(Progress::Done) if task == Task::Sweep && self.archiver.leased().is_some() => Some(self.postpone(task)),
+            Ok(Progress::Done) => self.finish(task),
+            Err(error) => self.fail(task, &error),
+        };
+        match pause {
+            Some(pause) => self.due.insert(task, Instant::now() + pause),
+            None => self.due.remove(&task),
+        };
+    }
+
+    /// Returns the pause before the task's next turn, if it needs one.
+    fn finish(&mut self, task: Task) -> Option<Duration> {
+        self.postponed_since.remove(&task);
+        let elapsed = |began: &mut Option<Instant>| began.take().map_or(Duration::ZERO, |began| began.elapsed());
+        match task {
+            Task::Round => {
+                self.due.entry(Task::Beside).or_insert_with(Instant::now);
+                self.due.entry(Task::Sweep).or_insert_with(Instant::now);
+                self.advance_uploaded_jobs();
+                Some(self.every.saturating_sub(elapsed(&mut self.round_began)))
+            }
+            Task::Check => {
+                let regular = (self.every * INTERVALS_PER_CHECK).min(CHECK_PAUSE_MAX);
+                Some(regular.max(elapsed(&mut self.check_began) * CHECK_PAUSE_FACTOR))
+            }
+            Task::Verify => {
+                self.advance_checked_job();
+                None
+            }
+            Task::Beside | Task::Sweep => None,
+        }
+    }
+
+    /// Returns the pause before the task is retried, if it is.
+    fn fail(&mut self, task: Task, error: &ArchiveError) -> Option<Duration> {
+        let stages: &[Stage] = match task {
+            Task::Round => &[Stage::Queued, Stage::Uploading],
+            Task::Verify => &[Stage::Checking],
+            Task::Beside => return Some(RETRY_PAUSE),
+            Task::Sweep => return Some(self.postpone(task)),
+            Task::Check => {
+                self.check_began = None;
+                return Some(self.postpone(task));
+            }
+        };
+        let overdue = self
+            .jobs
+            .extract_if(.., |job| stages.contains(&job.stage) && job.is_overdue());
+        overdue.for_each(|job| job.fail(error.clone()));
+        (task == Task::Round || self.job_in(Stage::Checking).is_some()).then_some(ROUND_RETRY_PAUSE)
+    }
+
+    fn postpone(&mut self, task: Task) -> Duration {
+        let waited = self.postponed_since.entry(task).or_insert_with(Instant::now).elapsed();
+        (waited / 4).clamp(SPARING_PAUSE, SCAN_PAUSE_MAX)
     }
 
     /// The log has each reason once.
@@ -203,19 +256,47 @@ impl Worker {
         });
     }
 
-    fn end_served_jobs(&mut self) {
-        for job in self.jobs.extract_if(.., |job| job.is_served).collect::<Vec<_>>() {
-            let Worker {
-                archiver, store, nodes, ..
-            } = self;
-            let done = match &job.question {
-                Question::CreateSnapshot(name) => archiver.create_snapshot(name, &**store, nodes).map(drop),
-                Question::RemoveSnapshot(name) => archiver.remove_snapshot(name, &**store, nodes),
-                Question::Round | Question::Report => Ok(()),
-            };
-            self.publish();
-            job.end(done.map_err(explain));
+    /// The number of the newest round, if it can be restored.
+    fn restorable_round(&self) -> Option<u64> {
+        let last = self.archiver.catalog()?.last()?;
+        self.unrestorable.is_none().then_some(last.number)
+    }
+
+    fn advance_uploaded_jobs(&mut self) {
+        let round = self.restorable_round();
+        while let Some(index) = self.job_in(Stage::Uploading) {
+            self.jobs[index].round = round;
+            match self.jobs[index].scope() {
+                Some(_) => self.jobs[index].enter(Stage::Uploaded),
+                None => self.complete_job(index),
+            }
         }
+    }
+
+    /// If the check has found the job's upload to be unusable, the job waits for the replacement.
+    fn advance_checked_job(&mut self) {
+        let Some(index) = self.job_in(Stage::Checking) else {
+            return;
+        };
+        if self.jobs[index].round <= self.restorable_round() {
+            self.complete_job(index);
+        } else if self.jobs[index].may_upload_again() {
+            self.jobs[index].enter(Stage::Queued);
+        } else {
+            let loss = self.archiver.catalog().map_or(ArchiveError::Empty, Catalog::first_loss);
+            self.jobs.remove(index).fail(loss);
+        }
+    }
+
+    fn complete_job(&mut self, index: usize) {
+        let (job, store) = (self.jobs.remove(index), &*self.store);
+        let done = match &job.question {
+            Question::CreateSnapshot(name) => self.archiver.create_snapshot(name, store, &mut self.nodes).map(drop),
+            Question::RemoveSnapshot(name) => self.archiver.remove_snapshot(name, store, &mut self.nodes),
+            Question::Report | Question::Upload | Question::Round | Question::Recheck(_) => Ok(()),
+        };
+        self.publish();
+        job.end(done.map_err(explain));
     }
 
     /// The log has each trouble once, however often a step meets it.
@@ -224,6 +305,9 @@ impl Worker {
             Task::Round => "upload",
             Task::Beside => "long upload or new whole copy",
             Task::Sweep => "removal of old objects",
+            Task::Check => "integrity check",
+            // The client that waits for it gets the error.
+            Task::Verify => return,
         };
         match (error, self.troubles.remove(&task)) {
             (Some(error), before) => {
@@ -242,15 +326,18 @@ impl Worker {
             (None, Some(_)) => tracing::info!(task = name, "backup.recover"),
             (None, None) => {}
         }
-        self.publish();
     }
 
     fn publish(&mut self) {
         let catalog = self.archiver.catalog();
         let number = catalog.map(|catalog| catalog.list.number);
-        let is_new = std::mem::replace(&mut self.told_list, number) != number;
+        let is_new = self.published != self.archiver.revision();
+        self.published = self.archiver.revision();
         self.tell.send_modify(|Told { report, end }| {
             if is_new {
+                let before = self.unrestorable.take();
+                self.unrestorable = catalog.and_then(|catalog| report::trouble(catalog, before));
+                catalog.inspect(|catalog| report::update_losses(report, catalog));
                 let spans = catalog.iter().flat_map(|catalog| catalog.spans());
                 report.spans = spans.map(Into::into).collect();
                 report.bytes = catalog.map_or(0, |catalog| catalog.bytes());
@@ -258,12 +345,15 @@ impl Worker {
                 *end = catalog.and_then(|catalog| Some(catalog.last()?.through.position.lsn));
             }
             // Earlier rounds may have later times, of a clock that was set back since: those are still to come.
-            if let Some((last, round)) = report.spans.last_mut().zip(catalog.and_then(Catalog::last)) {
+            if let Some((last, round)) = report.spans.last_mut().zip(catalog.and_then(Catalog::last))
+                && self.unrestorable.is_none()
+            {
                 last.until = Time::of_micros(round.until_us.max(self.archiver.quiet_us()));
             }
             report.is_read = Some(0) < number;
             report.base_bytes = self.archiver.base_bytes();
-            report.troubles = self.troubles.values().cloned().collect();
+            report.checked_at = self.archiver.checked_us().map(Time::of_micros);
+            report.troubles = self.troubles.values().chain(&self.unrestorable).cloned().collect();
         });
     }
 }

@@ -1,10 +1,11 @@
 //! `borealis backup`: the cluster's continuous backup.
 
+mod integrity;
+
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use archive::{ArchiveError, Catalog};
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
 use object_store::Location;
@@ -12,10 +13,10 @@ use supervision::Process;
 use units::ByteCount;
 
 use super::moment::{age, shown};
-use super::stores::{self, AccessArguments, progress};
+use super::stores::{self, AccessArguments};
 use super::{block_on, done, order, values};
 use crate::backup::questions::ask;
-use crate::backup::{NAME, config, explain};
+use crate::backup::{NAME, config};
 use crate::layout::{Cluster, Layout};
 use crate::surface::backup::{Backup, BackupSettings, Question, Report, Span, Sparing};
 use crate::surface::order::{Order, Verb};
@@ -65,7 +66,7 @@ enum BackupCommand {
     To(ToArguments),
     /// Return when everything that is committed by now is in the store.
     Now,
-    /// Read every object again, and say which seconds can be had.
+    /// Read every object, report what can be restored, and have any damage replaced by a new base copy.
     Verify {
         /// Any archive [default: the cluster's]
         #[arg(long, value_name = "URL")]
@@ -116,7 +117,7 @@ pub fn run(layout: &Layout, arguments: BackupArguments) -> Result<ExitCode> {
             ask(layout, &Question::Round)?;
             print!("{}", lines(status(layout)?.as_ref()));
         }
-        Some(BackupCommand::Verify { from, access }) => verify(layout, from.as_ref(), &access)?,
+        Some(BackupCommand::Verify { from, access }) => integrity::verify(layout, from.as_ref(), &access)?,
         Some(BackupCommand::Off) => return order(layout, Verb::BackupOff, ""),
     }
     Ok(ExitCode::SUCCESS)
@@ -236,13 +237,15 @@ pub(super) fn lines(backup: Option<&Backup>) -> String {
     let base = report.base_bytes.map(ByteCount);
     let mut out = match (times(&report.spans), base) {
         (Some((all, gaps)), _) => format!("{url}  {all}  {}\n{gaps}", ByteCount(report.bytes)),
+        (None, _) if report.damage.is_some() => format!("{url}  no time can be restored\n"),
         (None, Some(bytes)) => format!("{url}  the first copy is on its way: {bytes} so far\n"),
         (None, None) if report.is_read => format!("{url}  nothing can be restored yet\n"),
         (None, None) => format!("{url}  not read yet\n"),
     };
-    if let Some(bytes) = base.filter(|_| !report.spans.is_empty()) {
+    if let Some(bytes) = base.filter(|_| !report.spans.is_empty() || report.damage.is_some()) {
         out += &format!("  another whole copy is on its way: {bytes} so far\n");
     }
+    out += &integrity::lines(report);
     for trouble in &report.troubles {
         let (task, since) = (&trouble.task, shown(trouble.since.0));
         out += &format!(
@@ -259,42 +262,4 @@ pub(super) fn lines(backup: Option<&Backup>) -> String {
             &format!("  {lag} of log wait, more than the backlog of {backlog}: some seconds may not be restorable\n");
     }
     out
-}
-
-fn verify(layout: &Layout, from: Option<&Location>, access: &AccessArguments) -> Result<()> {
-    let (location, store) = access.open(layout, from)?;
-    let check = || {
-        let catalog = Catalog::load(&*store)?;
-        archive::verify(&*store, &catalog, &mut progress("read")).map(|verdict| (catalog, verdict))
-    };
-    let (mut catalog, mut verdict) = check().map_err(explain)?;
-    if !verdict.faults.is_empty() && Catalog::load(&*store).map_err(explain)?.list.first != catalog.list.first {
-        // The backup process has removed old objects meanwhile.
-        (catalog, verdict) = check().map_err(explain)?;
-    }
-    let (snapshots, lost) = (catalog.list.snapshots.len(), &verdict.lost_snapshots);
-    if verdict.objects_count == 0 && verdict.faults.is_empty() {
-        return Err(explain(ArchiveError::Empty));
-    }
-    println!(
-        "{location}: {} objects of {} were read",
-        verdict.objects_count,
-        ByteCount(verdict.bytes)
-    );
-    verdict.faults.iter().for_each(|fault| println!("  {fault}"));
-    match times(&verdict.spans.iter().copied().map(Into::into).collect::<Vec<_>>()) {
-        Some((all, gaps)) => print!("{all}\n{gaps}"),
-        None => println!("no time can be restored"),
-    }
-    if 0 < snapshots {
-        println!("snapshots: {} of {snapshots} are whole", snapshots - lost.len());
-        lost.iter().for_each(|name| println!("  {name} is not"));
-    }
-    if !verdict.faults.is_empty() {
-        bail!(
-            "{} of its objects are missing or damaged\nhint:  put them back, or begin a whole archive with `borealis backup to` and another URL",
-            verdict.faults.len()
-        );
-    }
-    Ok(())
 }

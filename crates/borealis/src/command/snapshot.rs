@@ -5,7 +5,7 @@ mod export;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use archive::{ArchiveError, Catalog, Snapshot};
+use archive::{ArchiveError, Catalog, Snapshot, Wanted};
 use clap::Subcommand;
 use jiff::{SignedDuration, Timestamp};
 use object_store::{LINK_SECONDS_MAX, Location, Store};
@@ -130,7 +130,11 @@ fn create(layout: &Layout, name: &str) -> Result<()> {
 /// A snapshot of the cluster's archive, and that store.
 fn find(layout: &Layout, name: &str) -> Result<(Box<dyn Store>, Snapshot)> {
     let (_, store) = AccessArguments::default().open(layout, None)?;
-    let snapshot = Catalog::load(&*store).and_then(|catalog| catalog.snapshot(name).cloned());
+    let snapshot = Catalog::load(&*store).and_then(|catalog| {
+        // This refuses a snapshot that is known to be damaged.
+        catalog.plan(&*store, &Wanted::Snapshot(name.to_owned()))?;
+        catalog.snapshot(name).cloned()
+    });
     Ok((store, snapshot.map_err(explain)?))
 }
 
@@ -142,8 +146,10 @@ fn list(store: &dyn Store, as_json: bool) -> Result<()> {
     catalog.unread.iter().for_each(|lost| eprintln!("warning: {lost}"));
     let snapshots = &catalog.list.snapshots;
     if as_json {
-        let listed =
-            |one: &Snapshot| json!({"name": one.name, "at": of_micros(one.at_us).to_string(), "bytes": one.bytes});
+        let listed = |one: &Snapshot| {
+            let (at, is_damaged) = (of_micros(one.at_us).to_string(), catalog.damage.affects(one));
+            json!({"name": one.name, "at": at, "bytes": one.bytes, "is_damaged": is_damaged})
+        };
         println!("{:#}", snapshots.iter().map(listed).collect::<serde_json::Value>());
         return Ok(());
     }
@@ -153,8 +159,13 @@ fn list(store: &dyn Store, as_json: bool) -> Result<()> {
         .fold(12, usize::max);
     println!("{:<width$} {:<26} size", "snapshot", "as of");
     for one in snapshots {
+        let remark = if catalog.damage.affects(one) {
+            "  damaged: cannot be restored"
+        } else {
+            ""
+        };
         println!(
-            "{:<width$} {:<26} {}",
+            "{:<width$} {:<26} {}{remark}",
             one.name,
             shown(of_micros(one.at_us)),
             ByteCount(one.bytes)

@@ -1,6 +1,7 @@
 //! What a person wants of a backup, what its process is asked, and what `borealis backup --json` prints: fields are added, never
 //! renamed.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -53,6 +54,35 @@ pub struct Report {
     /// Why no object is removed just now.
     #[serde(default)]
     pub sparing: Option<Sparing>,
+    /// When the last integrity check of this process ended.
+    #[serde(default)]
+    pub checked_at: Option<Time>,
+    #[serde(default)]
+    pub damage: Option<Damage>,
+    #[serde(default)]
+    pub went_back: Option<WentBack>,
+}
+
+/// Objects that are missing or damaged. No time in [`Report::spans`] depends on them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Damage {
+    pub objects: usize,
+    /// What is wrong with the first few.
+    pub examples: Vec<String>,
+    /// The snapshots that cannot be restored.
+    pub snapshots: Vec<String>,
+    /// The newest state cannot be restored until a new base copy is complete.
+    pub needs_base: bool,
+}
+
+/// The store has lost its newest manifests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WentBack {
+    pub noticed_at: Time,
+    /// The newest one that it still had; zero if it had none.
+    pub found_manifest: u64,
+    /// The newest one that it had acknowledged.
+    pub written_manifest: u64,
 }
 
 /// A restore may still read what would be removed.
@@ -82,7 +112,7 @@ pub struct Trouble {
 }
 
 /// As RFC 3339 writes it.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Time(pub Timestamp);
 
@@ -92,10 +122,14 @@ pub struct Time(pub Timestamp);
 pub enum Question {
     Report,
     /// Put everything into the store that was committed by now.
+    Upload,
+    /// Upload, and check a sample of the objects that a restore would read.
     Round,
-    /// The same, and keep it under this name.
+    /// Upload, check all of those objects, and keep the state under this name.
     CreateSnapshot(String),
     RemoveSnapshot(String),
+    /// Read the manifests and these objects again.
+    Recheck(BTreeSet<String>),
 }
 
 /// Its answer: how things are afterwards, or an error with its hint.

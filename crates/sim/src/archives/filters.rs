@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::{ArchiveError, Catalog, Left, List, Look, Object, ObjectName, Plan, Settings, Source, Task, read};
+use archive::{
+    ArchiveError, Catalog, Left, List, Look, Object, ObjectName, Ownership, Plan, Settings, Source, Task, read,
+};
 use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
 use units::{GroupId, Lsn, Position};
@@ -25,6 +27,17 @@ pub(super) fn step(world: &mut World, task: Task, broken: Option<Broken>) -> Res
         _ => archiver.step(task, store, volume),
     };
     stepped.map(drop)
+}
+
+/// Runs the scans that the archiver has asked for.
+pub(super) fn scan(world: &mut World, broken: Option<Broken>) {
+    let store = &world.store;
+    for scan in world.archiver.take_scans() {
+        match broken {
+            Some(broken) => scan.run(&Careless { store, broken }),
+            None => scan.run(store),
+        }
+    }
 }
 
 /// A volume whose answers never tell that its floor has moved.
@@ -84,12 +97,12 @@ impl Source for SilentFloor<'_> {
         self.0.settings()
     }
 
-    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError> {
-        self.0.tokens()
+    fn ownership(&mut self) -> Result<Ownership, ArchiveError> {
+        self.0.ownership()
     }
 
-    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError> {
-        self.0.keep_tokens(tokens)
+    fn keep_ownership(&mut self, ownership: &Ownership) -> Result<(), ArchiveError> {
+        self.0.keep_ownership(ownership)
     }
 }
 

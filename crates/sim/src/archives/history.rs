@@ -1,5 +1,7 @@
 //! One seed's history of an archive: faults, checks on the way, and healing.
 
+mod losses;
+
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
@@ -39,6 +41,10 @@ struct History {
 pub(crate) fn run(seed: u64, broken: Option<Broken>) -> Result<Report, (Duration, Violation)> {
     let mut random = Random::new(seed.rotate_left(20));
     let limits = if random.chance(200) { Limits::default() } else { SMALL };
+    let limits = Limits {
+        check_reads_max: SMALL.check_reads_max,
+        ..limits
+    };
     let world = World::with_limits(seed, KEEP_US, limits);
     let mut history = History {
         is_rough: random.chance(500),
@@ -50,7 +56,9 @@ pub(crate) fn run(seed: u64, broken: Option<Broken>) -> Result<Report, (Duration
         random,
         broken,
     };
-    match history.suffer().and_then(|()| history.heal()) {
+    let healed = history.suffer().and_then(|()| history.heal());
+    // The broken rules are all about a store that keeps its objects.
+    match healed.and_then(|()| broken.map_or_else(|| history.suffer_losses(), |_| Ok(()))) {
         Ok(()) => Ok(history.end()),
         Err(violation) => Err((Duration::from_micros(history.world.volume.now_us - FIRST_US), violation)),
     }
@@ -87,6 +95,9 @@ impl History {
     }
 
     fn turn(&mut self) -> Result<(), ArchiveError> {
+        if self.random.chance(300) {
+            filters::scan(&mut self.world, self.broken);
+        }
         let World {
             volume,
             store,
@@ -111,6 +122,8 @@ impl History {
             19 if self.random.chance(200) => volume.sealed.iter_mut().for_each(|sealed| sealed.is_lost = true),
             20 if self.random.chance(200) => drop(volume.sealed.drain(..volume.sealed.len().div_ceil(2))),
             18..60 => volume.write(),
+            60..63 => filters::step(&mut self.world, Task::Check, self.broken)?,
+            63..66 => filters::step(&mut self.world, Task::Verify, self.broken)?,
             choice => filters::step(&mut self.world, TASKS[choice as usize % 3], self.broken)?,
         }
         Ok(())

@@ -26,6 +26,7 @@ pub(super) struct Contents {
     pub(super) unlisted: Vec<String>,
     pub(super) made_count: usize,
     pub(super) requests_count: u64,
+    pub(super) listings_count: u64,
     pub(super) has_removed: bool,
 }
 
@@ -48,6 +49,7 @@ impl SimulatedStore {
             unlisted: Vec::new(),
             made_count: 0,
             requests_count: 0,
+            listings_count: 0,
             has_removed: false,
         }))
     }
@@ -146,7 +148,8 @@ impl Store for SimulatedStore {
     }
 
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
-        let contents = self.read()?;
+        let mut contents = self.read()?;
+        contents.listings_count += 1;
         let is_listed = |name: &&String| !contents.unlisted.contains(name);
         Ok(contents.names_in(folder).filter(is_listed).cloned().collect())
     }

@@ -1,6 +1,7 @@
 //! Single cases of an archive, on the volume and the store of its histories.
 
 mod chains;
+mod damage;
 mod leases;
 
 use archive::*;
@@ -137,7 +138,10 @@ fn a_directory_that_was_put_back_or_runs_twice_changes_nothing() {
         twin.write();
         assert_eq!(of_twin.step(task, &world.store, &mut twin), Err(ArchiveError::Foreign));
     }
-    assert_eq!(probe(&world.store, &[], 1), Err(ArchiveError::Foreign));
+    assert_eq!(
+        probe(&world.store, &Ownership::default(), 1),
+        Err(ArchiveError::Foreign)
+    );
     assert!(world.store.contents().objects == before);
 }
 
@@ -237,7 +241,11 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
         copy_snapshot(&other, &snapshot, store, &mut |_| ()),
         Err(ArchiveError::Foreign)
     );
-    assert_eq!(probe(&other, &[0], 1), Err(ArchiveError::Foreign));
+    let ownership = Ownership {
+        tokens: vec![0],
+        ..Ownership::default()
+    };
+    assert_eq!(probe(&other, &ownership, 1), Err(ArchiveError::Foreign));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::{ArchiveError, Cut, Left, Look, Parts, Plan, Settings, Shape, Source, read};
+use archive::{ArchiveError, Cut, Left, Look, Ownership, Parts, Plan, Settings, Shape, Source, read};
 use bytes::Bytes;
 use object_store::Store;
 use timeline::{Branch, Path};
@@ -60,7 +60,7 @@ pub(super) struct Volume {
     durable: Lsn,
     floor: Lsn,
     hold: Option<Position>,
-    tokens: Vec<u64>,
+    pub(super) ownership: Ownership,
 }
 
 impl Volume {
@@ -80,7 +80,7 @@ impl Volume {
             durable: Lsn::ZERO,
             floor: Lsn::ZERO,
             hold: None,
-            tokens: Vec::new(),
+            ownership: Ownership::default(),
         };
         (0..10).for_each(|_| volume.write());
         volume
@@ -336,12 +336,12 @@ impl Source for Volume {
         Ok(Settings { files })
     }
 
-    fn tokens(&mut self) -> Result<Vec<u64>, ArchiveError> {
-        Ok(self.tokens.clone())
+    fn ownership(&mut self) -> Result<Ownership, ArchiveError> {
+        Ok(self.ownership.clone())
     }
 
-    fn keep_tokens(&mut self, tokens: &[u64]) -> Result<(), ArchiveError> {
-        self.tokens = tokens.to_vec();
+    fn keep_ownership(&mut self, ownership: &Ownership) -> Result<(), ArchiveError> {
+        self.ownership = ownership.clone();
         Ok(())
     }
 }

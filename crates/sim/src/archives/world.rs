@@ -1,6 +1,6 @@
 //! A volume, its archiver and their store, and what must be true of them.
 
-use archive::{ArchiveError, Archiver, Catalog, Limits, ObjectName, Progress, Round, Task, Wanted};
+use archive::{ArchiveError, Archiver, Catalog, Limits, ObjectName, Progress, Round, Scope, Task, Wanted};
 
 use super::store::SimulatedStore;
 use super::volume::Volume;
@@ -16,6 +16,9 @@ pub(super) const SMALL: Limits = Limits {
     generation_bytes_min: 2 << 10,
     object_bytes: 64,
     cuts_max: 12,
+    check_bytes: 64 << 10,
+    // With several threads, a seed would not decide which read fails.
+    check_reads_max: 1,
 };
 
 pub(super) struct World {
@@ -48,8 +51,53 @@ impl World {
     }
 
     pub(super) fn finish(&mut self, task: Task) -> Result<(), ArchiveError> {
-        while self.archiver.step(task, &self.store, &mut self.volume)? == Progress::GoesOn {}
+        while self.archiver.step(task, &self.store, &mut self.volume)? != Progress::Done {
+            self.archiver
+                .take_scans()
+                .into_iter()
+                .for_each(|scan| scan.run(&self.store));
+        }
         Ok(())
+    }
+
+    /// A routine check, and a full read of every object that the store has.
+    pub(super) fn find_all_damage(&mut self) -> Result<(), ArchiveError> {
+        self.finish(Task::Check)?;
+        let names = self.store.contents().objects.keys().cloned().collect();
+        self.archiver.request_verification(Scope::Objects(names));
+        self.finish(Task::Verify)
+    }
+
+    /// A restore gets every time and every snapshot that the archiver reports as restorable.
+    pub(super) fn check_claims(&self) -> Result<(), Violation> {
+        let (catalog, store) = (self.read()?, self.store.as_it_is());
+        let claimed = self.archiver.catalog().expect("the last step has succeeded");
+        for span in claimed.spans() {
+            let times = self.volume.flushes.iter().map(|flush| flush.cut.at_us);
+            let within = times.filter(|at_us| (span.from_us..span.until_us).contains(at_us));
+            for at_us in within.step_by(5).chain([span.from_us, span.until_us]) {
+                if !self.check_time(&catalog, at_us)? {
+                    return Err(Promise::ArchivesAreExact.broken(format!("{at_us} is claimed but refused")));
+                }
+            }
+        }
+        for snapshot in claimed.list.snapshots.iter().filter(|one| !claimed.damage.affects(one)) {
+            let plan = catalog.plan(&store, &Wanted::Snapshot(snapshot.name.clone()));
+            self.volume.check(&store, &plan.map_err(inexact)?)?;
+        }
+        Ok(())
+    }
+
+    /// A restore of the newest state gets every commit.
+    pub(super) fn check_newest(&self) -> Result<(), Violation> {
+        let plan = self
+            .read()?
+            .plan(&self.store.as_it_is(), &Wanted::Newest)
+            .map_err(inexact)?;
+        match plan.cut.position == self.volume.end() {
+            true => self.volume.check(&self.store.as_it_is(), &plan),
+            false => Err(Promise::ArchivesCatchUp.broken(format!("it ends at {}", plan.cut.position))),
+        }
     }
 
     /// A few flushes, and the round that has them.
@@ -90,8 +138,8 @@ impl World {
     /// Some times, every snapshot and the newest state are right.
     pub(super) fn check(&mut self) -> Result<Catalog, Violation> {
         let catalog = self.read()?;
-        if let Some(lost) = catalog.unread.first() {
-            return Err(Promise::NamedObjectsStay.broken(lost.to_string()));
+        if !catalog.unread.is_empty() || !catalog.damage.faults.is_empty() {
+            return Err(Promise::NamedObjectsStay.broken(catalog.first_loss().to_string()));
         }
         for _ in 0..8 {
             let at_us = self.volume.now_us - self.volume.random.below(2 * KEEP_US);

@@ -1,0 +1,183 @@
+//! How the archiver opens its archive and appends manifests to it.
+//!
+//! Invariants:
+//! - A manifest that may have reached the store is offered again, unchanged, until that is known.
+//! - A manifest's token is durable in the directory before the manifest is written.
+//! - The number of an acknowledged manifest is never used again, because a store that has lost the manifest may get it back.
+
+use object_store::Store;
+
+use super::Archiver;
+use crate::catalog::Catalog;
+use crate::damage::{Damage, Rollback};
+use crate::envelope::Object;
+use crate::error::ArchiveError;
+use crate::format::{List, Round};
+use crate::lists::{self, Newest};
+use crate::objects::{is_made, tolerate_loss};
+use crate::ownership::{Ownership, token_of_run};
+use crate::source::Source;
+
+impl Archiver {
+    /// Reads the store if necessary, and finishes the writes of the manifest and the damage report.
+    pub(super) fn settle(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        if self.catalog.is_none() {
+            self.open(store, source)?;
+        }
+        self.write_damage_report(store, source)?;
+        if self.offered.is_none() && (self.stored_list == 0 || self.stored_list < self.known().list.number) {
+            self.offer(source, None, |_| ())?;
+        }
+        self.commit(store, source)
+    }
+
+    fn open(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        let ownership = source.ownership()?;
+        let newest = match self.previous {
+            Some(_) => Newest::listed(store, &ownership)?,
+            None => Newest::remembered(store, &ownership)?,
+        };
+        let mut catalog = Catalog::load_own(store, newest, &ownership)?;
+        let (stored_damage, previous) = (catalog.damage.clone(), self.previous.take());
+        (self.stored_list, self.damage_report) =
+            (catalog.list.number, newest.damage_report.max(ownership.damage_report));
+        let written = newest.list.max(ownership.list);
+        if catalog.list.number < written {
+            match catalog.list.number {
+                0 => catalog.list.first = written + 1,
+                _ if newest.list < written => catalog.unread.push(ArchiveError::Missing(List::name(written))),
+                _ => {}
+            }
+            catalog.list.number = written;
+            if let Some(previous) = previous {
+                // Snapshots do not vanish silently: the next check marks those that have lost objects.
+                (catalog.list.snapshots, catalog.damage) = (previous.list.snapshots, previous.damage);
+            }
+        }
+        if newest.list < ownership.list {
+            catalog.damage.rollback = Some(Rollback {
+                noticed_us: source.now_us(),
+                found: newest.list,
+                written: ownership.list,
+            });
+        }
+        catalog.damage.add(&catalog.unread);
+        self.has_unwritten_damage = catalog.damage != stored_damage || newest.damage_report < self.damage_report;
+        self.maintenance.cursor = catalog.list.token;
+        self.catalog = Some(catalog);
+        self.revision += 1;
+        Ok(())
+    }
+
+    /// Discards everything in progress, because the store is not as this archiver left it. The next step reads it again.
+    pub(super) fn close(&mut self) {
+        *self = Archiver {
+            previous: self.catalog.take(),
+            revision: self.revision + 1,
+            wants_list: self.wants_list,
+            verification: self.verification.take(),
+            ..Archiver::with_limits(self.keep_us, self.limits)
+        };
+    }
+
+    /// The store has a manifest that this archiver did not write. The error says whose it is.
+    pub(super) fn reopen(&mut self, store: &dyn Store, source: &mut dyn Source) -> ArchiveError {
+        self.close();
+        let late = || ArchiveError::Source("a list of an earlier backup process has arrived late".to_owned());
+        self.settle(store, source).err().unwrap_or_else(late)
+    }
+
+    pub(super) fn write_damage_report(
+        &mut self,
+        store: &dyn Store,
+        source: &mut dyn Source,
+    ) -> Result<(), ArchiveError> {
+        while self.has_unwritten_damage {
+            let number = self.damage_report + 1;
+            if is_made(store, &Damage::name(number), &self.known().damage.encode())? {
+                update_ownership(source, |ownership| ownership.damage_report = number)?;
+                self.has_unwritten_damage = false;
+            }
+            self.damage_report = number;
+        }
+        Ok(())
+    }
+
+    /// Prepares the next manifest in memory.
+    pub(super) fn offer(
+        &mut self,
+        source: &mut dyn Source,
+        round: Option<Round>,
+        change: impl FnOnce(&mut List),
+    ) -> Result<(), ArchiveError> {
+        let random = source.random()?;
+        let token = token_of_run(*self.first_token.get_or_insert(random), random);
+        let catalog = self.known();
+        let mut list = catalog.next_list(token, round.clone());
+        // Only with a round that goes on, and counting it: after a backtrack the one under way may stand on any other.
+        if let Some(round) = round.filter(|round| !round.is_beside()) {
+            let mut then = catalog.clone();
+            then.list.rounds.push(round);
+            list.first = list
+                .first
+                .max(first_kept(&then, source.now_us().saturating_sub(self.keep_us)));
+        }
+        change(&mut list);
+        update_ownership(source, |ownership| ownership.add(catalog.list.token, token))?;
+        self.offered = Some(list);
+        Ok(())
+    }
+
+    /// Writes the manifest that was offered, if there is one.
+    pub(super) fn commit(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
+        let (Some(list), Some(catalog)) = (&self.offered, &mut self.catalog) else {
+            return Ok(());
+        };
+        if 0 < self.stored_list {
+            match tolerate_loss(lists::read(store, self.stored_list))? {
+                Ok(stored) if stored.token == catalog.list.token => {}
+                Ok(_) => return Err(self.reopen(store, source)),
+                Err(lost) => {
+                    self.close();
+                    return Err(lost);
+                }
+            }
+        }
+        if !is_made(store, &List::name(list.number), &list.encode())? {
+            return Err(self.reopen(store, source));
+        }
+        update_ownership(source, |ownership| ownership.list = list.number)?;
+        if catalog.list.first < list.first || list.snapshots.len() < catalog.list.snapshots.len() {
+            self.maintenance.is_swept = false;
+            // The damage report may name what has just expired.
+            self.maintenance.is_checked &= catalog.damage.faults.is_empty();
+        }
+        catalog.advance(list.clone());
+        (self.stored_list, self.revision) = (list.number, self.revision + 1);
+        (self.offered, self.has_written) = (None, true);
+        Ok(())
+    }
+}
+
+fn update_ownership(source: &mut dyn Source, change: impl FnOnce(&mut Ownership)) -> Result<(), ArchiveError> {
+    let mut ownership = source.ownership()?;
+    change(&mut ownership);
+    source.keep_ownership(&ownership)
+}
+
+/// The number of the oldest manifest to keep. Damage does not make rounds expire early, since the lost objects may be put back.
+fn first_kept(catalog: &Catalog, since_us: u64) -> u64 {
+    let mut first = catalog.first_needed(since_us).unwrap_or(0);
+    if !catalog.damage.faults.is_empty() {
+        first = first.min(catalog.assumed_intact().first_needed(since_us).unwrap_or(0));
+    }
+    // The times of a lost manifest are unknown, so it expires with the rounds that follow it, up to the next base.
+    let is_recent = |lost: &u64| {
+        let next_base = catalog
+            .rounds()
+            .iter()
+            .find(|round| *lost < round.number && round.is_base());
+        next_base.is_none_or(|base| since_us <= base.until_us)
+    };
+    catalog.unread_numbers().filter(is_recent).fold(first, u64::min)
+}

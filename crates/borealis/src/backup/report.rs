@@ -1,0 +1,74 @@
+//! Turns what a catalog knows about damage into what users are shown.
+
+use archive::{Catalog, Rollback};
+use jiff::Timestamp;
+
+use crate::surface::backup::{Damage, Report, Time, Trouble, WentBack};
+
+/// Lost objects that a report names. `backup verify` names the others, too.
+const EXAMPLES_MAX: usize = 3;
+
+/// Updates the report, and logs each change once.
+pub(super) fn update_losses(report: &mut Report, catalog: &Catalog) {
+    let (damage, went_back) = (damage(catalog), went_back(catalog));
+    if let Some(new) = went_back.filter(|_| went_back != report.went_back) {
+        let (found, written) = (new.found_manifest, new.written_manifest);
+        tracing::warn!(found, written, "backup.check: the store went back in time");
+    }
+    match &damage {
+        _ if damage == report.damage => {}
+        Some(Damage {
+            objects, needs_base, ..
+        }) => tracing::warn!(objects, needs_base, "backup.check: {}", catalog.first_loss()),
+        None => tracing::info!("backup.check: the backup is intact again"),
+    }
+    (report.damage, report.went_back) = (damage, went_back);
+}
+
+/// `None` unless the store has lost its newest manifests within the retention period.
+pub fn went_back(catalog: &Catalog) -> Option<WentBack> {
+    let Rollback {
+        noticed_us,
+        found,
+        written,
+    } = catalog.damage.rollback?;
+    Some(WentBack {
+        noticed_at: Time::of_micros(noticed_us),
+        found_manifest: found,
+        written_manifest: written,
+    })
+}
+
+/// The backup counts as failing while its newest state cannot be restored.
+pub(super) fn trouble(catalog: &Catalog, before: Option<Trouble>) -> Option<Trouble> {
+    has_lost_newest(catalog).then(|| Trouble {
+        task: "restore of the newest state".to_owned(),
+        since: before.map_or(Time(Timestamp::now()), |before| before.since),
+        error: catalog.first_loss().to_string(),
+        hint: "a new base copy is made automatically; make sure that no lifecycle rule deletes objects there"
+            .to_owned(),
+    })
+}
+
+fn damage(catalog: &Catalog) -> Option<Damage> {
+    let faults = &catalog.damage.faults;
+    let snapshots = catalog
+        .list
+        .snapshots
+        .iter()
+        .filter(|snapshot| catalog.damage.affects(snapshot));
+    (!faults.is_empty()).then(|| Damage {
+        objects: faults.len(),
+        examples: faults
+            .iter()
+            .take(EXAMPLES_MAX)
+            .map(|fault| fault.error().to_string())
+            .collect(),
+        snapshots: snapshots.map(|snapshot| snapshot.name.clone()).collect(),
+        needs_base: has_lost_newest(catalog),
+    })
+}
+
+fn has_lost_newest(catalog: &Catalog) -> bool {
+    catalog.needs_base() || (catalog.last().is_none() && catalog.damage != archive::Damage::default())
+}
