@@ -3,6 +3,8 @@
 mod commands;
 mod faults;
 mod pages;
+mod replication;
+mod starts;
 mod time;
 
 use anyhow::Result;

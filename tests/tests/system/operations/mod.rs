@@ -1,5 +1,6 @@
 //! Commands, settings, logs, metrics and the cluster directory.
 
+mod alter_system;
 mod commands;
 mod directories;
 mod first_light;

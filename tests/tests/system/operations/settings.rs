@@ -65,7 +65,10 @@ fn libraries_to_preload_are_named_in_the_file_or_with_alter_system() -> Result<(
 fn settings_that_keep_postgresql_from_starting_are_named_and_can_be_taken_back() -> Result<()> {
     let mut cluster = Cluster::up("bad-settings", &["work_mem=6MB"])?;
     ensure!(cluster.sql("SHOW work_mem")? == "6MB", "from the environment");
-    cluster.sql("ALTER SYSTEM SET shared_preload_libraries = nowhere")?;
+    std::fs::write(
+        cluster.directory().join("postgresql.auto.conf"),
+        "shared_preload_libraries = nowhere\n",
+    )?;
     cluster.borealis(&["down"])?;
     let refused = cluster.borealis_output(&["up"])?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -73,7 +76,7 @@ fn settings_that_keep_postgresql_from_starting_are_named_and_can_be_taken_back()
     cluster.borealis(&["down"])?;
     // As with any PostgreSQL that does not start, its file is edited.
     let file = cluster.directory().join("postgresql.auto.conf");
-    let text = std::fs::read_to_string(&file).context("what ALTER SYSTEM wrote")?;
+    let text = std::fs::read_to_string(&file).context("the file of ALTER SYSTEM")?;
     ensure!(text.contains("nowhere"), "{text}");
     std::fs::write(&file, "# taken back\nmaintenance_work_mem = '7MB'\n")?;
     cluster.start()?;

@@ -45,7 +45,12 @@ fn an_extension_with_records_of_its_own_is_refused_at_start() -> Result<()> {
     compile(&folder)?;
     let library = folder.join("of_the_test.so");
     let library = library.to_str().context("the temporary directory has a plain name")?;
-    cluster.sql(&format!("ALTER SYSTEM SET shared_preload_libraries = '{library}'"))?;
+    let setting = format!("shared_preload_libraries = '{library}'");
+    let refusal = cluster
+        .sql(&format!("ALTER SYSTEM SET {setting}"))
+        .expect_err("it is refused");
+    ensure!(refusal.to_string().contains("resource manager 128"), "{refusal}");
+    std::fs::write(cluster.directory().join("postgresql.auto.conf"), setting)?;
     cluster.borealis(&["down"])?;
     let refused = cluster.borealis_output(&["up"])?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();

@@ -66,7 +66,10 @@ fn unlogged_tables_and_sequences_outlive_every_orderly_stop_and_no_crash() -> Re
     ensure!(next_values(&cluster)? == [2, 2, 6, 2], "sequences skip values");
 
     // A start that fails costs nothing either.
-    cluster.sql("ALTER SYSTEM SET unix_socket_group = 'nobody knows it'")?;
+    std::fs::write(
+        cluster.directory().join("postgresql.auto.conf"),
+        "unix_socket_group = 'nobody knows it'\n",
+    )?;
     cluster.borealis(&["down"])?;
     let refused = cluster.borealis_output(&["up"])?;
     ensure!(!refused.status.success(), "it started without its group");

@@ -3,3 +3,4 @@
 mod backtracks;
 mod clock;
 mod clones;
+mod first_starts;

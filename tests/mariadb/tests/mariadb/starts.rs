@@ -1,0 +1,82 @@
+//! MariaDB starts after statements and settings that keep a stock server from starting.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
+use system_tests::{SOON, endpoint};
+
+#[test]
+fn it_starts_without_its_commit_coordinator_and_without_a_system_table() -> Result<()> {
+    let cluster = up("m-starts", &[SMALLEST_POOL], &[])?;
+    sql(
+        &cluster,
+        "CREATE DATABASE d; CREATE TABLE d.t (n INT PRIMARY KEY); XA START 'x'; INSERT INTO d.t VALUES (1); XA END 'x'; XA PREPARE 'x'",
+    )?;
+    // A commit then waits between InnoDB's prepare and the binlog.
+    let settings = cluster.directory().join("mariadb.cnf");
+    std::fs::write(
+        &settings,
+        "log_bin = bin\nbinlog_commit_wait_count = 2\nbinlog_commit_wait_usec = 600000000\n",
+    )?;
+    replace_writer(&cluster, &["kill", "writer"])?;
+    let mut committing = Session::open(&Address::of(cluster.url())?)?;
+    committing.send("INSERT INTO d.t VALUES (2)")?;
+    cluster.wait_for("the prepare", SOON, |cluster| {
+        Ok(sql(cluster, "SHOW ENGINE INNODB STATUS")?.matches("(PREPARED)").count() == 2)
+    })?;
+    sql(
+        &cluster,
+        "FLUSH LOCAL ENGINE LOGS; SET sql_log_bin = 0; DROP TABLE mysql.db",
+    )?;
+    std::fs::write(&settings, "")?;
+    replace_writer(&cluster, &["kill", "writer"])?;
+    assert_eq!(
+        sql(
+            &cluster,
+            "XA ROLLBACK 'x'; SELECT n FROM d.t; SELECT COUNT(*) FROM mysql.db"
+        )?,
+        "2\n0"
+    );
+    Ok(())
+}
+
+/// Unpacks Debian's plugins without installing them, which would start a server. Returns whether that worked.
+fn unpack_plugins(folder: &Path) -> Result<bool> {
+    std::fs::create_dir(folder)?;
+    let script =
+        "apt-get download -qq mariadb-plugin-spider mariadb-server && for file in *.deb; do dpkg -x \"$file\" .; done";
+    Ok(Command::new("sh")
+        .args(["-ec", script])
+        .current_dir(folder)
+        .output()?
+        .status
+        .success())
+}
+
+#[test]
+fn plugins_prevent_neither_a_start_nor_the_new_password_of_a_clone() -> Result<()> {
+    let cluster = up("m-plugins", &[SMALLEST_POOL], &[])?;
+    let folder = cluster.directory().with_file_name("packages");
+    if !unpack_plugins(&folder)? {
+        test_support::skip("mariadb-plugin-spider cannot be downloaded");
+        return Ok(());
+    }
+    std::fs::write(folder.join("init.sql"), "SET GLOBAL max_connections = 77;\n")?;
+    let settings = format!(
+        "plugin_dir = {0}/usr/lib/mysql/plugin\ninit_file = {0}/init.sql\n",
+        folder.display()
+    );
+    std::fs::write(cluster.directory().join("mariadb.cnf"), settings)?;
+    replace_writer(&cluster, &["kill", "writer"])?;
+    sql(
+        &cluster,
+        "INSTALL SONAME 'ha_spider'; INSTALL SONAME 'simple_password_check'",
+    )?;
+    replace_writer(&cluster, &["kill", "writer"])?;
+    let clone = Address::of(endpoint(&cluster.borealis(&["clone", "copy"])?)?)?;
+    let state = "SELECT support, @@strict_password_validation, @@max_connections FROM information_schema.engines WHERE engine = 'SPIDER'";
+    assert_eq!(clone.sql(state)?, "YES\t1\t77");
+    Ok(())
+}
