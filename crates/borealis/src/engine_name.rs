@@ -6,6 +6,8 @@ use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use units::EngineId;
 
+use crate::network::Network;
+
 /// A cluster keeps its engine for good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -41,6 +43,8 @@ pub struct Facts {
     pub protocol: proxy::Protocol,
     /// A URL is the first of these, a password, a host and the second.
     url: [&'static str; 2],
+    /// Ends the URL of an endpoint that requires TLS.
+    verified_tls: &'static str,
     /// What a clone must not do a second time.
     pub jobs: &'static str,
     /// What has a server read its rules for clients anew, if those are a file.
@@ -56,6 +60,7 @@ static POSTGRESQL: Facts = Facts {
     usual_port: 5433,
     protocol: proxy::Protocol::Postgresql,
     url: ["postgres://postgres", "/postgres"],
+    verified_tls: "?sslmode=verify-full",
     jobs: "subscriptions and pg_cron",
     reload_signal: Some(Signal::HUP),
     lacks: &[],
@@ -68,6 +73,7 @@ static MARIADB: Facts = Facts {
     usual_port: 3307,
     protocol: proxy::Protocol::Mysql,
     url: ["mysql://admin", "/"],
+    verified_tls: "?ssl-mode=VERIFY_IDENTITY",
     jobs: "replication and the event scheduler",
     reload_signal: None,
     lacks: &[
@@ -131,8 +137,37 @@ impl EngineName {
     }
 
     /// Of an endpoint, for the account that every new cluster has.
-    pub fn url(self, password: Option<&str>, port: u16) -> String {
-        let ([start, end], colon) = (self.facts().url, password.map_or("", |_| ":"));
-        format!("{start}{colon}{}@127.0.0.1:{port}{end}", password.unwrap_or_default())
+    pub fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String> {
+        let Facts {
+            url: [start, end],
+            verified_tls,
+            ..
+        } = self.facts();
+        let password = password.map_or_else(String::new, |password| format!(":{}", percent_encoded(password)));
+        let options = if network.enforces_tls() { verified_tls } else { "" };
+        Ok(format!(
+            "{start}{password}@{}:{port}{end}{options}",
+            network.url_host()?
+        ))
+    }
+}
+
+/// Escapes all but the unreserved characters of RFC 3986.
+fn percent_encoded(text: &str) -> String {
+    let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    text.bytes().map(encode).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_escapes_its_password() {
+        let url = EngineName::Mariadb.url(Some("a@b/%ü"), &Network::default(), 1);
+        assert_eq!(url.unwrap(), "mysql://admin:a%40b%2F%25%C3%BC@127.0.0.1:1/");
     }
 }

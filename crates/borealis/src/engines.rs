@@ -24,6 +24,7 @@ use units::Lsn;
 use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
 use crate::maintenance::Maintenance;
+use crate::network::Network;
 
 /// Settings files, by their names in a cluster's directory.
 pub type Files = Vec<(String, Vec<u8>)>;
@@ -62,6 +63,9 @@ pub trait Engine: Sync {
     /// The caller syncs them.
     fn inherit_settings(&self, like: &Layout, layout: &Layout, with_jobs: bool, archived: Option<&Files>)
     -> Result<()>;
+
+    /// Adapts the cluster's access rules to the `network`, and refuses settings that contradict it.
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()>;
 
     /// A reign that begins at `cut` needs the log above this.
     fn log_needed_from(&self, cut: Lsn) -> Lsn;

@@ -29,6 +29,7 @@ Examples:
   borealis up --ports 20000-20099                    all daemons listen there, but for the cluster endpoint
   BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a setting of PostgreSQL, kept for the next `up`
   BOREALIS_PG_SSL=on borealis up                     with TLS; clients trust DIR/tls/ca.crt
+  borealis up --listen 10.0.0.5 --allow 10.0.0.0/24  for clients on other machines, which must use TLS
   borealis up --foreground                           for systemd and containers: ends when everything is stopped";
 
 /// Of `down`.

@@ -12,6 +12,7 @@ use node_link::Addresses;
 use serde::{Deserialize, Serialize};
 
 use crate::engine_name::EngineName;
+use crate::network::Network;
 use crate::place::Place;
 #[cfg(test)]
 pub use further::CLUSTERS_MAX;
@@ -412,7 +413,20 @@ impl Layout {
 
     /// URL of an endpoint, password included. For people; a command line is readable by everybody on the machine.
     pub fn url(&self, port: u16) -> Result<String> {
-        Ok(Cluster::load(self)?.engine.url(Some(&self.password()?), port))
+        self.url_with(Some(&self.password()?), port)
+    }
+
+    /// The same with this password, or without one. An instance's own port listens on loopback only.
+    pub fn url_with(&self, password: Option<&str>, port: u16) -> Result<String> {
+        let cluster = Cluster::load(self)?;
+        let is_direct = cluster.instances.iter().any(|one| one.port == port && !one.retired);
+        let network = if is_direct { Network::default() } else { self.network()? };
+        cluster.engine.url(password, &network, port)
+    }
+
+    /// The remote access settings, which all clusters of the directory share.
+    pub fn network(&self) -> Result<Network> {
+        Network::load(&self.home().directory)
     }
 }
 

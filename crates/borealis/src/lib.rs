@@ -35,6 +35,7 @@ mod maintenance;
 mod members;
 #[cfg(test)]
 mod metrics_page;
+mod network;
 mod place;
 mod role;
 mod setup;

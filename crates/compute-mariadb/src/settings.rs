@@ -131,8 +131,12 @@ pub struct Settings {
     pub(crate) log_file_bytes: u64,
     /// `loose_borealis_compare_pages`.
     pub(crate) compares: bool,
-    /// `ssl` is on, and no certificate is named.
-    pub(crate) needs_certificate: bool,
+    /// `ssl`, if it is set.
+    encrypts: Option<bool>,
+    /// `ssl_cert` is set.
+    has_certificate: bool,
+    /// `require_secure_transport` is set to off.
+    allows_plaintext: bool,
     /// The name of the binlog files without their number, if `log_bin` is on.
     pub(crate) binlog_name: Option<String>,
     pub(crate) master_info_file: String,
@@ -170,7 +174,7 @@ impl Settings {
     /// `options` has one line `--name[=value]` for each.
     fn of(own: Vec<u8>, options: &str) -> Result<Settings, String> {
         let (mut log_file_bytes, mut compares) = (LOG_FILE_BYTES_USUAL, false);
-        let (mut encrypts, mut has_certificate) = (false, false);
+        let (mut encrypts, mut has_certificate, mut allows_plaintext) = (None, false, false);
         let (mut has_binlog, mut binlog_name) = (false, String::new());
         let (mut master_info_file, mut starts_replica, mut init_file) = ("master.info", true, None);
         for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
@@ -187,7 +191,8 @@ impl Settings {
                         bytes.ok_or_else(|| format!("{spelled} is from 4M to 512G, not {value:?}"))? & !0xfff;
                 }
                 "borealis_compare_pages" => compares = is_on,
-                "ssl" => encrypts = is_on,
+                "ssl" => encrypts = Some(is_on),
+                "require_secure_transport" => allows_plaintext = !is_on,
                 "ssl_cert" => has_certificate = true,
                 name if KEPT_FILES.contains(&name) && value.contains('/') => {
                     return Err(format!(
@@ -221,8 +226,27 @@ impl Settings {
             options: options.to_owned(),
             log_file_bytes,
             compares,
-            needs_certificate: encrypts && !has_certificate,
+            encrypts,
+            has_certificate,
+            allows_plaintext,
         })
+    }
+
+    /// Whether MariaDB is to use the cluster's certificate. Remote access turns `ssl` on by default.
+    pub(crate) fn needs_certificate(&self, is_remote: bool) -> bool {
+        self.encrypts.unwrap_or(is_remote) && !self.has_certificate
+    }
+
+    /// Refuses settings that contradict `up --require-tls on`.
+    pub fn check_tls_can_be_required(&self) -> Result<(), String> {
+        let setting = match (self.encrypts, self.allows_plaintext) {
+            (Some(false), _) => "ssl",
+            (_, true) => "require_secure_transport",
+            _ => return Ok(()),
+        };
+        Err(format!(
+            "{setting} is off, but remote access requires TLS: remove the setting, or use `up --require-tls off`"
+        ))
     }
 
     /// The file that MariaDB reads. Its paths are seen from the data directory.
@@ -314,9 +338,20 @@ mod tests {
     fn the_last_word_counts_and_no_binlog_lies_outside_of_the_volume() {
         let read = |options: &str| Settings::of(Vec::new(), options);
         let settings = read("--innodb-log-file-size=1g\n--ssl\n--innodb_log_file_size=4097K\n--log-bin\n").unwrap();
-        assert_eq!((settings.log_file_bytes, settings.needs_certificate), (4 << 20, true));
-        assert!(!read("--ssl=ON\n--skip-ssl\n").unwrap().needs_certificate);
-        assert!(!read("--ssl=ON\n--ssl-cert=/etc/own.crt\n").unwrap().needs_certificate);
+        assert_eq!(
+            (settings.log_file_bytes, settings.needs_certificate(false)),
+            (4 << 20, true)
+        );
+        assert!(!read("--ssl=ON\n--skip-ssl\n").unwrap().needs_certificate(false));
+        assert!(
+            !read("--ssl=ON\n--ssl-cert=/etc/own.crt\n")
+                .unwrap()
+                .needs_certificate(false)
+        );
+        assert!(read("").unwrap().needs_certificate(true));
+        for contradicting in ["--skip-ssl", "--require-secure-transport=0"] {
+            assert!(read(contradicting).unwrap().check_tls_can_be_required().is_err());
+        }
         for refused in [
             "--innodb_log_file_size=1M",
             "--innodb_log_file_size=big",

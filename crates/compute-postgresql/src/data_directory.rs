@@ -103,6 +103,10 @@ fn fill<'a>(
     }
     let mut defaults = memory.lines();
     defaults += &format!("wal_compression = {}\n", wal_compression(&config.postgresql_bin));
+    if config.is_remote {
+        // An unauthenticated client holds a process and a pool slot until the timeout.
+        defaults += "ssl = on\nauthentication_timeout = 10s\n";
+    }
     if config.cache_disk_bytes != 0 {
         defaults += &format!("borealis.cache_disk_size = {}MB\n", config.cache_disk_bytes >> 20);
     }

@@ -133,6 +133,7 @@ impl Known<'_> {
                 custom: custom.collect::<Result<_>>()?,
                 instances: urls.collect::<Result<_>>()?,
             },
+            network: self.layout.network()?,
             control: Control {
                 state: State::of(self.daemon("control"), control_answers.then_some(State::Available)),
                 pid: self.pid("control"),

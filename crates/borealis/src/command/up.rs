@@ -5,13 +5,13 @@ mod arguments;
 mod environment;
 mod foreground;
 mod installation;
+mod network;
 mod owner;
 mod restoring;
 mod signals;
 mod systemd;
 
 use std::io::ErrorKind;
-use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
@@ -31,6 +31,7 @@ use crate::engine_name::Feature;
 use crate::engines;
 use crate::files::remove_file;
 use crate::layout::{Cluster, Layout, POSTGRESQL_BIN};
+use crate::network::Network;
 use crate::setup::arrival::{self, Arrival};
 use crate::setup::{self, ports};
 use crate::surface::order::{Answer, Verb};
@@ -59,6 +60,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     let made = layout.cluster_file().exists() && !arguments.restoring.is_wanted();
     let made = made.then(|| Cluster::load(layout)).transpose()?;
     let mut engine = arguments.engine(made.map(|cluster| cluster.engine))?;
+    let network = wanted_network(layout, &arguments)?;
     arguments.restoring.make_way(layout)?;
     // An archive tells its engine only once it is read.
     if !arguments.restoring.is_wanted() {
@@ -91,7 +93,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     let is_new = !layout.cluster_file().exists();
     let mut cluster = if is_new {
         let port = arguments.port.unwrap_or(engine.facts().usual_port);
-        check_port(port)?;
+        check_port(&network, port)?;
         println!("making a cluster in {}", layout.directory().display());
         setup::create(
             layout,
@@ -103,13 +105,14 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         )?
     } else {
         arguments.note_creation_options();
-        resume(layout, &arguments)?
+        resume(layout, &arguments, &network)?
     };
     restoring
         .iter()
         .try_for_each(|restoring| restoring.bring_settings(layout))?;
     engines::of(engine).check_settings(layout, environment.as_ref().map(|(_, text)| text.as_str()))?;
     environment::keep(layout, environment)?;
+    network::apply(layout, &network)?;
     if let Some(ReplaceAfter { seconds }) = arguments.failure_timeout {
         AgentConfig::store_failure_timeout(layout, seconds)?;
     }
@@ -145,9 +148,6 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         cluster.store(layout)?;
     }
     installation::install(layout)?;
-    if let Some(authority) = setup::certificates::provide(layout.directory())? {
-        println!("certificate authority, for `ssl = on`: {}", authority.display());
-    }
     if let Some(restoring) = &restoring {
         start_agent(layout)?;
         restoring.bring_data(layout, arguments.foreground)?;
@@ -187,7 +187,7 @@ fn try_again(layout: &Layout) -> Result<()> {
 }
 
 /// Readies a cluster to go on where it was stopped: in this directory, or in one that it is a copy of.
-fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
+fn resume(layout: &Layout, arguments: &UpArguments, network: &Network) -> Result<Cluster> {
     // What cannot be understood is reported before anything else.
     Cluster::load(layout)?;
     // One at a time: two would make two secrets.
@@ -207,7 +207,7 @@ fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
     let mut proxy = living.iter().find(|(name, _)| name == "proxy");
     match arguments.port {
         Some(port) if port != cluster.port => {
-            check_port(port)?;
+            check_port(network, port)?;
             if let Some((_, process)) = proxy.take() {
                 // It was left behind on the old port.
                 end_at_once(*process)?;
@@ -223,7 +223,7 @@ fn resume(layout: &Layout, arguments: &UpArguments) -> Result<Cluster> {
             );
             cluster.port = port;
         }
-        _ if proxy.is_none() => check_port(cluster.port)?,
+        _ if proxy.is_none() => check_port(network, cluster.port)?,
         _ => {}
     }
     if arrival == Arrival::Copied {
@@ -256,9 +256,27 @@ fn is_starting(layout: &Layout) -> bool {
     !cluster.is_stopped && status.is_none_or(|status| status.state != InstanceState::Available)
 }
 
-fn check_port(port: u16) -> Result<()> {
-    match TcpListener::bind(("127.0.0.1", port)) {
-        Ok(_) => Ok(()),
+/// The remote access settings of this start. Running daemons would keep the old ones, so a change needs a stopped cluster.
+fn wanted_network(layout: &Layout, arguments: &UpArguments) -> Result<Network> {
+    let is_made = layout.cluster_file().exists();
+    let stored = if is_made { layout.network()? } else { Network::default() };
+    let wanted = arguments.network.applied_to(stored.clone())?;
+    if is_made && wanted != stored {
+        for (layout, _) in layout.clusters()? {
+            if !living(&layout)?.is_empty() {
+                bail!(
+                    "remote access cannot be changed while the cluster runs\nhint:  run `borealis down`, then this command again"
+                );
+            }
+        }
+    }
+    network::check_addresses(&wanted)?;
+    Ok(wanted)
+}
+
+fn check_port(network: &Network, port: u16) -> Result<()> {
+    match network.check_port(port).map_err(|failed| failed.error) {
+        Ok(()) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
             bail!("port {port} is in use by another program\nhint:  choose another with --port")
         }

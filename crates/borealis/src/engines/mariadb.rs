@@ -19,6 +19,7 @@ use super::{Client, Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environme
 use crate::files::{make_folder, write_unsynced};
 use crate::layout::{Cluster, Layout, Stage};
 use crate::maintenance::Maintenance;
+use crate::network::Network;
 
 const PREFIX: &str = "BOREALIS_MARIADB_";
 const SETTINGS: &str = "\
@@ -86,6 +87,17 @@ impl Engine for MariaDb {
         Ok(())
     }
 
+    /// The hosts of accounts are the rules, and `admin` may come from any.
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()> {
+        if !network.enforces_tls() {
+            return Ok(());
+        }
+        let directory = layout.directory();
+        let read = settings::text(directory, None).and_then(|text| Settings::read(directory, text));
+        read.and_then(|settings| settings.check_tls_can_be_required())
+            .map_err(anyhow::Error::msg)
+    }
+
     fn log_needed_from(&self, cut: Lsn) -> Lsn {
         cut
     }
@@ -106,6 +118,8 @@ impl Engine for MariaDb {
             port: config.port,
             password_file: config.password_file,
             renews_password: cluster.stage() == Stage::Newborn,
+            is_remote: config.is_remote,
+            requires_tls: config.requires_tls,
             certificate_file: certificates.join(CERTIFICATE_FILE),
             certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
         };

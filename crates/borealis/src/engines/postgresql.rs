@@ -4,6 +4,7 @@ mod greeting;
 mod inheritance;
 mod maintenance;
 mod programs;
+mod remote_access;
 mod settings;
 
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ use units::Lsn;
 use super::{Client, Engine, Files, NO_SERVER, Running, private_file};
 use crate::layout::{Cluster, Layout};
 use crate::maintenance::Maintenance;
+use crate::network::Network;
 pub use inheritance::inherited_hba;
 
 /// Role and database where nobody names others: those that every new cluster has.
@@ -97,6 +99,10 @@ impl Engine for PostgreSql {
         archived: Option<&Files>,
     ) -> Result<()> {
         inheritance::inherit_settings(like, layout, with_jobs, archived)
+    }
+
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()> {
+        remote_access::prepare(layout, network)
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {

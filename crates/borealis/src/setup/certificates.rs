@@ -8,12 +8,17 @@ use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFI
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, ServerName};
+use webpki::EndEntityCert;
 
 use super::{make_folder, random_hex, write_secret};
 
 const AUTHORITY_FILE: &str = "ca.crt";
 const AUTHORITY_KEY_FILE: &str = "ca.key";
-/// The endpoints listen on loopback only.
+/// The common name of the authority begins with this.
+const AUTHORITY_PREFIX: &str = "Borealis CA ";
+/// Every server certificate has these names.
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Makes both in a cluster's directory, unless their folder is there: what stands in that may be a person's own. Gives the path of the
@@ -32,29 +37,79 @@ pub fn provide(directory: &Path) -> Result<Option<PathBuf>> {
     Ok(Some(folder.join(AUTHORITY_FILE)).filter(|path| path.exists()))
 }
 
+/// Reissues the server's certificate if it lacks one of these names. The authority and the key stay, so clients need no new file.
+/// Returns the names that are still missing because the certificate is the operator's own, or the authority's key is gone.
+pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
+    let folder = directory.join(CERTIFICATES_FOLDER);
+    let path = folder.join(CERTIFICATE_FILE);
+    // Without the file, the settings name another certificate, or the server reports that it has none.
+    if names.is_empty() || !path.try_exists()? {
+        return Ok(Vec::new());
+    }
+    let bytes = CertificateDer::from_pem_file(&path).with_context(|| format!("read {}", path.display()))?;
+    let Ok(certificate) = EndEntityCert::try_from(&bytes) else {
+        return Ok(names.to_vec());
+    };
+    let has = |name: &str| {
+        ServerName::try_from(name).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+    };
+    let missing: Vec<String> = names.iter().filter(|name| !has(name)).cloned().collect();
+    // The common name is the only attribute in the names that `make` writes, so it ends their encoding.
+    let issuer = String::from_utf8_lossy(certificate.issuer());
+    let is_ours =
+        certificate.subject().ends_with(NAMES[0].as_bytes()) && folder.join(AUTHORITY_KEY_FILE).try_exists()?;
+    let Some(at) = issuer.find(AUTHORITY_PREFIX).filter(|_| is_ours && !missing.is_empty()) else {
+        return Ok(missing);
+    };
+    let key = |name: &str| {
+        let read = || anyhow::Ok(KeyPair::from_pem(&fs::read_to_string(folder.join(name))?)?);
+        read().with_context(|| format!("read {}", folder.join(name).display()))
+    };
+    let signed = issue(
+        names,
+        &key(CERTIFICATE_KEY_FILE)?,
+        &authority(&issuer[at..]),
+        &key(AUTHORITY_KEY_FILE)?,
+    )?;
+    write_secret(&path, signed.trim_end())?;
+    Ok(Vec::new())
+}
+
+fn authority(name: &str) -> CertificateParams {
+    let mut authority = CertificateParams::default();
+    authority.distinguished_name.push(DnType::CommonName, name);
+    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    authority
+}
+
+/// A server certificate for [`NAMES`] and these, in PEM.
+fn issue(names: &[String], key: &KeyPair, authority: &CertificateParams, authority_key: &KeyPair) -> Result<String> {
+    let mut server = CertificateParams::new([&NAMES.map(str::to_owned), names].concat())?;
+    // The default follows from the key, and would repeat when the certificate is reissued.
+    server.serial_number = Some(random_hex(8)?.into_bytes().into());
+    server.distinguished_name.push(DnType::CommonName, NAMES[0]);
+    server.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    server.use_authority_key_identifier_extension = true;
+    Ok(server
+        .signed_by(key, &Issuer::from_params(authority, authority_key))?
+        .pem())
+}
+
 /// Neither certificate expires. Their keys lie beside the data that they protect, and an end of their time would only be an outage.
 fn make(folder: &Path) -> Result<()> {
     make_folder(folder)?;
     let (authority_key, server_key) = (KeyPair::generate()?, KeyPair::generate()?);
 
-    let mut authority = CertificateParams::default();
     // Clients tell the authorities of several clusters apart by their names.
-    let name = format!("Borealis CA {}", random_hex(4)?);
-    authority.distinguished_name.push(DnType::CommonName, name);
-    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-
-    let mut server = CertificateParams::new(NAMES.map(str::to_owned))?;
-    server.distinguished_name.push(DnType::CommonName, NAMES[0]);
-    server.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    server.use_authority_key_identifier_extension = true;
-    let signed = server.signed_by(&server_key, &Issuer::from_params(&authority, &authority_key))?;
+    let authority = authority(&format!("{AUTHORITY_PREFIX}{}", random_hex(4)?));
+    let signed = issue(&[], &server_key, &authority, &authority_key)?;
 
     for (name, text) in [
         (AUTHORITY_KEY_FILE, authority_key.serialize_pem()),
         (CERTIFICATE_KEY_FILE, server_key.serialize_pem()),
-        (CERTIFICATE_FILE, signed.pem()),
+        (CERTIFICATE_FILE, signed),
         (AUTHORITY_FILE, authority.self_signed(&authority_key)?.pem()),
     ] {
         write_secret(&folder.join(name), text.trim_end())?;
@@ -65,6 +120,23 @@ fn make(folder: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_our_own_certificate_is_reissued_and_only_for_new_names() -> Result<()> {
+        let directory = std::env::temp_dir().join(format!("borealis-reissue-{}", std::process::id()));
+        let path = provide(&directory)?
+            .expect("an authority")
+            .with_file_name(CERTIFICATE_FILE);
+        let names = ["db.example", "2001:db8::1"].map(str::to_owned);
+        let covered = || anyhow::Ok((cover(&directory, &names)?, fs::read_to_string(&path)?));
+        let (first, (missing, second)) = (fs::read_to_string(&path)?, covered()?);
+        assert!(missing.is_empty() && first != second);
+        assert_eq!(covered()?, (missing, second));
+        let own = rcgen::generate_simple_self_signed(&names[..1])?.cert.pem();
+        fs::write(&path, &own)?;
+        assert_eq!(covered()?, (names[1..].to_vec(), own));
+        Ok(fs::remove_dir_all(directory)?)
+    }
 
     #[test]
     fn no_file_is_ever_replaced() {

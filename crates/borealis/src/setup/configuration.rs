@@ -76,6 +76,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
     let entry = cluster.instances.iter().find(|entry| entry.name == name);
     let entry = entry.with_context(|| format!("the cluster has no {name}"))?;
     let settings: InstanceConfig = read(layout, name)?;
+    let network = layout.network()?;
     Ok(InstanceConfig {
         directory: layout.directory().to_owned(),
         port: entry.port,
@@ -84,6 +85,8 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         password_file: layout.secret_file("password"),
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
+        is_remote: network.is_remote(),
+        requires_tls: network.enforces_tls(),
         is_keeper: cluster.is_stopped,
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
         storage: first_nodes(&cluster.storage),
@@ -132,6 +135,7 @@ pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let within = |path: Option<PathBuf>| path.map(|path| layout.directory().join(path));
     Ok(ProxyConfig {
         listen: format!("127.0.0.1:{}", cluster.port),
+        access: layout.network()?.access().into(),
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),

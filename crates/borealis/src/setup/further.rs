@@ -73,6 +73,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     write_unsynced(&layout.config_file(&entry.name), &to_vec_pretty(&settings)?)?;
     let proxy: ProxyConfig = configuration::read(&like, "proxy")?;
     write_unsynced(&layout.config_file("proxy"), &to_vec_pretty(&proxy)?)?;
+    engines::of(new.engine).prepare_remote_access(layout, &layout.network()?)?;
     let daemons = [entry.name.clone(), "proxy".to_owned()];
     cluster.instances.push(entry);
     for name in &daemons {

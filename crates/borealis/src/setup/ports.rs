@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpListener};
 use anyhow::{Context, Result, ensure};
 
 use crate::layout::{Cluster, Layout, Ports};
+use crate::network::Network;
 
 /// Lowest port given to a daemon where nobody says which ones are.
 pub const PORT_MIN: u16 = 15_000;
@@ -30,7 +31,7 @@ fn usual_ports(local_port_range: &str) -> Ports {
 pub fn next(cluster: &Cluster) -> Result<u16> {
     let usual = || usual_ports(&fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default());
     let Ports { first, last } = cluster.ports.unwrap_or_else(usual);
-    let taken = of_all(cluster)?;
+    let (taken, network) = (of_all(cluster)?, network_of(cluster)?);
     let mut random = [0; 4];
     getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("random bytes: {error}"))?;
     let count = u32::from(last - first) + 1;
@@ -38,7 +39,7 @@ pub fn next(cluster: &Cluster) -> Result<u16> {
     let candidates = (0..count).map(|step| u32::from(first) + (start + step) % count);
     candidates
         .filter_map(|port| u16::try_from(port).ok())
-        .find(|port| !taken.contains(port) && TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .find(|port| !taken.contains(port) && is_free(&network, *port))
         .with_context(|| {
             format!(
                 "no port from {first} to {last} is free on 127.0.0.1\nhint:  `borealis up --ports FIRST-LAST` names others"
@@ -57,20 +58,37 @@ pub fn behind(cluster: &Cluster, first: u16) -> Result<u16> {
 }
 
 fn first_free(cluster: &Cluster, behind: u16, count: usize) -> Result<u16> {
-    let taken = of_all(cluster)?;
+    let (taken, network) = (of_all(cluster)?, network_of(cluster)?);
     let mut ports = (behind..=u16::MAX).skip(1).take(count);
-    let free = ports.find(|port| !taken.contains(port) && !is_taken(*port));
+    let free = ports.find(|port| !taken.contains(port) && is_free(&network, *port));
     free.map_or_else(|| next(cluster), Ok)
 }
 
 /// The port that a person names, unless another cluster of the directory or another program has it.
 pub fn require_free(cluster: &Cluster, port: u16) -> Result<u16> {
-    let is_free = !of_all(cluster)?.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let is_free = !of_all(cluster)?.contains(&port) && is_free(&network_of(cluster)?, port);
     ensure!(
         is_free,
         "port {port} is not to be had\nhint:  choose another with --port"
     );
     Ok(port)
+}
+
+fn network_of(cluster: &Cluster) -> Result<Network> {
+    Ok(cluster
+        .layout
+        .as_ref()
+        .map(Layout::network)
+        .transpose()?
+        .unwrap_or_default())
+}
+
+/// An address that the host has lost does not count: a failover must still find a port on loopback.
+fn is_free(network: &Network, port: u16) -> bool {
+    TcpListener::bind(("127.0.0.1", port)).is_ok()
+        && !network
+            .check_port(port)
+            .is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse)
 }
 
 /// Ports that belong to any cluster of the directory.

@@ -12,6 +12,7 @@ use volume::SegmentKinds;
 use super::backup::{Backup, Unfetched};
 use super::daemon::State;
 use crate::engine_name::EngineName;
+use crate::network::Network;
 
 /// The whole cluster.
 #[derive(Default, Debug, Serialize)]
@@ -21,6 +22,7 @@ pub struct Status {
     pub storage: Vec<Storage>,
     pub instances: Vec<Instance>,
     pub endpoints: Endpoints,
+    pub network: Network,
     pub control: Control,
     pub proxy: Proxy,
     pub agent: Agent,

@@ -227,6 +227,7 @@ pub(super) fn of(status: &Status) -> String {
             .iter()
             .map(|(name, url)| format!("endpoint {name}: {url}\n")),
     );
+    out.extend(status.network.summary().map(|line| line + "\n"));
     out
 }
 

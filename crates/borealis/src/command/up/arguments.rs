@@ -5,6 +5,7 @@ use clap::Args;
 use compute::config::READERS_MAX;
 use volume::SegmentKinds;
 
+use super::network::NetworkArguments;
 use super::restoring::RestoringArguments;
 use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
 use crate::engine_name::{EngineName, Feature};
@@ -18,9 +19,11 @@ pub struct UpArguments {
     /// What the cluster runs, for good: postgresql, mariadb [default: as before, or postgresql]
     #[arg(long, value_name = "ENGINE", hide_possible_values = true)]
     engine: Option<EngineName>,
-    /// Port of the cluster endpoint, on the loopback address.
+    /// Port of the cluster endpoint.
     #[arg(long, value_name = "PORT")]
     pub(super) port: Option<u16>,
+    #[command(flatten)]
+    pub(super) network: NetworkArguments,
     /// Where the daemons' own ports are chosen, such as 20000-20099 [default: from 15000 on]
     #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
     pub(super) ports: Option<Ports>,

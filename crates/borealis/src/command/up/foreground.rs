@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::{POLL, signals, start_agent, systemd, wait_until_ready};
 use crate::command::down;
-use crate::layout::{Cluster, Layout};
+use crate::layout::Layout;
 
 /// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
 /// else's `down` did. An agent that dies is started again.
@@ -23,7 +23,7 @@ pub(super) fn run(layout: &Layout, port: u16, retention: Option<u64>) -> Result<
             match systemd::keeps_output() {
                 // Others than the owner may read it.
                 true => {
-                    let url = Cluster::load(layout)?.engine.url(None, port);
+                    let url = layout.url_with(None, port)?;
                     println!("cluster endpoint: {url} (`borealis sql` knows the password)");
                 }
                 false => println!("cluster endpoint: {}", layout.url(port)?),
