@@ -17,6 +17,7 @@ mod pages;
 mod protocol;
 mod seeds;
 mod store;
+mod tls;
 mod wire;
 
 use wal::resource_manager;
@@ -63,6 +64,7 @@ pub const TARGETS: &[Target] = &[
     target_of("innodb-tail", innodb::tail),
     target_of("mariadb-messages", innodb::messages),
     target_of("replication", protocol::replication),
+    target_of("tls-records", |data| _ = tls::records(data)),
 ];
 
 const fn target_of(name: &'static str, run: fn(&[u8])) -> Target {

@@ -49,6 +49,7 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "innodb-tail" => vec![crate::innodb::tail_seed()],
         "mariadb-messages" => vec![crate::innodb::messages_seed()],
         "replication" => vec![messages::walsender()],
+        "tls-records" => crate::tls::seeds(),
         other => unreachable!("there is no target {other}"),
     }
 }

@@ -21,6 +21,9 @@ const SSL_REQUEST: u32 = 80_877_103;
 /// In a URL, before the path of a certificate authority.
 const VERIFIED: &str = "?sslmode=verify-full&sslrootcert=";
 
+/// At the end of an [`encrypted`] URL, this limits the client to TLS 1.2.
+pub const TLS_1_2: &str = "&ssl_max_protocol_version=TLSv1.2";
+
 /// One connection.
 pub struct Wire {
     stream: TcpStream,
@@ -64,16 +67,20 @@ pub fn encrypted(url: &str, directory: &Path) -> String {
 }
 
 /// A URL's settings, and those for TLS if it is [`encrypted`].
-fn settings(url: &str) -> Result<(Config, Option<Arc<ClientConfig>>)> {
+pub fn settings(url: &str) -> Result<(Config, Option<Arc<ClientConfig>>)> {
     let Some((url, authority)) = url.split_once(VERIFIED) else {
         return Ok((url.parse()?, None));
+    };
+    let (authority, version) = match authority.strip_suffix(TLS_1_2) {
+        Some(authority) => (authority, &rustls::version::TLS12),
+        None => (authority, &rustls::version::TLS13),
     };
     let mut authorities = RootCertStore::empty();
     authorities.add(CertificateDer::from_pem_file(authority)?)?;
     #[allow(deprecated, reason = "tests need no post-quantum keys, which take another C library")]
     let trust = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let trust = trust
-        .with_safe_default_protocol_versions()?
+        .with_protocol_versions(&[version])?
         .with_root_certificates(authorities);
     Ok((url.parse()?, Some(Arc::new(trust.with_no_client_auth()))))
 }
@@ -258,6 +265,9 @@ impl Wire {
         let trust = self.encryption.as_ref().map(|(_, trust)| trust.clone());
         let mut other = Wire::connect(self.stream.peer_addr()?, trust)?;
         other.send(&first_message(CANCEL_REQUEST, &self.key))?;
-        Ok(other.stream.read_to_end(&mut Vec::new()).map(drop)?)
+        // Like libpq, this fails if TLS ends without `close_notify`.
+        Ok(other
+            .with_stream(|stream| stream.read_to_end(&mut Vec::new()))
+            .map(drop)?)
     }
 }

@@ -144,7 +144,7 @@ fn a_query_is_cancelled(cluster: &Cluster) -> Result<()> {
 }
 
 /// What a program says on both outputs.
-fn said(command: &mut Command) -> Result<String> {
+pub(super) fn said(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?
         .trim()
@@ -304,7 +304,8 @@ fn clients_with_tls_take_turns_and_wait_within_the_limits() -> Result<()> {
     proxy_says(&cluster, "proxy_connections_open", 2.0)?;
     proxy_says(&cluster, "proxy_connections_refused_total", 1.0)?;
     rich.send_unencrypted(&query("COMMIT"))?;
-    assert_eq!(rich.hear()?, "closed");
+    let alert = rich.hear().expect_err("the connection ends with an alert");
+    assert_eq!(alert.to_string(), "received fatal alert: UnexpectedMessage");
     assert_eq!(plain.sql("SELECT 1")?, ONE);
     Ok(())
 }
