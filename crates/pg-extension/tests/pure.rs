@@ -4,6 +4,8 @@
 
 #[path = "../src/fixed_table.rs"]
 mod fixed_table;
+#[path = "../src/lending/library_names.rs"]
+mod library_names;
 #[expect(dead_code, reason = "the library in a server uses what no test here calls")]
 #[path = "../src/overlay_partition.rs"]
 mod overlay_partition;
@@ -378,4 +380,16 @@ fn pages_are_announced_in_runs() {
     let runs: Vec<_> = announced.take().map(|(first, count)| (first.block, count)).collect();
     assert_eq!(runs, [(5, 3), (20, 2), (3, 1), (9, 1)]);
     assert_eq!(announced.take().count(), 0);
+}
+
+#[test]
+fn only_known_and_allowed_libraries_are_poolable() {
+    use library_names::{is_poolable, name_of};
+    assert!(is_poolable(name_of("/usr/lib/postgresql/15/lib/hstore.so"), ""));
+    for unknown in ["dblink", "refint", "plperl", "hstore_plperl", "postgis-3"] {
+        assert!(!is_poolable(unknown, "postgis, vector"), "{unknown}");
+    }
+    for allowed in ["postgis-3", "vector , \"postgis-3\"", "$libdir/postgis-3.so,"] {
+        assert!(is_poolable("postgis-3", allowed), "{allowed}");
+    }
 }

@@ -48,25 +48,47 @@ pub(super) fn mark() {
 
 /// The entries of PostgreSQL's hash table of this name; none if the process has not created it.
 pub(super) fn entries_of<Entry>(table: &CStr) -> Vec<*mut Entry> {
-    entries_among(lasting(), table)
+    table_among(lasting(), table).map(Table::entries).unwrap_or_default()
 }
 
-/// The same for a table that has one of these contexts.
-pub(super) fn entries_among<Entry>(
+/// The hash table of this name, if it has one of these contexts.
+pub(super) fn table_among(
     mut contexts: impl Iterator<Item = &'static MemoryContextData>,
-    table: &CStr,
-) -> Vec<*mut Entry> {
-    let Some(context) = contexts.find(|context| is(context.ident, table) && is(context.name, c"dynahash")) else {
-        return Vec::new();
-    };
-    // SAFETY: a table's context is named by the text right behind the table, which is checked. The scan is run to its end.
+    name: &CStr,
+) -> Option<Table> {
+    let context = contexts.find(|context| is(context.ident, name) && is(context.name, c"dynahash"))?;
+    // SAFETY: a table's context is named by the text right behind the table, which is checked.
     unsafe {
         let table = context.ident.sub(TABLE_BYTES);
         assert_eq!(*table.add(NAME_AT).cast::<*const c_char>(), context.ident);
-        let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
-        pg_sys::hash_seq_init(&raw mut scan, table.cast_mut().cast());
-        let entries = std::iter::repeat_with(|| pg_sys::hash_seq_search(&raw mut scan).cast::<Entry>());
-        entries.take_while(|entry| !entry.is_null()).collect()
+        Some(Table(table.cast_mut().cast()))
+    }
+}
+
+/// One of PostgreSQL's private hash tables. It is used at once, before PostgreSQL can destroy it.
+pub(super) struct Table(*mut pg_sys::HTAB);
+
+impl Table {
+    pub(super) fn entries<Entry>(self) -> Vec<*mut Entry> {
+        // SAFETY: the table exists, and the scan is run to its end.
+        unsafe {
+            let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
+            pg_sys::hash_seq_init(&raw mut scan, self.0);
+            let entries = std::iter::repeat_with(|| pg_sys::hash_seq_search(&raw mut scan).cast::<Entry>());
+            entries.take_while(|entry| !entry.is_null()).collect()
+        }
+    }
+
+    /// # Safety
+    /// The table must have such keys and entries.
+    pub(super) unsafe fn find<'a, Key, Entry>(self, key: Key) -> Option<&'a mut Entry> {
+        let action = pg_sys::HASHACTION::HASH_FIND;
+        // SAFETY: see above.
+        unsafe {
+            pg_sys::hash_search(self.0, (&raw const key).cast(), action, null_mut())
+                .cast::<Entry>()
+                .as_mut()
+        }
     }
 }
 

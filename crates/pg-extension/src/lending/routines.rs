@@ -15,6 +15,7 @@ use pgrx::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, ObjectAccess
 use super::caches::{self, Exposure};
 use super::{catalog, libraries, loan};
 use crate::builtin_functions::{self, Function};
+use crate::c_string;
 
 /// `ClanguageId`, `SQLlanguageId` and `Anum_pg_language_lanplcallfoid` (pg_language_d.h).
 const C_LANGUAGE: Oid = Oid::from_u32(13);
@@ -100,8 +101,9 @@ fn note(function: Oid) {
     let Some(row) = (unsafe { catalog::row::<FormData_pg_proc>(PROCOID, function.into()) }) else {
         return;
     };
-    // The library of a C function is either known to be safe, or pins the session.
-    let may_be_folded = row.provolatile as u8 == pg_sys::PROVOLATILE_IMMUTABLE && row.prolang != C_LANGUAGE;
+    // The library of a C function is either known to be safe, or pins the session. `isn_weak` is contrib's one immutable switch.
+    let is_pure_c = row.prolang == C_LANGUAGE && c_string::text(row.proname.data.as_ptr()) != "isn_weak";
+    let may_be_folded = row.provolatile as u8 == pg_sys::PROVOLATILE_IMMUTABLE && !is_pure_c;
     if may_be_folded || row.prolang == SQL_LANGUAGE {
         caches::expose(Exposure::Function);
     }

@@ -24,7 +24,7 @@ struct Entry {
     has_last: bool,
     last: i64,
     cached: i64,
-    /// 0 until `nextval` was called.
+    /// Only `nextval` sets it. PostgreSQL leaves it uninitialised until then, so [`setval`] makes it 0.
     increment: i64,
 }
 
@@ -68,21 +68,35 @@ unsafe extern "C" {
     fn ResetSequenceCaches();
 }
 
-static STOCK: OnceLock<[PGFunction; 2]> = OnceLock::new();
+static STOCK: OnceLock<[PGFunction; 4]> = OnceLock::new();
 
 pub(super) fn install() {
-    STOCK.get_or_init(|| builtin_functions::replace([(c"currval_oid", currval), (c"lastval", lastval)]));
+    STOCK.get_or_init(|| {
+        builtin_functions::replace([
+            (c"currval_oid", currval),
+            (c"lastval", lastval),
+            (c"setval_oid", setval::<2>),
+            (c"setval3_oid", setval::<3>),
+        ])
+    });
 }
 
 fn stock(at: usize) -> builtin_functions::Function {
     STOCK.get().and_then(|stock| stock[at]).expect("it was replaced")
 }
 
+fn table() -> Option<contexts::Table> {
+    contexts::table_among(contexts::lasting_since_mark(), c"Sequence values")
+}
+
+fn entries() -> Vec<*mut Entry> {
+    table().map(contexts::Table::entries).unwrap_or_default()
+}
+
 /// The sequences that have given this backend a value.
 fn own() -> Vec<Entry> {
-    let entries = contexts::entries_among::<Entry>(contexts::lasting_since_mark(), c"Sequence values");
     // SAFETY: the table has such entries.
-    let entries = entries.into_iter().map(|entry| unsafe { *entry });
+    let entries = entries().into_iter().map(|entry| unsafe { *entry });
     entries.filter(|entry| entry.has_last).collect()
 }
 
@@ -106,7 +120,7 @@ fn known_before(sequence: impl FnOnce(&Known) -> u32, is_newer: impl Fn(&Entry) 
     (verdict == pg_sys::AclResult::ACLCHECK_OK && !own.iter().any(is_newer)).then(|| value.into())
 }
 
-/// An error of PostgreSQL's function passes over this frame, and the next, as it was raised.
+/// An error of PostgreSQL's function passes over this frame, and the next two, as it was raised.
 unsafe extern "C-unwind" fn currval(call: FunctionCallInfo) -> Datum {
     // SAFETY: PostgreSQL's call, with one argument that is not null.
     unsafe {
@@ -123,6 +137,20 @@ unsafe extern "C-unwind" fn lastval(call: FunctionCallInfo) -> Datum {
     }
 }
 
+unsafe extern "C-unwind" fn setval<const AT: usize>(call: FunctionCallInfo) -> Datum {
+    // SAFETY: PostgreSQL's call, whose first argument is the sequence. That is the key of the table's entries.
+    unsafe {
+        let sequence = (*(*call).args.as_ptr()).value.value() as u32;
+        let entry = || guarded(|| table()?.find::<u32, Entry>(sequence));
+        let had_value = entry().is_some_and(|entry| entry.has_last);
+        let result = stock(AT)(call);
+        if !had_value && let Some(entry) = entry() {
+            entry.increment = 0;
+        }
+        result
+    }
+}
+
 /// Between two transactions: the loan knows all from now on, and PostgreSQL nothing.
 pub(super) fn take_from_backend() {
     let own = own();
@@ -131,12 +159,12 @@ pub(super) fn take_from_backend() {
         [] => None,
         [only] => Some(only.sequence.to_u32()),
         _ => {
-            let value = last_value();
-            Some(
-                used.iter()
-                    .find(|entry| Some(entry.last) == value)
-                    .map_or(0, |entry| entry.sequence.to_u32()),
-            )
+            // Two sequences may have the same value, so `lastval` is made to return the sequence itself.
+            for entry in entries() {
+                // SAFETY: the table has such entries, and is deleted below.
+                unsafe { (*entry).last = (*entry).sequence.to_u32().into() };
+            }
+            Some(last_value().unwrap_or(0) as u32)
         }
     };
     loan::with(|loan| {

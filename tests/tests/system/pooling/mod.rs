@@ -1,5 +1,8 @@
 //! Connection pooling and the isolation of pooled sessions.
 
+mod differential;
+mod isolation;
 mod logins;
 mod parties;
+mod pinning;
 pub mod shared_backends;
