@@ -101,6 +101,11 @@ fn fill<'a>(
         file.set_len(piece.file_bytes).map_err(at(&path))?;
         file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
     }
+    user_settings::refer(&config.directory, &data, &default_settings(config, memory))
+}
+
+/// The lines of settings that apply unless a user overrides them.
+pub(crate) fn default_settings(config: &InstanceConfig, memory: MemorySettings) -> String {
     let mut defaults = memory.lines();
     defaults += &format!("wal_compression = {}\n", wal_compression(&config.postgresql_bin));
     if config.is_remote {
@@ -110,5 +115,5 @@ fn fill<'a>(
     if config.cache_disk_bytes != 0 {
         defaults += &format!("borealis.cache_disk_size = {}MB\n", config.cache_disk_bytes >> 20);
     }
-    user_settings::refer(&config.directory, &data, &defaults)
+    defaults
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use compute::fork::Forking;
-use compute::status::InstanceState;
+use compute::status::{InstanceState, Quorum};
 use units::Epoch;
 
 use super::{block_on, done, order, reader};
@@ -154,7 +154,9 @@ pub async fn make(
     );
     print_start_notices(&layout, &cluster);
     if cluster.further.is_some_and(|further| further.has_old_password) {
-        println!("it lets no role postgres in, and so all passwords are the original's");
+        println!(
+            "it has no role postgres, so all passwords are the original's; `borealis password reset` creates that role"
+        );
     }
     println!("cluster endpoint: {}", layout.url(cluster.port)?);
     Ok(())
@@ -234,9 +236,15 @@ pub(super) async fn listed(layout: &Layout) -> Result<Vec<ListedCluster>> {
         asked.push(tokio::spawn(async move {
             let writer = cluster.writer().map_or("", |writer| &writer.name);
             let status = instance_status(&layout, writer).await;
+            let lacks_quorum = status
+                .as_ref()
+                .is_some_and(|status| status.quorum.write == Quorum::Lost && !status.quorum.missing.is_empty());
             anyhow::Ok(ListedCluster {
                 name: layout.name().to_owned(),
-                state: state_of(&cluster, status.map(|status| status.state)),
+                state: match state_of(&cluster, status.map(|status| status.state)) {
+                    ClusterState::Available if lacks_quorum => ClusterState::Unavailable,
+                    state => state,
+                },
                 endpoint: layout.url(cluster.port)?,
                 port: cluster.port,
                 directory: layout.directory().to_owned(),
@@ -254,8 +262,7 @@ pub(super) async fn listed(layout: &Layout) -> Result<Vec<ListedCluster>> {
 fn list(layout: &Layout, as_json: bool) -> Result<()> {
     let listed = block_on(listed(layout))?;
     if as_json {
-        println!("{:#}", serde_json::to_value(&listed)?);
-        return Ok(());
+        return crate::output::json(&listed);
     }
     let width = listed.iter().map(|one| one.name.chars().count()).fold(12, usize::max);
     println!(

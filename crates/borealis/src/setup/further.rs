@@ -5,7 +5,10 @@ use compute_postgresql::config::CERTIFICATES_FOLDER;
 use proxy::ProxyConfig;
 use serde_json::to_vec_pretty;
 
-use super::{choose_metrics_address, configuration, next_instance, ports, random_hex, without_daemons, write_secret};
+use super::{
+    choose_metrics_address, configuration, next_instance, ports, random_hex, random_password, without_daemons,
+    write_secret,
+};
 use crate::engines;
 use crate::files::{make_folder, remove_folder, write_unsynced};
 use crate::layout::{Cluster, Further, Layout, Stage};
@@ -63,7 +66,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
         None => ports::behind(&cluster, first.port)?,
     };
     prepare(layout)?;
-    write_secret(&layout.secret_file("password"), &random_hex(12)?)?;
+    write_secret(&layout.secret_file("password"), &random_password()?)?;
     engines::of(new.engine).inherit_settings(&like, layout, new.with_jobs, new.files.as_ref())?;
     let entry = next_instance(&cluster, "instance")?;
     let writer = model.writer().context("no instance is the original's writer")?;

@@ -81,6 +81,8 @@ pub struct ListedCluster {
 #[serde(rename_all = "kebab-case")]
 pub enum ClusterState {
     Available,
+    /// Its writer runs, but has no write quorum.
+    Unavailable,
     Starting,
     /// By `cluster stop`.
     Stopped,

@@ -13,6 +13,7 @@ use compute::files::{at, make, remove};
 use skeleton::control_file::CONTROL_FILE;
 
 use crate::config::InstanceConfig;
+use crate::data_directory::default_settings;
 use crate::memory::MemorySettings;
 use crate::settings_check::{self, SettingsError};
 use crate::settings_files::SettingsFiles;
@@ -58,7 +59,11 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
     FOLDERS.iter().try_for_each(|name| make(&scratch.join(name)))?;
     fs::copy(&control, scratch.join(CONTROL_FILE)).map_err(at(&control))?;
     fs::write(scratch.join("PG_VERSION"), "15\n")?;
-    user_settings::refer(&config.directory, &scratch, &MemorySettings::of(config).lines())?;
+    user_settings::refer(
+        &config.directory,
+        &scratch,
+        &default_settings(config, MemorySettings::of(config)),
+    )?;
     let output = command(config, &files, &scratch).output();
     remove(&scratch)?;
     let log = String::from_utf8_lossy(&output?.stderr).into_owned();

@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod operations;
 mod pages;
 mod replication;
 mod starts;
