@@ -25,9 +25,10 @@ use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
 use crate::maintenance::Maintenance;
 use crate::network::Network;
+pub use crate::settings_bundle::Files;
+use crate::settings_bundle::syntax::DATA_DIRECTORY;
+use crate::settings_bundle::{Bundle, Purpose};
 
-/// Settings files, by their names in a cluster's directory.
-pub type Files = Vec<(String, Vec<u8>)>;
 /// An instance process, to its end.
 pub type Running = Daemon<InstanceError>;
 
@@ -56,13 +57,18 @@ pub trait Engine: Sync {
     /// A new `environment` counts in the place of that which was kept.
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()>;
 
-    /// Those that lie in the cluster's directory, for its archive.
-    fn settings_files(&self, layout: &Layout) -> Result<Files>;
+    /// The settings files, and the files that they refer to.
+    fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle>;
 
     /// Gives a cluster the settings of the one that it is made `like`. Files that were `archived` take the place of all of them.
-    /// The caller syncs them.
-    fn inherit_settings(&self, like: &Layout, layout: &Layout, with_jobs: bool, archived: Option<&Files>)
-    -> Result<()>;
+    /// The caller syncs them, and shows the returned warnings to the user.
+    fn inherit_settings(
+        &self,
+        like: &Layout,
+        layout: &Layout,
+        with_jobs: bool,
+        archived: Option<&Files>,
+    ) -> Result<Vec<String>>;
 
     /// Adapts the cluster's access rules to the `network`, and refuses settings that contradict it.
     fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()>;
@@ -108,6 +114,16 @@ pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
 const GREETING_LIMIT: Duration = Duration::from_secs(3);
 /// What to do without a connection to a server that does not answer.
 const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` starts the cluster";
+
+/// The alias for the folder from which the writer's server resolves relative paths.
+fn data_directory_alias(layout: &Layout) -> Result<(&'static str, PathBuf)> {
+    let cluster = Cluster::load(layout)?;
+    let data = cluster.writer().map(|writer| format!("instances/{}/data", writer.name));
+    Ok((
+        DATA_DIRECTORY,
+        layout.directory().join(data.as_deref().unwrap_or(DATA_DIRECTORY)),
+    ))
+}
 
 /// The variables of this process's environment whose names begin so.
 fn variables(prefix: &str) -> Result<Vec<(String, String)>> {

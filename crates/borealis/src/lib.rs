@@ -38,6 +38,7 @@ mod metrics_page;
 mod network;
 mod place;
 mod role;
+mod settings_bundle;
 mod setup;
 mod surface;
 

@@ -136,13 +136,13 @@ impl SettingsFiles {
 }
 
 /// Whether `include_dir` reads a file of this name.
-fn is_included(path: &Path) -> bool {
+pub fn is_included(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().as_bytes();
     b".conf".len() < name.len() && !name.starts_with(b".") && name.ends_with(b".conf")
 }
 
 /// A path without `.` and `..`, as PostgreSQL names files (`canonicalize_path`).
-fn normal(path: &Path) -> PathBuf {
+pub fn normal(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.components() {
         match part {
@@ -155,7 +155,7 @@ fn normal(path: &Path) -> PathBuf {
 }
 
 /// The name and the value on a line; `None`: it sets nothing, or PostgreSQL does not understand it.
-fn assignment(line: &[u8]) -> Option<(String, Vec<u8>)> {
+pub fn assignment(line: &[u8]) -> Option<(String, Vec<u8>)> {
     let line = line.trim_ascii_start();
     let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | 128..);
     let end = line.iter().position(|byte| !is_of_name(byte)).unwrap_or(line.len());

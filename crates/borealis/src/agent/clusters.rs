@@ -82,10 +82,11 @@ fn serves(cluster: &Cluster) -> bool {
     cluster.stage() == Stage::Ready && !cluster.is_stopped
 }
 
+/// After its first line, the answer has one warning for the user per line.
 async fn add(first: &Shared, order: &Order) -> Result<Answer> {
     ensure!(!first.borrow().going_down, "everything is being stopped");
     let new = order.new.as_ref().context("it does not say how the cluster is to be")?;
-    let layout = setup::further::create(&first.borrow().layout, &order.name, new)?;
+    let (layout, warnings) = setup::further::create(&first.borrow().layout, &order.name, new)?;
     adopt(first, &layout)?;
     if let Err(error) = layout.control().add_cluster().await {
         // The collection finishes that.
@@ -94,7 +95,11 @@ async fn add(first: &Shared, order: &Order) -> Result<Answer> {
         })?;
         bail!("{error}\nhint:  `borealis start control` starts the control process");
     }
-    Ok(Answer::Done(format!("{} waits for its volume", order.name)))
+    Ok(Answer::Done(format!(
+        "{} waits for its volume\n{}",
+        order.name,
+        warnings.join("\n")
+    )))
 }
 
 /// Nothing changes unless it is stored.

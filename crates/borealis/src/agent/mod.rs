@@ -52,7 +52,7 @@ const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
 pub const ORDERS_MAX: usize = 16;
 /// The longest order that is read.
-pub const ORDER_BYTES_MAX: u64 = 4 << 20;
+pub const ORDER_BYTES_MAX: u64 = 20 << 20;
 /// How long a command may take to say what is wanted.
 const ORDER_LIMIT: Duration = Duration::from_secs(5);
 

@@ -1,16 +1,12 @@
 //! A new volume out of an archive: a fork whose copies are filled with the objects of a plan, or with the outlines of the large ones.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use archive::{ArchiveError, Gathering, ObjectName, Parts, Plan, Settings, read, read_each, read_outlines};
 use compute::fork::Forking;
-use compute_mariadb::settings::ENVIRONMENT_FILE;
-use compute_postgresql::config::CERTIFICATES_FOLDER;
-use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
 use object_store::Store;
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId, VolumeId};
@@ -33,22 +29,6 @@ const POLL: Duration = Duration::from_millis(50);
 const SMALL_OBJECT_BYTES: u64 = 1 << 20;
 /// So are this many bytes of the newest rounds: every read looks into every round.
 const NEWEST_BYTES_MAX: u64 = 64 << 20;
-/// What the directory has for itself: no settings file of an archive goes there.
-const RESERVED: [&str; 13] = [
-    "bin",
-    "cluster.json",
-    "clusters",
-    "config",
-    "control",
-    "instances",
-    "lib",
-    "log",
-    "run",
-    "running",
-    "secrets",
-    "storage",
-    CERTIFICATES_FOLDER,
-];
 
 /// What a restore is made of.
 pub struct Filling {
@@ -68,16 +48,10 @@ impl Filling {
     /// The engine, and its settings files of that time.
     pub fn settings(&self) -> Result<(EngineName, Files)> {
         let Settings { files } = read(&*self.store, &self.plan.settings).map_err(explain)?;
-        let mut kept = BTreeMap::new();
-        for (name, text) in files {
-            match is_free(&name) {
-                true => drop(kept.insert(name, text.into())),
-                false => {
-                    eprintln!("warning: the settings file {name:?} is left out: Borealis has that place for itself")
-                }
-            }
-        }
-        Ok((self.engine()?, kept.into_iter().collect()))
+        Ok((
+            self.engine()?,
+            files.into_iter().map(|(name, text)| (name, text.into())).collect(),
+        ))
     }
 
     fn engine(&self) -> Result<EngineName> {
@@ -213,16 +187,6 @@ fn staying(objects: &[ObjectName]) -> BTreeSet<String> {
     large.map(ObjectName::text).collect()
 }
 
-/// Whether a settings file may have this name in a cluster's directory.
-fn is_free(name: &str) -> bool {
-    let mut parts = Path::new(name).components();
-    let is_plain = parts.clone().all(|part| matches!(part, Component::Normal(_)));
-    let is_own = parts
-        .next()
-        .is_some_and(|first| !RESERVED.iter().any(|name| first.as_os_str() == *name));
-    is_plain && (is_own || [ENVIRONMENT_SETTINGS, ENVIRONMENT_FILE].contains(&name))
-}
-
 /// The storage nodes, once the control process has heard of all of them, or of those that it does in time.
 async fn nodes(layout: &Layout) -> Result<Vec<StorageNode>> {
     let (count, began) = (Cluster::load(&layout.home())?.storage.len(), Instant::now());
@@ -254,26 +218,5 @@ mod tests {
         assert_eq!(staying(&objects), named(&[0, 1, 2, 4]));
         assert_eq!(staying(&objects[..4]), named(&[0, 1]));
         assert_eq!(staying(&[]), named(&[]));
-    }
-
-    #[test]
-    fn settings_files_stay_in_the_directory_and_out_of_what_it_has_for_itself() {
-        assert!(
-            ["postgresql.conf", "conf.d/memory.conf", ENVIRONMENT_SETTINGS]
-                .into_iter()
-                .all(is_free)
-        );
-        for name in [
-            "",
-            "/etc/x",
-            "../x",
-            "conf.d/../../x",
-            "./cluster.json",
-            "secrets/password",
-            "tls/ca.key",
-            "config/proxy.json",
-        ] {
-            assert!(!is_free(name), "{name}");
-        }
     }
 }

@@ -21,7 +21,8 @@ use super::{config, metrics, ways};
 use crate::asking::{ask_node, ask_node_within, credentials, descriptor};
 use crate::engines::{self, Engine};
 use crate::layout::{Cluster, Layout};
-use crate::surface::backup::BackupSettings;
+use crate::settings_bundle::Purpose;
+use crate::surface::backup::{BackupSettings, OmittedFile};
 
 /// Bytes of versions that are asked for at once.
 const PART_BYTES_MAX: u32 = 4 << 20;
@@ -45,6 +46,8 @@ pub(super) struct Nodes {
     descriptor: Option<VolumeDescriptor>,
     /// The nodes that have answered everything since, with their ports.
     answering: BTreeMap<String, u16>,
+    /// As of the last time that the settings were read.
+    pub(super) omitted_files: Vec<OmittedFile>,
 }
 
 fn of_source(error: anyhow::Error) -> ArchiveError {
@@ -54,7 +57,7 @@ fn of_source(error: anyhow::Error) -> ArchiveError {
 impl Nodes {
     pub(super) fn new(layout: &Layout, settings: &BackupSettings) -> Result<Nodes> {
         let cluster = Cluster::load(layout)?;
-        Ok(Nodes {
+        let mut nodes = Nodes {
             layout: layout.clone(),
             engine: engines::of(cluster.engine),
             settings: settings.clone(),
@@ -65,7 +68,11 @@ impl Nodes {
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
             descriptor: None,
             answering: BTreeMap::new(),
-        })
+            omitted_files: Vec::new(),
+        };
+        // The first report already names the omitted files.
+        nodes.settings_files()?;
+        Ok(nodes)
     }
 
     /// The writer keeps nothing for the backup any more.
@@ -309,9 +316,18 @@ impl Nodes {
         Ok(ends)
     }
 
-    fn settings_files(&self) -> Result<Settings> {
-        let files = self.engine.settings_files(&self.layout)?;
-        let files = files.into_iter().map(|(name, text)| (name, text.into())).collect();
+    fn settings_files(&mut self) -> Result<Settings> {
+        let bundle = self.engine.settings_files(&self.layout, Purpose::Backup)?;
+        let omitted = bundle.omitted.iter().map(|(path, why)| OmittedFile {
+            path: path.display().to_string(),
+            why: why.clone(),
+        });
+        self.omitted_files = omitted.collect();
+        let files = bundle
+            .into_backup()
+            .into_iter()
+            .map(|(name, text)| (name, text.into()))
+            .collect();
         Ok(Settings { files })
     }
 }

@@ -352,6 +352,7 @@ impl Worker {
             }
             report.is_read = Some(0) < number;
             report.base_bytes = self.archiver.base_bytes();
+            report.omitted_files.clone_from(&self.nodes.omitted_files);
             report.checked_at = self.archiver.checked_us().map(Time::of_micros);
             report.troubles = self.troubles.values().chain(&self.unrestorable).cloned().collect();
         });

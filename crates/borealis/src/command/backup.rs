@@ -164,6 +164,10 @@ fn begin(layout: &Layout, arguments: ToArguments) -> Result<()> {
             _ => std::thread::sleep(POLL),
         }
     };
+    report
+        .omitted_files
+        .iter()
+        .for_each(|file| eprintln!("warning: {file}"));
     match report.spans.is_empty() {
         true => println!(
             "{name} is backed up there from now on; the first copy is on its way: `borealis backup` shows how far"
@@ -253,6 +257,7 @@ pub(super) fn lines(backup: Option<&Backup>) -> String {
             trouble.error, trouble.hint
         );
     }
+    out.extend(report.omitted_files.iter().map(|file| format!("  {file}\n")));
     if let Some(Sparing { why, hint }) = &report.sparing {
         out += &format!("  old objects stay: {why}\n  hint:  {hint}\n");
     }

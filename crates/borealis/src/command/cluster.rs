@@ -121,13 +121,17 @@ pub async fn make(
         port: arguments.port,
         files,
     });
-    done(
+    let answer = done(
         &home,
         &Order {
             new,
             ..Order::new(Verb::ClusterAdd, name)
         },
     )?;
+    answer
+        .lines()
+        .skip(1)
+        .for_each(|warning| eprintln!("warning: {warning}"));
     let layout = home.named(name)?;
     let forked = async {
         let (control, caller) = (layout.control(), caller(&layout)?);

@@ -82,6 +82,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         );
     }
     let mut environment = engines::of(engine).environment()?;
+    installation::require_executable_mount(layout)?;
     if rustix::process::geteuid().is_root() {
         return account::as_postgres(layout, arguments.restoring.resolved_access(layout)?);
     }

@@ -1,12 +1,13 @@
 //! MariaDB, as commands and the agent see it.
 
 mod maintenance;
+mod references;
 
-use std::io::{ErrorKind, Read};
+use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use compute::InstanceError;
 use compute_mariadb::config::{ACCOUNT, Config, LIBRARY};
 use compute_mariadb::programs;
@@ -16,10 +17,11 @@ use tokio::sync::watch;
 use units::Lsn;
 
 use super::{Client, Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, private_file, variables};
-use crate::files::{make_folder, write_unsynced};
 use crate::layout::{Cluster, Layout, Stage};
 use crate::maintenance::Maintenance;
 use crate::network::Network;
+use crate::settings_bundle::{Bundle, Purpose};
+use references::ROOTS;
 
 const PREFIX: &str = "BOREALIS_MARIADB_";
 const SETTINGS: &str = "\
@@ -59,15 +61,13 @@ impl Engine for MariaDb {
         read.map(drop).map_err(anyhow::Error::msg)
     }
 
-    fn settings_files(&self, layout: &Layout) -> Result<Files> {
-        let read = |name: &str| match std::fs::read(layout.directory().join(name)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            text => Some(
-                text.map(|text| (name.to_owned(), text))
-                    .with_context(|| format!("read {name}")),
-            ),
-        };
-        [FILE, ENVIRONMENT_FILE].into_iter().filter_map(read).collect()
+    fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
+        Bundle::collect(
+            layout.directory(),
+            ROOTS,
+            &[super::data_directory_alias(layout)?],
+            purpose,
+        )
     }
 
     fn inherit_settings(
@@ -76,15 +76,17 @@ impl Engine for MariaDb {
         layout: &Layout,
         with_jobs: bool,
         archived: Option<&Files>,
-    ) -> Result<()> {
-        let files = archived.cloned().map_or_else(|| self.settings_files(like), Ok)?;
-        make_folder(&layout.directory().join("config"))?;
+    ) -> Result<Vec<String>> {
+        let bundle = match archived {
+            Some(files) => Bundle::from_backup(files),
+            None => self.settings_files(like, Purpose::Clone)?,
+        };
+        let mut relocated = bundle.relocate(ROOTS, layout.directory());
         for name in [FILE, ENVIRONMENT_FILE] {
-            let text = files.iter().find(|(file, _)| file == name).map(|(_, text)| &text[..]);
-            let text = with_or_without_jobs(text.unwrap_or_default(), with_jobs);
-            write_unsynced(&layout.directory().join(name), &text)?;
+            let text = relocated.files.entry(name.into()).or_default();
+            *text = with_or_without_jobs(text, with_jobs);
         }
-        Ok(())
+        relocated.write(layout.directory())
     }
 
     /// The hosts of accounts are the rules, and `admin` may come from any.

@@ -4,16 +4,16 @@ mod greeting;
 mod inheritance;
 mod maintenance;
 mod programs;
+mod references;
 mod remote_access;
 mod settings;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
-use compute_postgresql::settings_files::{AUTHENTICATION, ENVIRONMENT_SETTINGS, SettingsFiles};
+use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
 use tokio::sync::watch;
 use units::Lsn;
 
@@ -21,6 +21,7 @@ use super::{Client, Engine, Files, NO_SERVER, Running, private_file};
 use crate::layout::{Cluster, Layout};
 use crate::maintenance::Maintenance;
 use crate::network::Network;
+use crate::settings_bundle::{Bundle, Purpose};
 pub use inheritance::inherited_hba;
 
 /// Role and database where nobody names others: those that every new cluster has.
@@ -74,21 +75,8 @@ impl Engine for PostgreSql {
         settings::check_files(layout.directory())
     }
 
-    fn settings_files(&self, layout: &Layout) -> Result<Files> {
-        let directory = layout.directory();
-        let within = |(path, text): (PathBuf, _)| Some((path.strip_prefix(directory).ok()?.to_str()?.to_owned(), text));
-        let files: Files = SettingsFiles::read(directory)
-            .files
-            .into_iter()
-            .filter_map(within)
-            .collect();
-        if let Some(name) = AUTHENTICATION
-            .iter()
-            .find(|name| !files.iter().any(|(file, _)| file == *name))
-        {
-            tracing::warn!(name, "backup.settings: the file cannot be read, and is left out");
-        }
-        Ok(files)
+    fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
+        inheritance::collect(layout, purpose)
     }
 
     fn inherit_settings(
@@ -97,7 +85,7 @@ impl Engine for PostgreSql {
         layout: &Layout,
         with_jobs: bool,
         archived: Option<&Files>,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
         inheritance::inherit_settings(like, layout, with_jobs, archived)
     }
 

@@ -41,18 +41,18 @@ pub fn check_name(home: &Layout, name: &str) -> Result<()> {
     }
 }
 
-/// Makes the folder of an unfinished cluster. After an error nothing of it is left.
-pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<Layout> {
+/// Makes the folder of an unfinished cluster, and returns the warnings about its settings. After an error nothing of it is left.
+pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<(Layout, Vec<String>)> {
     check_name(home, name)?;
     let further = Further::unfinished(name, random_hex(16)?, &new.origin);
     let layout = home.next_further(&further)?;
     match fill(&layout, further, new) {
-        Ok(()) => Ok(layout),
+        Ok(warnings) => Ok((layout, warnings)),
         Err(error) => remove_folder(layout.directory()).and(Err(error)),
     }
 }
 
-fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
+fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<Vec<String>> {
     let like = layout.named(&new.like)?;
     let (first, model) = (Cluster::load(&layout.home())?, Cluster::load(&like)?);
     let mut cluster = Cluster {
@@ -67,7 +67,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     };
     prepare(layout)?;
     write_secret(&layout.secret_file("password"), &random_password()?)?;
-    engines::of(new.engine).inherit_settings(&like, layout, new.with_jobs, new.files.as_ref())?;
+    let warnings = engines::of(new.engine).inherit_settings(&like, layout, new.with_jobs, new.files.as_ref())?;
     let entry = next_instance(&cluster, "instance")?;
     let writer = model.writer().context("no instance is the original's writer")?;
     let mut settings: compute_postgresql::config::InstanceConfig = configuration::read(&like, &writer.name)?;
@@ -88,7 +88,7 @@ fn fill(layout: &Layout, further: Further, new: &NewCluster) -> Result<()> {
     let directory = layout.directory();
     io::sync_tree(layout.home().directory(), directory).with_context(|| format!("sync {}", directory.display()))?;
     // Last: a folder without it holds no cluster.
-    cluster.store(layout)
+    cluster.store(layout).map(|()| warnings)
 }
 
 /// Makes what is missing of its folders, and leads its server to the directory's library and certificates.

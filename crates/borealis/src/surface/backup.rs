@@ -61,6 +61,21 @@ pub struct Report {
     pub damage: Option<Damage>,
     #[serde(default)]
     pub went_back: Option<WentBack>,
+    #[serde(default)]
+    pub omitted_files: Vec<OmittedFile>,
+}
+
+/// A file that the settings refer to, and that the backup does not have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OmittedFile {
+    pub path: String,
+    pub why: String,
+}
+
+impl fmt::Display for OmittedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} is not backed up: {}", self.path, self.why)
+    }
 }
 
 /// Objects that are missing or damaged. No time in [`Report::spans`] depends on them.

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::installation;
 use crate::layout::Layout;
@@ -14,6 +14,8 @@ use crate::setup;
 
 /// For every engine: it is the one that the package depends on.
 const USER: &str = "postgres";
+/// Part of util-linux, which every Debian and Ubuntu system has.
+const SETPRIV: &str = "/usr/bin/setpriv";
 
 /// Root only prepares: the directory and the programs belong to `postgres`, who does the rest.
 pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> Result<ExitCode> {
@@ -42,22 +44,33 @@ pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> 
     if !installation::has_program(layout, &program, user) {
         install_as(user, group, &program, &installed)?;
     }
-    // In its place, not below it: signals reach it, also where this is the first process of a container. Supplementary
-    // groups are left, too.
-    let failed = Command::new(&installed)
+    let test = command_as(user, group)
+        .args(["/usr/bin/test", "-x"])
+        .arg(&installed)
+        .status();
+    ensure!(
+        test.with_context(|| format!("start {SETPRIV}"))?.success(),
+        "{} cannot be run as the user {USER}\nhint:  every folder above it must let {USER} pass",
+        installed.display()
+    );
+    // It replaces this process, so that signals reach it even as the first process of a container.
+    let failed = command_as(user, group)
+        .arg(&installed)
         .args(arguments_without_directory())
         .arg("--dir")
         .arg(directory)
-        .current_dir("/")
         .env("HOME", directory)
         .envs(variable)
-        .uid(user)
-        .gid(group)
         .exec();
-    bail!(
-        "{} cannot be run as the user {USER}: {failed}\nhint:  every folder above it must let {USER} pass",
-        installed.display()
-    )
+    bail!("start {SETPRIV}: {failed}")
+}
+
+/// Runs its arguments as the account, with the account's supplementary groups and none of root's. `Command::uid` would drop them all.
+fn command_as(user: u32, group: u32) -> Command {
+    let mut command = Command::new(SETPRIV);
+    command.args([format!("--reuid={user}"), format!("--regid={group}")]);
+    command.args(["--init-groups", "--"]).current_dir("/");
+    command
 }
 
 /// This command's arguments, but for the directory, which is named in its absolute form.
@@ -79,15 +92,12 @@ fn arguments_without_directory() -> Vec<OsString> {
 fn install_as(user: u32, group: u32, from: &Path, to: &Path) -> Result<()> {
     const SCRIPT: &str = r#"mkdir -p "${1%/*}" && cat >"$1.next" && chmod 755 "$1.next" && mv -f "$1.next" "$1""#;
     let source = std::fs::File::open(from).with_context(|| format!("open {}", from.display()))?;
-    let status = Command::new("/bin/sh")
-        .args(["-c", SCRIPT, "install"])
+    let status = command_as(user, group)
+        .args(["/bin/sh", "-c", SCRIPT, "install"])
         .arg(to)
-        .current_dir("/")
         .stdin(source)
-        .uid(user)
-        .gid(group)
         .status()
-        .context("start /bin/sh")?;
+        .with_context(|| format!("start {SETPRIV}"))?;
     if !status.success() {
         bail!(
             "{} cannot be copied to {} as the user {USER} ({status})",

@@ -6,9 +6,9 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
 use crate::engine_name::EngineName;
 use crate::engines;
@@ -28,6 +28,21 @@ fn libraries() -> impl Iterator<Item = (&'static str, &'static [u8])> {
     EngineName::value_variants()
         .iter()
         .map(|name| engines::of(*name).library())
+}
+
+/// Refuses a directory from which the program and the libraries could not run. The directory need not exist yet.
+pub(super) fn require_executable_mount(layout: &Layout) -> Result<()> {
+    for name in libraries().map(|(name, _)| name).chain([PROGRAM]) {
+        let path = layout.directory().join(name);
+        let mount = path.ancestors().find_map(|ancestor| statvfs(ancestor).ok());
+        ensure!(
+            mount.is_none_or(|mount| !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)),
+            "{} is on a file system that is mounted noexec, but a cluster runs its programs from its directory\n\
+             hint:  choose another directory with --dir, or bind-mount this one onto itself and remount it with `-o remount,bind,exec`",
+            layout.directory().display()
+        );
+    }
+    Ok(())
 }
 
 /// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Further clusters may

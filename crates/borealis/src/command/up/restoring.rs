@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use compute::fork::Forking;
 use units::Epoch;
@@ -104,7 +104,11 @@ impl Restoring {
 
     /// Writes the settings files of that time.
     pub(super) fn bring_settings(&self, layout: &Layout) -> Result<()> {
-        engines::of(self.engine()).inherit_settings(layout, layout, self.with_jobs, Some(&self.found.files))
+        let warnings =
+            engines::of(self.engine()).inherit_settings(layout, layout, self.with_jobs, Some(&self.found.files))?;
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        let directory = layout.directory();
+        io::sync_tree(directory, directory).with_context(|| format!("sync {}", directory.display()))
     }
 
     /// Makes the volume, while the agent runs. That goes on running only after a success, and if it is to stay in the background.

@@ -1,16 +1,15 @@
 //! The settings that a further cluster gets of the one that it is made like.
 
-use std::collections::btree_map::Entry;
-use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use compute_postgresql::settings_files::{AUTHENTICATION, AUTO_SETTINGS, INHERITED_HBA, SettingsFiles};
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
 
-use crate::engines::Files;
-use crate::files::{make_folder, write_unsynced};
+use super::references::ROOTS;
+use crate::engines::{Files, data_directory_alias};
 use crate::layout::Layout;
+use crate::settings_bundle::{Bundle, Purpose};
 
 /// Until the superuser has its new password, nobody gets in but through the socket of the directory's owner.
 const NEWBORN_HBA: &str = "local all all trust\n";
@@ -22,51 +21,51 @@ pub fn inherited_hba(layout: &Layout) -> PathBuf {
     layout.directory().join(INHERITED_HBA)
 }
 
-/// Copies PostgreSQL's settings files as far as they lie in the original's directory. Others are shared with it.
-/// Files that were `archived` take the place of all of them.
+/// PostgreSQL's settings files, and the files that they refer to.
+pub(super) fn collect(layout: &Layout, purpose: Purpose) -> Result<Bundle> {
+    let aliases = [
+        (AUTHENTICATION[0], inherited_hba(layout)),
+        data_directory_alias(layout)?,
+    ];
+    Bundle::collect(layout.directory(), ROOTS, &aliases, purpose)
+}
+
+/// Copies the original's files, or those that were `archived`. Returns the warnings for the user.
 pub(super) fn inherit_settings(
     like: &Layout,
     layout: &Layout,
     with_jobs: bool,
     archived: Option<&Files>,
-) -> Result<()> {
-    let within = |(name, text): &(String, Vec<u8>)| (like.directory().join(name), text.clone());
-    let (libraries, mut files) = match archived {
-        Some(files) => (None, files.iter().map(within).collect()),
-        None => {
-            let read = SettingsFiles::read(like.directory());
-            (libraries_if_they_worked(like, &read), read.files)
-        }
+) -> Result<Vec<String>> {
+    let (bundle, libraries) = match archived {
+        Some(files) => (Bundle::from_backup(files), None),
+        None => (
+            collect(like, Purpose::Clone)?,
+            libraries_if_they_worked(like, &SettingsFiles::read(like.directory())),
+        ),
     };
-    let [hba, ident] = AUTHENTICATION.map(|name| like.directory().join(name));
-    for path in [&hba, &ident] {
-        if let Entry::Vacant(unread) = files.entry(path.clone()) {
-            unread.insert(match archived {
-                // What could not be read when the archive was written lets nobody in.
-                Some(_) => Vec::new(),
-                None => fs::read(path).with_context(|| format!("read {}", path.display()))?,
-            });
-        }
+    let mut relocated = bundle.relocate(ROOTS, layout.directory());
+    let (files, [hba, ident]) = (&mut relocated.files, AUTHENTICATION.map(Path::new));
+    for name in [hba, ident] {
+        ensure!(
+            archived.is_some() || files.contains_key(name),
+            "{} is missing",
+            like.directory().join(name).display()
+        );
     }
-    let automatic = files.entry(like.directory().join(AUTO_SETTINGS)).or_default();
+    // A file that could not be read when the backup was written lets nobody in.
+    let rules = files.insert(hba.into(), NEWBORN_HBA.into()).unwrap_or_default();
+    files.insert(INHERITED_HBA.into(), rules);
+    files.entry(ident.into()).or_default();
+    let automatic = files.entry(AUTO_SETTINGS.into()).or_default();
     *automatic = with_or_without_jobs(automatic, with_jobs);
-    for (path, text) in &mut files {
-        let Ok(within) = path.strip_prefix(like.directory()) else {
-            continue;
-        };
-        if *path == hba {
-            write_unsynced(&inherited_hba(layout), &std::mem::replace(text, NEWBORN_HBA.into()))?;
-        }
-        let copy = layout.directory().join(within);
-        copy.parent().map_or(Ok(()), make_folder)?;
-        write_unsynced(&copy, text)?;
-    }
+    let warnings = relocated.write(layout.directory())?;
     if let Some(libraries) = libraries {
         // The first start then does not ask PostgreSQL whether it takes them.
         let directory = layout.directory();
         SettingsThatWorked::new(directory, &SettingsFiles::read(directory), libraries).keep(directory)?;
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The libraries that these settings preload, if PostgreSQL is known to have started with them.

@@ -1,0 +1,110 @@
+//! A cluster's settings files and the files that they refer to, on their way into a clone, a backup or a restored cluster.
+//!
+//! Invariants:
+//! - No private key enters a backup: backups are not encrypted, and snapshots can be shared.
+//! - A bundle is written only inside the new cluster's directory, and never over one of Borealis's own files.
+//! - Every file that does not travel is named to the user.
+
+mod collection;
+mod relocation;
+pub mod syntax;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::Write;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::files::make_folder;
+
+/// In a backup, the entry of this name holds the path of the cluster's directory.
+const ORIGIN_ENTRY: &str = "/";
+
+/// Files by their names: relative inside a cluster's directory, and absolute outside of it.
+pub type Files = Vec<(String, Vec<u8>)>;
+
+/// What a bundle is collected for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Clone,
+    Backup,
+}
+
+/// The files of one cluster.
+pub struct Bundle {
+    purpose: Purpose,
+    /// The cluster's directory. Backups of earlier releases do not record it.
+    origin: Option<PathBuf>,
+    /// Named as in [`Files`].
+    files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The files that were left out, each with the reason.
+    pub omitted: BTreeMap<PathBuf, String>,
+}
+
+/// A bundle whose references have been adjusted to a new cluster's directory.
+#[derive(Default)]
+pub struct Relocated {
+    /// By their names in that directory.
+    pub files: BTreeMap<PathBuf, Vec<u8>>,
+    /// Folders that have to exist even if they are empty.
+    folders: Vec<PathBuf>,
+    warnings: Vec<String>,
+}
+
+impl Bundle {
+    /// The bundle in a backup. Its names are not trusted.
+    pub fn from_backup(files: &Files) -> Bundle {
+        let mut files: BTreeMap<PathBuf, _> = files.iter().map(|(name, text)| (name.into(), text.clone())).collect();
+        let origin = files
+            .remove(Path::new(ORIGIN_ENTRY))
+            .map(|path| PathBuf::from(OsString::from_vec(path)));
+        Bundle {
+            purpose: Purpose::Backup,
+            origin: origin.filter(|path| path.is_absolute()),
+            files,
+            omitted: BTreeMap::new(),
+        }
+    }
+
+    /// The entries that a backup stores.
+    pub fn into_backup(self) -> Files {
+        let origin = self
+            .origin
+            .map(|path| (ORIGIN_ENTRY.to_owned(), path.into_os_string().into_vec()));
+        let files = self
+            .files
+            .into_iter()
+            .map(|(name, text)| (name.display().to_string(), text));
+        files.chain(origin).collect()
+    }
+}
+
+impl Relocated {
+    /// Writes the files for their owner only, and returns the warnings for the user. The caller syncs the directory.
+    pub fn write(self, directory: &Path) -> Result<Vec<String>> {
+        self.folders
+            .iter()
+            .try_for_each(|name| make_folder(&directory.join(name)))?;
+        for (name, text) in &self.files {
+            let path = directory.join(name);
+            path.parent().map_or(Ok(()), make_folder)?;
+            let file = std::fs::File::options()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(&path);
+            file.and_then(|mut file| file.write_all(text))
+                .with_context(|| format!("write {}", path.display()))?;
+        }
+        Ok(self.warnings)
+    }
+}
+
+/// The name of a file in the bundle of the cluster in `directory`.
+fn name_in<'a>(directory: &Path, path: &'a Path) -> &'a Path {
+    path.strip_prefix(directory).unwrap_or(path)
+}
