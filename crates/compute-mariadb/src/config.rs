@@ -27,8 +27,6 @@ pub struct Config {
     pub renews_password: bool,
     /// The endpoints listen beyond loopback, so TLS is on by default.
     pub is_remote: bool,
-    /// Clients must use TLS.
-    pub requires_tls: bool,
     /// What MariaDB shows with `ssl = on`, unless its settings name another certificate,
     pub certificate_file: PathBuf,
     /// and its key.

@@ -115,9 +115,6 @@ impl MariaDb {
         for (name, _) in supervision::ALLOCATOR {
             command.env_remove(name);
         }
-        if config.requires_tls {
-            command.arg("--require-secure-transport=ON");
-        }
         if settings.needs_certificate(config.is_remote) {
             command.arg(path_argument("ssl-cert", &config.certificate_file));
             command.arg(path_argument("ssl-key", &config.certificate_key_file));
@@ -173,9 +170,6 @@ impl Database for MariaDb {
         programs::check_series(&self.program).map_err(Ended::Refused)?;
         let settings = text.and_then(|text| Settings::read(directory, text));
         let settings = settings.map_err(Ended::Refused)?;
-        if self.config.requires_tls {
-            settings.check_tls_can_be_required().map_err(Ended::Refused)?;
-        }
         self.settings.replace(Some(settings));
         // The loader would only warn, and InnoDB would call its files damaged.
         let mut magic = [0; 4];

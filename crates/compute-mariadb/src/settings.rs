@@ -135,8 +135,6 @@ pub struct Settings {
     encrypts: Option<bool>,
     /// `ssl_cert` is set.
     has_certificate: bool,
-    /// `require_secure_transport` is set to off.
-    allows_plaintext: bool,
     /// The name of the binlog files without their number, if `log_bin` is on.
     pub(crate) binlog_name: Option<String>,
     pub(crate) master_info_file: String,
@@ -174,7 +172,7 @@ impl Settings {
     /// `options` has one line `--name[=value]` for each.
     fn of(own: Vec<u8>, options: &str) -> Result<Settings, String> {
         let (mut log_file_bytes, mut compares) = (LOG_FILE_BYTES_USUAL, false);
-        let (mut encrypts, mut has_certificate, mut allows_plaintext) = (None, false, false);
+        let (mut encrypts, mut has_certificate) = (None, false);
         let (mut has_binlog, mut binlog_name) = (false, String::new());
         let (mut master_info_file, mut starts_replica, mut init_file) = ("master.info", true, None);
         for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
@@ -192,7 +190,6 @@ impl Settings {
                 }
                 "borealis_compare_pages" => compares = is_on,
                 "ssl" => encrypts = Some(is_on),
-                "require_secure_transport" => allows_plaintext = !is_on,
                 "ssl_cert" => has_certificate = true,
                 name if KEPT_FILES.contains(&name) && value.contains('/') => {
                     return Err(format!(
@@ -228,7 +225,6 @@ impl Settings {
             compares,
             encrypts,
             has_certificate,
-            allows_plaintext,
         })
     }
 
@@ -237,16 +233,9 @@ impl Settings {
         self.encrypts.unwrap_or(is_remote) && !self.has_certificate
     }
 
-    /// Refuses settings that contradict `up --require-tls on`.
-    pub fn check_tls_can_be_required(&self) -> Result<(), String> {
-        let setting = match (self.encrypts, self.allows_plaintext) {
-            (Some(false), _) => "ssl",
-            (_, true) => "require_secure_transport",
-            _ => return Ok(()),
-        };
-        Err(format!(
-            "{setting} is off, but remote access requires TLS: remove the setting, or use `up --require-tls off`"
-        ))
+    /// Whether `ssl` is set to off.
+    pub fn disables_tls(&self) -> bool {
+        self.encrypts == Some(false)
     }
 
     /// The file that MariaDB reads. Its paths are seen from the data directory.
@@ -349,9 +338,7 @@ mod tests {
                 .needs_certificate(false)
         );
         assert!(read("").unwrap().needs_certificate(true));
-        for contradicting in ["--skip-ssl", "--require-secure-transport=0"] {
-            assert!(read(contradicting).unwrap().check_tls_can_be_required().is_err());
-        }
+        assert!(read("--skip-ssl").unwrap().disables_tls());
         for refused in [
             "--innodb_log_file_size=1M",
             "--innodb_log_file_size=big",

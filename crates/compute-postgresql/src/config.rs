@@ -61,9 +61,6 @@ pub struct InstanceConfig {
     /// The endpoints listen beyond loopback. Not a setting.
     #[serde(skip)]
     pub is_remote: bool,
-    /// Their remote clients must use TLS. Not a setting.
-    #[serde(skip)]
-    pub requires_tls: bool,
     /// Where PostgreSQL's programs live, if the user named their folder; empty: where the system keeps them.
     #[serde(default, skip_serializing_if = "is_empty")]
     pub postgresql_bin: PathBuf,

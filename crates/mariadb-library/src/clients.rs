@@ -18,8 +18,9 @@ use mariadb_messages::socket;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
 use crate::calls::{self, errno_of, told};
-use crate::handles::Handle;
+use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
+use crate::logins;
 use crate::maintenance;
 use crate::pages::WAS_READ;
 
@@ -33,6 +34,7 @@ struct Waiting {
     client: TcpStream,
     /// The connection to the endpoint.
     line: UnixStream,
+    login: Login,
 }
 
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);
@@ -93,7 +95,9 @@ fn take_clients(lines: &UnixListener, port: SocketAddr) {
 /// Returns when MariaDB has the client.
 fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
     line.write_all(&[0])?;
-    let (_, mut files) = file_passing::receive(&line, &mut [0])?;
+    let mut kind = [0];
+    let (_, mut files) = file_passing::receive(&line, &mut kind)?;
+    let login = logins::first_stage(kind[0]);
     let client = TcpStream::from(files.pop().ok_or(io::ErrorKind::UnexpectedEof)?);
     let family = if port.is_ipv4() {
         AddressFamily::INET
@@ -106,7 +110,12 @@ fn ring(mut line: UnixStream, port: SocketAddr) -> io::Result<()> {
     rustix::net::bind(&ringing, &SocketAddr::new(port.ip(), 0))?;
     let ringing = TcpListener::from(ringing);
     let bell = ringing.local_addr()?;
-    *locked(&WAITING) = Some(Waiting { bell, client, line });
+    *locked(&WAITING) = Some(Waiting {
+        bell,
+        client,
+        line,
+        login,
+    });
     if let Err(errno) = rustix::net::connect(&ringing, &port) {
         locked(&WAITING).take();
         return Err(errno.into());
@@ -151,11 +160,19 @@ fn before_first_client() {
     }
 }
 
-fn admit(Waiting { client, mut line, .. }: Waiting, flags: c_int) -> io::Result<c_int> {
+fn admit(
+    Waiting {
+        client,
+        mut line,
+        login,
+        ..
+    }: Waiting,
+    flags: c_int,
+) -> io::Result<c_int> {
     // Without the endpoint the client is served all the same.
     drop(line.write_all(&[1]));
     client.set_nonblocking(flags & libc::SOCK_NONBLOCK != 0)?;
-    Handle::Client(line.as_raw_fd()).note(client.as_raw_fd())?;
+    Handle::Client(line.as_raw_fd(), login).note(client.as_raw_fd())?;
     // It is closed with the client.
     std::mem::forget(line);
     Ok(client.into_raw_fd())

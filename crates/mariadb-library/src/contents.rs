@@ -11,6 +11,7 @@ use rustix::io::{Errno, Result};
 use crate::calls::{self, checked, told};
 use crate::handles::Handle;
 use crate::instance::{Instance, instance};
+use crate::logins;
 use crate::{log, pages};
 
 /// Of a plain file in one message.
@@ -33,7 +34,7 @@ fn unsigned(offset: i64) -> Result<u64> {
 unsafe extern "C" fn close(handle: c_int) -> c_int {
     // SAFETY: the one is the caller's, and the other one was kept for it alone.
     unsafe {
-        if let Some(Handle::Client(line)) = Handle::forget(handle) {
+        if let Some(Handle::Client(line, _)) = Handle::forget(handle) {
             calls::close(line);
         }
         calls::close(handle)
@@ -115,6 +116,9 @@ unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize,
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(handle: c_int, bytes: *const c_void, count: usize) -> isize {
+    if let Err(errno) = logins::before_output(handle) {
+        return told(Err(errno), -1);
+    }
     // SAFETY: the arguments are the caller's.
     let call = || unsafe { calls::write(handle, bytes, count) };
     match known(handle) {
@@ -166,7 +170,7 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
         Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
-        Some((_, Handle::Client(_))) | None => return call(),
+        Some((_, Handle::Client(..))) | None => return call(),
     }
     0
 }

@@ -23,7 +23,20 @@ pub(crate) enum Handle {
     /// A file that is open for reading only, or a folder.
     Read,
     /// A client of the endpoint, with the connection that it came by.
-    Client(c_int),
+    Client(c_int, Login),
+}
+
+/// How far a client's login is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Login {
+    /// It has succeeded, or the client is local.
+    Done,
+    /// It may go on with or without TLS.
+    Pending,
+    /// The client must use TLS, and has not been greeted yet.
+    GreetingBeforeTls,
+    /// It may go on with TLS only.
+    PendingInTls,
 }
 
 fn slot(handle: c_int) -> Option<&'static AtomicU64> {
@@ -47,7 +60,7 @@ impl Handle {
             Handle::Tablespace(space) => (2, space),
             Handle::Written => (3, 0),
             Handle::Read => (4, 0),
-            Handle::Client(line) => (5, line.cast_unsigned()),
+            Handle::Client(line, login) => (5 + login as u64, line.cast_unsigned()),
         };
         slot(handle)
             .ok_or(Errno::MFILE)?
@@ -61,7 +74,10 @@ impl Handle {
             2 => Some(Handle::Tablespace(word as u32)),
             3 => Some(Handle::Written),
             4 => Some(Handle::Read),
-            5 => Some(Handle::Client(word as c_int)),
+            5 => Some(Handle::Client(word as c_int, Login::Done)),
+            6 => Some(Handle::Client(word as c_int, Login::Pending)),
+            7 => Some(Handle::Client(word as c_int, Login::GreetingBeforeTls)),
+            8 => Some(Handle::Client(word as c_int, Login::PendingInTls)),
             _ => None,
         }
     }

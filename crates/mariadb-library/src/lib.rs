@@ -22,6 +22,7 @@ mod contents;
 mod handles;
 mod instance;
 mod log;
+mod logins;
 mod maintenance;
 mod names;
 mod pages;

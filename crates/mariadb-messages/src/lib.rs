@@ -28,6 +28,12 @@ pub mod socket {
     /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends
     /// another byte when MariaDB has that. The connection ends when MariaDB is done with the client.
     pub const CLIENTS: &str = "sockets/clients";
+    /// The byte that comes with the socket of a loopback client.
+    pub const LOCAL_CLIENT: u8 = 0;
+    /// The byte for a remote client. The library sends a third byte when the client has logged in.
+    pub const REMOTE_CLIENT: u8 = 1;
+    /// The same for a remote client that must use TLS.
+    pub const REMOTE_TLS_CLIENT: u8 = 2;
 }
 
 /// MariaDB's data directory, in an instance's folder.

@@ -20,7 +20,7 @@ pub struct Access {
     pub listen: Vec<IpAddr>,
     /// The networks whose clients may try to log in.
     pub allow: Vec<IpNet>,
-    /// Whether PostgreSQL's clients beyond loopback may log in without TLS.
+    /// Whether clients beyond loopback may log in without TLS.
     pub allows_plaintext: bool,
 }
 

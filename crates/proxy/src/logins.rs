@@ -1,6 +1,6 @@
 //! Limits what one remote address can occupy before it has authenticated.
 //!
-//! A login holds a PostgreSQL process and a pool slot until it ends or `authentication_timeout` passes. So each address runs a few
+//! A login holds one of the server's `max_connections` until it ends or the server's timeout passes. So each address runs a few
 //! logins at a time, and its other connections queue in the proxy, where they delay no other address.
 
 use std::collections::HashMap;

@@ -96,8 +96,13 @@ impl Engine for MariaDb {
         }
         let directory = layout.directory();
         let read = settings::text(directory, None).and_then(|text| Settings::read(directory, text));
-        read.and_then(|settings| settings.check_tls_can_be_required())
-            .map_err(anyhow::Error::msg)
+        if read.map_err(anyhow::Error::msg)?.disables_tls() {
+            eprintln!(
+                "warning: the settings of {} turn ssl off, so no remote client can log in",
+                layout.name()
+            );
+        }
+        Ok(())
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {
@@ -121,7 +126,6 @@ impl Engine for MariaDb {
             password_file: config.password_file,
             renews_password: cluster.stage() == Stage::Newborn,
             is_remote: config.is_remote,
-            requires_tls: config.requires_tls,
             certificate_file: certificates.join(CERTIFICATE_FILE),
             certificate_key_file: certificates.join(CERTIFICATE_KEY_FILE),
         };

@@ -76,7 +76,6 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
     let entry = cluster.instances.iter().find(|entry| entry.name == name);
     let entry = entry.with_context(|| format!("the cluster has no {name}"))?;
     let settings: InstanceConfig = read(layout, name)?;
-    let network = layout.network()?;
     Ok(InstanceConfig {
         directory: layout.directory().to_owned(),
         port: entry.port,
@@ -85,8 +84,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         password_file: layout.secret_file("password"),
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
-        is_remote: network.is_remote(),
-        requires_tls: network.enforces_tls(),
+        is_remote: layout.network()?.is_remote(),
         is_keeper: cluster.is_stopped,
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
         storage: first_nodes(&cluster.storage),

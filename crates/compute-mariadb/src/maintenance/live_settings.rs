@@ -37,7 +37,6 @@ pub struct LiveSettings {
     directory: PathBuf,
     folder: PathBuf,
     is_further: bool,
-    requires_tls: bool,
     session: Session,
     /// The changes that `SET GLOBAL` refused in the last reload.
     refused: BTreeSet<String>,
@@ -45,14 +44,13 @@ pub struct LiveSettings {
 
 impl LiveSettings {
     /// For the instance in `folder` of the cluster in `directory`.
-    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool, requires_tls: bool) -> LiveSettings {
+    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool) -> LiveSettings {
         LiveSettings {
             session: Session::of(&folder),
             refused: BTreeSet::new(),
             directory,
             folder,
             is_further,
-            requires_tls,
         }
     }
 
@@ -123,9 +121,6 @@ impl LiveSettings {
     }
 
     fn values(&self, settings: &Settings) -> io::Result<Values> {
-        if self.requires_tls {
-            settings.check_tls_can_be_required().map_err(io::Error::other)?;
-        }
         // The settings of a plugin are unknown unless it is loaded.
         let plugins = self
             .session
@@ -137,7 +132,6 @@ impl LiveSettings {
             .arg(path_argument("defaults-file", &scratch.join(FILE)))
             .arg(path_argument("datadir", &scratch))
             .args(plugins)
-            .args(self.requires_tls.then_some("--require-secure-transport=ON"))
             .args(["--help", "--verbose"])
             .current_dir(&self.directory)
             .stdin(Stdio::null())

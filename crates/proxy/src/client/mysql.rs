@@ -9,13 +9,14 @@ use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
 
 use control_plane::message::Instance;
-use mariadb_messages::socket::CLIENTS;
+use mariadb_messages::socket::{CLIENTS, LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Endpoint;
 use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
+use crate::logins::PendingLogin;
 use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
 
 /// MySQL's errors: `ER_CON_COUNT_ERROR`, `ER_SERVER_SHUTDOWN` and `ER_HOST_NOT_PRIVILEGED`.
@@ -29,6 +30,20 @@ impl Endpoint {
         if !has_place {
             return refuse(client, Refusal::without_place()).await;
         }
+        let address = client.peer_addr()?.ip();
+        let login = if address.is_loopback() {
+            None
+        } else {
+            match self.logins.register(address) {
+                Some(login) if self.start_login(&login, &client).await => Some(login),
+                _ => return refuse(client, Refusal::too_many_logins()).await,
+            }
+        };
+        let kind = match login {
+            None => LOCAL_CLIENT,
+            Some(_) if self.access.allows_plaintext => REMOTE_CLIENT,
+            Some(_) => REMOTE_TLS_CLIENT,
+        };
         let (came, mut client) = (Instant::now(), client);
         loop {
             let found = tokio::select! {
@@ -41,7 +56,7 @@ impl Endpoint {
             // What the client sends from now on wakes nobody here.
             let handed = client.into_std()?;
             let was_taken = tokio::select! {
-                was_taken = hand_over(&mut line, &handed, came) => was_taken,
+                was_taken = hand_over(&mut line, &handed, kind, login.as_ref(), came) => was_taken,
                 () = self.replaced(&instance) => {
                     CUT.increment();
                     true
@@ -85,14 +100,24 @@ impl Endpoint {
 }
 
 /// Returns when the server is done with the client. `false`: it has never had it.
-async fn hand_over(line: &mut UnixStream, client: &TcpStream, came: Instant) -> bool {
-    let send = || Ok(file_passing::send(&*line, &[0], &[client.as_fd()])?);
+async fn hand_over(
+    line: &mut UnixStream,
+    client: &TcpStream,
+    kind: u8,
+    login: Option<&PendingLogin>,
+    came: Instant,
+) -> bool {
+    let send = || Ok(file_passing::send(&*line, &[kind], &[client.as_fd()])?);
     if line.async_io(Interest::WRITABLE, send).await.is_err() || line.read_u8().await.is_err() {
         return false;
     }
     HANDED_OVER.increment();
     HOLD_SECONDS.observe_duration(came.elapsed());
-    while line.read_u8().await.is_ok() {}
+    while line.read_u8().await.is_ok() {
+        if let Some(login) = login {
+            login.finish();
+        }
+    }
     true
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::routing::{Refusal, gone};
+use super::routing::Refusal;
 use super::{Endpoint, Protocol, mysql, next_message};
 use crate::metrics::{Reason, refused};
 use crate::origin::Origin;
@@ -35,23 +35,19 @@ impl Endpoint {
         match &mut origin {
             Some(remote) if !remote.client.ip().is_loopback() => match self.logins.register(remote.client.ip()) {
                 Some(login) => remote.login = Some(Arc::new(login)),
-                None => return refuse_unread(client, too_many_logins()).await.map(|()| None),
+                None => return refuse_unread(client, Refusal::too_many_logins()).await.map(|()| None),
             },
             // Without the handover socket no backend could ask for the address.
             _ if self.pools.is_none() => origin = None,
             _ => {}
         }
         let startup = next_message(client, origin).await?;
-        if let Some(login) = startup.login().filter(|_| !startup.is_cancel()) {
-            let started = tokio::select! {
-                started = timeout(self.wait, login.start()) => started,
-                () = gone(client) => return Err(StartupError::Gone),
-            };
-            if started.is_err() {
-                let Refusal { reason, text } = too_many_logins();
-                refused(reason);
-                return startup::refuse(client, reason.code(), &text).await.map(|()| None);
-            }
+        if let Some(login) = startup.login().filter(|_| !startup.is_cancel())
+            && !self.start_login(login, client).await
+        {
+            let Refusal { reason, text } = Refusal::too_many_logins();
+            refused(reason);
+            return startup::refuse(client, reason.code(), &text).await.map(|()| None);
         }
         Ok(Some(startup))
     }
@@ -64,13 +60,6 @@ impl Endpoint {
                 "borealis: remote connections require TLS (sslmode=verify-full on the client, ssl = on on the server)"
                     .to_owned(),
         })
-    }
-}
-
-fn too_many_logins() -> Refusal {
-    Refusal {
-        reason: Reason::TooManyLogins,
-        text: "borealis: too many connections from this address are waiting to log in".to_owned(),
     }
 }
 

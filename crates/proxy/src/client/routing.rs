@@ -11,6 +11,7 @@ use super::Endpoint;
 use crate::backend::{Backend, First};
 use crate::handover::{Borrower, Introduced};
 use crate::loan::Notes;
+use crate::logins::PendingLogin;
 use crate::metrics::{HELD, Reason, WAITING, refused};
 use crate::pool::{Door, Granted, Seat, Ticket};
 use crate::seats::{Class, Grant};
@@ -65,6 +66,13 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
+    pub(super) fn too_many_logins() -> Refusal {
+        Refusal {
+            reason: Reason::TooManyLogins,
+            text: "borealis: too many connections from this address are waiting to log in".to_owned(),
+        }
+    }
+
     pub(super) fn without_place() -> Refusal {
         Refusal {
             reason: Reason::NoPlace,
@@ -79,6 +87,15 @@ enum Step {
 }
 
 impl Endpoint {
+    /// Waits until a remote client's address may start another login. `false`: the wait took too long, or the client gave up.
+    pub(super) async fn start_login(&self, login: &PendingLogin, client: &TcpStream) -> bool {
+        tokio::select! {
+            biased;
+            started = timeout(self.wait, login.start()) => started.is_ok(),
+            () = gone(client) => false,
+        }
+    }
+
     /// Waits until there is a backend for the client, within the limits.
     pub(super) async fn find(&self, client: &TcpStream, wish: Wish<'_>) -> Result<Found, StartupError> {
         let is_cancel = wish.startup.is_cancel();

@@ -223,7 +223,7 @@ fn encrypted_clients_need_their_password(machine: &Machine, cluster: &Cluster) -
             refusal,
         );
     }
-    cluster.borealis(&["cluster", "remove", "second"]).map(drop)
+    cluster.borealis(&["cluster", "stop", "second"]).map(drop)
 }
 
 fn plain_clients_need_their_password(cluster: &Cluster) -> Result<()> {
@@ -252,6 +252,7 @@ fn mariadb_requires_tls_and_matches_accounts_against_the_real_address() -> Resul
     on_isolated_host(|host| {
         let (allowed, other) = (host.add_machine(2)?, host.add_machine(3)?);
         let mut cluster = Cluster::prepare("remote-mariadb", &[])?;
+        cluster.set_variable("BOREALIS_MARIADB_CONNECT_TIMEOUT", "600");
         cluster.start_with(&[
             "--engine",
             "mariadb",
@@ -260,17 +261,64 @@ fn mariadb_requires_tls_and_matches_accounts_against_the_real_address() -> Resul
             "--listen",
             HOST_V6,
             "--allow",
-            "192.0.2.2,2001:db8::2",
+            "192.0.2.1,192.0.2.2,2001:db8::2",
         ])?;
-        let mut local = cluster.borealis_command(&["sql"]);
+        let local = |sql: &str| {
+            said(
+                cluster
+                    .borealis_command(&["sql"])
+                    .args(["--", "--skip-ssl", "-Ne", sql]),
+            )
+        };
         assert_eq!(
-            said(local.args([
-                "--",
-                "-e",
-                "CREATE USER near@'127.0.0.1', far@'192.0.2.2', far@'2001:db8::2'"
-            ]))?,
+            local("CREATE USER near@'127.0.0.1', far@'192.0.2.2', far@'2001:db8::2'")?,
             ""
         );
+        assert_eq!(local("CREATE USER eager; GRANT CREATE ON *.* TO eager")?, "");
+
+        // A client without TLS runs nothing, even if it does not wait for the answer to its login.
+        let packet = |number: u8, payload: &[u8]| [&[payload.len() as u8, 0, 0, number], payload].concat();
+        let login = [&[1, 0x82, 0, 0, 0, 0, 0, 1, 33][..], &[0; 23], b"eager\0\0"].concat();
+        for (address, created) in [(HOST, ""), ("127.0.0.1", "early")] {
+            let mut stream = TcpStream::connect((address, cluster.port()))?;
+            stream.set_read_timeout(Some(SOON))?;
+            stream.write_all(
+                &[
+                    packet(1, &login),
+                    packet(0, b"\x03CREATE DATABASE early"),
+                    packet(0, b"\x01"),
+                ]
+                .concat(),
+            )?;
+            while let Ok(1..) = stream.read(&mut [0; 512]) {}
+            assert_eq!(local("SHOW DATABASES LIKE 'early'")?, created);
+        }
+
+        // Neither stalled logins of another address nor a client's own open sessions keep it out.
+        let _stalled = (0..200)
+            .map(|_| TcpStream::connect((HOST, cluster.port())))
+            .collect::<Result<Vec<_>, _>>()?;
+        let mut idle = allowed.command("mariadb");
+        idle.args([
+            "--no-defaults",
+            "--ssl",
+            "-h",
+            HOST,
+            "-P",
+            &cluster.port().to_string(),
+            "-u",
+            "far",
+        ]);
+        let _sessions = (0..9)
+            .map(|_| idle.stdin(Stdio::piped()).spawn().map(Running))
+            .collect::<Result<Vec<_>, _>>()?;
+        let counts = "SELECT SUM(user = 'far'), SUM(host LIKE '192.0.2.1:%') FROM information_schema.processlist";
+        cluster.wait_for(
+            "9 sessions and 8 stalled logins",
+            SOON,
+            |_| Ok(local(counts)? == "9\t8"),
+        )?;
+
         let log_in = |machine: &Machine, host: &str, user: &str, has_tls: bool| {
             let mut client = machine.command("mariadb");
             client.args([
@@ -296,7 +344,7 @@ fn mariadb_requires_tls_and_matches_accounts_against_the_real_address() -> Resul
             log_in(&allowed, HOST, "near", true)?,
             "Access denied for user 'near'@'192.0.2.2'",
         );
-        assert_has(log_in(&allowed, HOST, "far", false)?, "insecure transport");
+        assert_has(log_in(&allowed, HOST, "far", false)?, "ERROR 3159 (08004)");
         assert_has(
             log_in(&other, HOST, "admin", false)?,
             "address 192.0.2.3 is not allowed",

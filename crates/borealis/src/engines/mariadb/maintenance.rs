@@ -16,12 +16,7 @@ impl Instance {
         let folder = config.instance_directory();
         Instance {
             session: Session::of(&folder),
-            settings: LiveSettings::new(
-                config.directory.clone(),
-                folder,
-                config.cluster_key.is_some(),
-                config.requires_tls,
-            ),
+            settings: LiveSettings::new(config.directory.clone(), folder, config.cluster_key.is_some()),
         }
     }
 }
