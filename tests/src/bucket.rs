@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -101,6 +101,8 @@ pub struct Relay {
     delay: Arc<Mutex<Duration>>,
     is_rough: Arc<AtomicBool>,
     refuses_deletes: Arc<AtomicBool>,
+    /// A listing waits while this is locked.
+    listings: Arc<Mutex<()>>,
     /// The first lines of the requests that it has failed.
     faults: Arc<Mutex<Vec<String>>>,
 }
@@ -121,6 +123,11 @@ impl Relay {
     /// Whether it answers from now on as a store does to a key without the right to delete.
     pub fn set_refusing_deletes(&self, refuses: bool) {
         self.refuses_deletes.store(refuses, Ordering::Relaxed);
+    }
+
+    /// No listing is answered until the guard is dropped.
+    pub fn stall_listings(&self) -> MutexGuard<'_, ()> {
+        self.listings.lock().expect("nobody panics with it")
     }
 
     /// Whether it fails from now on.
@@ -160,6 +167,9 @@ impl Relay {
         let mut body = vec![0; length.unwrap_or("0").parse()?];
         reader.read_exact(&mut body)?;
         let line = head.lines().next().unwrap_or_default().to_owned();
+        if line.contains("list-type=") {
+            drop(self.listings.lock());
+        }
         if line.starts_with("DELETE ") && self.refuses_deletes.load(Ordering::Relaxed) {
             let body = "<Error><Code>AccessDenied</Code></Error>";
             let head = format!(

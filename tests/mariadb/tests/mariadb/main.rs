@@ -4,6 +4,7 @@ mod commands;
 mod faults;
 mod operations;
 mod pages;
+mod referenced_files;
 mod replication;
 mod starts;
 mod time;

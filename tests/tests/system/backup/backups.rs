@@ -118,7 +118,8 @@ pub fn refused(command: &mut Command, words: &str) -> Result<String> {
     Ok(said)
 }
 
-fn report(cluster: &Cluster) -> Result<Value> {
+/// What `backup --json` prints.
+pub fn report(cluster: &Cluster) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.borealis(&["backup", "--json"])?)?)
 }
 

@@ -10,7 +10,7 @@ use system_tests::bucket::{KEY, Relay, SECRET, Server, command, isolate};
 use system_tests::exposition::get;
 use system_tests::{Cluster, Ledger, SOON, endpoint, random_below};
 
-use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, with_table};
+use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, report, with_table};
 use crate::backup::restores::ways;
 
 fn succeeds(command: &mut Command) -> Result<String> {
@@ -236,4 +236,33 @@ fn a_restore_that_is_killed_five_times_under_load_goes_on_and_ends_without_the_s
     drop(server);
     cluster.borealis(&["storage", "scrub", "--all", "--wait"])?;
     check(cluster.url(), &noted)
+}
+
+#[test]
+fn uploads_and_snapshots_go_on_while_listings_hang() -> Result<()> {
+    let (shelf, cluster, relay) = (Shelf::new("bucket")?, Cluster::up("listings", &[])?, Relay::default());
+    let _server = backed_up(&cluster, &shelf, &relay, &[])?;
+    cluster.borealis(&["stop", "backup"])?;
+    let stall = relay.stall_listings();
+    // A new process begins both a sweep and an integrity check.
+    cluster.borealis(&["start", "backup"])?;
+    cluster.wait_for("the backup process", SOON, |cluster| {
+        Ok(report(cluster)?["archive"]["is_read"] == true)
+    })?;
+    for command in [&["backup", "now"][..], &["snapshot", "create", "kept"]] {
+        cluster.sql("SELECT lo_create(0)")?;
+        cluster.borealis(command)?;
+    }
+    // No listing has succeeded, and none has timed out.
+    let archive = &report(&cluster)?["archive"];
+    ensure!(
+        archive["checked_at"].is_null() && archive["troubles"][0].is_null(),
+        "{archive}"
+    );
+    drop(stall);
+    cluster
+        .wait_for("the check", SOON, |cluster| {
+            Ok(report(cluster)?["archive"]["checked_at"].is_string())
+        })
+        .map(drop)
 }

@@ -2,4 +2,6 @@
 
 pub mod backups;
 mod buckets;
+mod damage;
+mod referenced_files;
 mod restores;

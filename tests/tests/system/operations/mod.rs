@@ -5,6 +5,7 @@ mod commands;
 mod directories;
 mod first_light;
 mod half_way_import;
+mod hardened_hosts;
 mod health;
 mod metrics;
 mod ownership;
