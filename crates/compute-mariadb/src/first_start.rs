@@ -20,6 +20,8 @@ use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
 
 /// A clone or a restore cannot know which file numbers its source will use. It counts the seconds since this time, 2025-01-01.
 const NUMBERING_START_SECONDS: u64 = 1_735_689_600;
+/// MariaDB's numbers end at 2^31. One near that comes from `RESET MASTER TO`, and a backtrack has to be able to undo it.
+const CONTINUED_NUMBER_MAX: u32 = 2_000_000_000;
 /// `STOP SLAVE` lasts only until the next start, so the settings have to say it.
 const STOP_REPLICATION: &str = "\n[mariadbd]\n# A backtrack has stopped replication. Remove the next line when you resume it.\nskip_slave_start = ON\n";
 
@@ -37,6 +39,7 @@ pub(crate) fn last_binlog_number(directory: &Directory, first_start: Option<Firs
         .below(b"")
         .filter_map(|(path, _)| number(path))
         .chain(abandoned)
+        .filter(|number| *number <= CONTINUED_NUMBER_MAX)
         .max()
         .unwrap_or(0)
 }
@@ -169,7 +172,13 @@ mod tests {
     #[test]
     fn binlog_numbers_continue_after_those_of_both_timelines() {
         let mut directory = Directory::default();
-        for path in ["bin.000007", "bin.index", "aria_log.00000090", "shop/t.000099"] {
+        for path in [
+            "bin.000007",
+            "bin.index",
+            "old.2147483647",
+            "aria_log.00000090",
+            "shop/t.000099",
+        ] {
             directory.made(path.as_bytes(), false);
         }
         let after = |counter| {

@@ -54,7 +54,7 @@ impl Subscriptions {
         match self {
             Subscriptions::Unchanged => {}
             Subscriptions::TakenOver => report.notices.push(
-                "subscriptions continue on the replication slots of the original: a change that the original has received is not sent again"
+                "enabled subscriptions continue on the replication slots of the original: a change that the original has received is not sent again"
                     .to_owned(),
             ),
             Subscriptions::Disabled => {

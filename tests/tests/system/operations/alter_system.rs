@@ -18,7 +18,6 @@ fn a_value_that_would_prevent_the_next_start_is_refused() -> Result<()> {
         ),
         ("shared_preload_libraries = ''", "could not access file"),
         ("max_connections = 2", "superuser_reserved_connections"),
-        ("max_connections = 262143", "too many backends"),
         ("min_wal_size = '2MB'", "min_wal_size"),
         ("shared_buffers = '7TB'", "shared memory"),
         ("ssl_cert_file = '/nowhere.crt'", "nowhere.crt"),

@@ -14,7 +14,7 @@ fn subscriptions_are_disabled_before_they_can_skip_a_change() -> Result<()> {
     let publisher = Server::initdb(scratch.path("data"), &[], "wal_level = logical\n");
     publisher.start();
     publisher.query("CREATE TABLE t (n int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t");
-    let cluster = Cluster::up("first-start-subscriber", &["wal_retrieve_retry_interval=100ms"])?;
+    let cluster = Cluster::up("subscriber", &["wal_retrieve_retry_interval=100ms"])?;
     cluster.script(&format!(
         "CREATE TABLE t (n int PRIMARY KEY);
          CREATE SUBSCRIPTION orders CONNECTION 'host={} user=postgres dbname=postgres' PUBLICATION p WITH (copy_data = false);",
@@ -64,7 +64,7 @@ fn subscriptions_are_disabled_before_they_can_skip_a_change() -> Result<()> {
 
 #[test]
 fn no_oid_is_reused_and_a_backtrack_needs_no_running_writer() -> Result<()> {
-    let cluster = Cluster::up_without_reader("first-start-oids", &[])?;
+    let cluster = Cluster::up_without_reader("oids", &[])?;
     let mut highest = 0;
     let mut create = |name: &str| {
         let oid: u32 = cluster
@@ -107,7 +107,7 @@ fn no_oid_is_reused_and_a_backtrack_needs_no_running_writer() -> Result<()> {
 #[test]
 fn lower_limits_and_odd_defaults_do_not_prevent_a_start() -> Result<()> {
     let mut cluster = Cluster::up(
-        "first-start-limits",
+        "low-limits",
         &["max_prepared_transactions=2", "max_locks_per_transaction=400"],
     )?;
     cluster.script(
