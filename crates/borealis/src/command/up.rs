@@ -165,6 +165,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
     }
     println!("cluster endpoint: {}", layout.url(cluster.port)?);
     let cluster = Cluster::load(layout)?;
+    super::cluster::print_start_notices(layout, &cluster);
     let started = cluster
         .readers()
         .filter(|reader| !cluster.is_stopped && !cluster.stopped.contains(&reader.name));
