@@ -32,7 +32,7 @@ pub const BEHIND_MAX: ByteCount = ByteCount(64 << 20);
 /// `borealis failover`; `to` is empty if it names no reader.
 pub(super) async fn by_order(agent: &RefCell<Agent>, to: &str) -> Result<Answer> {
     if std::mem::replace(&mut agent.borrow_mut().failing_over, true) {
-        bail!("a failover is under way already\nhint:  `borealis status` shows it");
+        bail!("a restart or a failover is under way already\nhint:  `borealis status` shows it");
     }
     let failing_over = async {
         let layout = agent.borrow().layout.clone();

@@ -70,6 +70,9 @@ fn give(layout: &Layout, order: &Order) -> Result<Answer> {
     BufReader::new(stream)
         .read_line(&mut answer)
         .context("the agent does not answer\nhint:  `borealis logs agent` shows what it does")?;
+    if answer.is_empty() {
+        bail!("the agent ended before it answered\nhint:  `borealis up` starts it again");
+    }
     serde_json::from_str(&answer).context("the agent's answer cannot be understood")
 }
 

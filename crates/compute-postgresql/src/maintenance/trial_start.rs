@@ -15,6 +15,7 @@ use skeleton::control_file::CONTROL_FILE;
 use crate::config::InstanceConfig;
 use crate::data_directory::default_settings;
 use crate::memory::MemorySettings;
+use crate::settings::{PRELOAD, preloaded};
 use crate::settings_check::{self, SettingsError};
 use crate::settings_files::SettingsFiles;
 use crate::user_settings;
@@ -22,7 +23,8 @@ use crate::user_settings;
 const ACCEPTED: &str = "required WAL directory \"pg_wal\" does not exist";
 const FOLDERS: [&str; 6] = ["global", "base", "pg_tblspc", "pg_notify", "pg_dynshmem", "pg_stat_tmp"];
 /// With these the trial takes nothing that the running server has, and its messages can be read.
-const OVERRIDES: [&str; 11] = [
+const OVERRIDES: [&str; 12] = [
+    "borealis.broker_socket=",
     "listen_addresses=",
     "unix_socket_directories=.",
     "external_pid_file=external.pid",
@@ -66,11 +68,10 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
     )?;
     let output = command(config, &files, &scratch).output();
     remove(&scratch)?;
-    let log = String::from_utf8_lossy(&output?.stderr).into_owned();
-    match log.contains(ACCEPTED) {
-        true => Ok(()),
-        false => Err(SettingsError::Refused(settings_check::complaints(
-            &log,
+    match objections(&String::from_utf8_lossy(&output?.stderr)) {
+        None => Ok(()),
+        Some(lines) => Err(SettingsError::Refused(settings_check::complaints(
+            &lines,
             &config.directory,
             &scratch,
             &files,
@@ -78,10 +79,24 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
     }
 }
 
+/// The lines of the trial's log that tell what is wrong, if anything is.
+fn objections(log: &str) -> Option<String> {
+    let is_accepted = log.contains(ACCEPTED);
+    let objects = |line: &&str| match is_accepted {
+        // A library only warns of an invalid value, and uses its default instead.
+        true => line.starts_with("WARNING:") && line.contains("parameter \""),
+        false => !line.contains("borealis.broker_socket"),
+    };
+    let lines: Vec<&str> = log.lines().filter(objects).collect();
+    (!is_accepted || !lines.is_empty()).then(|| lines.join("\n"))
+}
+
 fn command(config: &InstanceConfig, files: &SettingsFiles, scratch: &Path) -> Command {
     let directory = config.directory.display();
     let mut settings = Vec::from(OVERRIDES.map(str::to_owned));
+    let libraries = files.find(PRELOAD).map_or("", |setting| &setting.value);
     settings.extend([
+        format!("{PRELOAD}={}", preloaded(libraries)),
         format!("hba_file={directory}/pg_hba.conf"),
         format!("ident_file={directory}/pg_ident.conf"),
         format!("dynamic_library_path={directory}/lib:$libdir"),

@@ -99,7 +99,7 @@ fn what_the_volume_cannot_keep_is_refused_and_harms_nothing() -> Result<()> {
         ("CREATE TABLE shop.e (n INT) ENCRYPTED = YES", "Wrong create options"),
         ("SET GLOBAL innodb_flush_log_at_trx_commit = 0", "read only variable"),
         ("SET GLOBAL innodb_checksum_algorithm = crc32", "read only variable"),
-        ("SET GLOBAL innodb_log_file_size = 8388608", "ERROR 1501"),
+        ("SET GLOBAL innodb_log_file_size = 67108864", "ERROR 1501"),
     ] {
         assert!(error_of(sql(&cluster, statement)).contains(said), "{statement}");
     }

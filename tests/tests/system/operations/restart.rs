@@ -90,6 +90,12 @@ fn a_reload_lists_what_is_left_and_invalid_settings_stop_nothing() -> Result<()>
             &["restart"],
             "lost.key",
         ),
+        (
+            "postgresql.conf",
+            "borealis.cache_size = plenty",
+            &["reload"],
+            "postgresql.conf, line 1",
+        ),
         ("pg_hba.conf", "local all all magic", &["restart"], "magic"),
         ("config/reader-1.json", "{\"moons\": 2}", &["restart"], "moons"),
         ("config/proxy.json", "{\"moons\": 2}", &["restart", "proxy"], "moons"),

@@ -18,7 +18,7 @@ impl Maintenance for Instance {
         super::settings::check_files(&self.config.directory)?;
         trial_start(&self.config).map_err(|error| match error {
             SettingsError::Refused(why) => anyhow!(
-                "PostgreSQL does not start with these settings:\n{why}\nhint:  correct them, or run `borealis settings restore`"
+                "PostgreSQL does not accept these settings:\n{why}\nhint:  correct them, or run `borealis settings restore`"
             ),
             error => error.into(),
         })
