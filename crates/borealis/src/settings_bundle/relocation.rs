@@ -115,6 +115,9 @@ impl<'a> Relocation<'a> {
         };
         if stays && is_readable(path) {
             self.warn(path, "is not copied: the new cluster uses it in place");
+            if bundle.purpose == Purpose::Backup {
+                self.keep_differing(path);
+            }
         } else if stays || !is_there {
             if kind != Kind::OptionalInclude && !name.starts_with(DATA_DIRECTORY) {
                 self.warn(
@@ -135,6 +138,24 @@ impl<'a> Relocation<'a> {
             self.copy_all(path, kind, kind.is_settings().then_some(syntax));
         }
         target
+    }
+
+    /// The host's file or folder is in use. Where the backup has other content, the user gets that for comparison.
+    fn keep_differing(&mut self, path: &Path) {
+        for (name, text) in &self.bundle.files {
+            let file = self.origin.join(name);
+            if (file == path || file.parent() == Some(path)) && !has_content(&file, text) {
+                let copy = self.new_name(&file);
+                self.warn(
+                    &file,
+                    &format!(
+                        "differs on this host: the backup's version is {}",
+                        self.directory.join(&copy).display()
+                    ),
+                );
+                self.result.files.entry(copy).or_insert_with(|| text.clone());
+            }
+        }
     }
 
     fn copy_all(&mut self, path: &Path, kind: Kind, syntax: Option<Syntax>) {
@@ -223,4 +244,11 @@ fn is_free(name: &Path) -> bool {
 
 fn is_readable(path: &Path) -> bool {
     access(path, Access::READ_OK).is_ok()
+}
+
+fn has_content(path: &Path, text: &[u8]) -> bool {
+    let has_length = path
+        .metadata()
+        .is_ok_and(|file| file.is_file() && file.len() == text.len() as u64);
+    has_length && std::fs::read(path).is_ok_and(|found| found == text)
 }

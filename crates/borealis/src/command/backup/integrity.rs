@@ -84,6 +84,10 @@ pub(super) fn verify(layout: &Layout, from: Option<&Location>, access: &AccessAr
          run `borealis backup now`, which waits for the new base copy",
         verdict.faults.len()
     );
+    ensure!(
+        went_back.is_none() || went_back == report::went_back(&catalog),
+        "the store has lost its newest uploads\nhint:  `borealis backup now` waits until the newest state is uploaded again"
+    );
     if !verdict.faults.is_empty() {
         println!("this damage is already known, and neither the newest state nor a snapshot depends on it");
     }

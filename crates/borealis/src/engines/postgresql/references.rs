@@ -161,6 +161,26 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_uses_the_hosts_file_and_keeps_a_differing_version() -> Result<()> {
+        let path = std::env::temp_dir().join(format!("borealis-site-{}.conf", std::process::id()));
+        let include = format!("include '{}'", path.display()).into_bytes();
+        let files = vec![
+            (SETTINGS.to_owned(), include.clone()),
+            (path.display().to_string(), "then".into()),
+        ];
+        for (on_host, copy) in [("then", None), ("now", Some("then".into()))] {
+            fs::write(&path, on_host)?;
+            let mut written = Bundle::from_backup(&files).relocate(ROOTS, Path::new("/absent")).files;
+            assert_eq!(written[Path::new(SETTINGS)], include);
+            assert_eq!(
+                written.remove(&Path::new("external").join(path.strip_prefix("/")?)),
+                copy
+            );
+        }
+        Ok(fs::remove_file(path)?)
+    }
+
+    #[test]
     fn a_backup_names_what_it_leaves_out_and_a_clone_has_all_of_it() -> Result<()> {
         let directory = std::env::temp_dir().join(format!("borealis-references-{}", std::process::id()));
         fs::create_dir_all(directory.join("pki"))?;
