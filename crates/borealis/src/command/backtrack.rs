@@ -87,9 +87,9 @@ pub fn run(layout: &Layout, arguments: BacktrackArguments) -> Result<ExitCode> {
         announce(&places, history, flush, at);
         let cluster = Cluster::load(layout)?;
         let writer = &cluster.writer().context("no instance is the writer")?.name;
-        let was_failing = instance_status(layout, writer)
+        let was_available = instance_status(layout, writer)
             .await
-            .is_some_and(|status| status.failure.is_some());
+            .is_some_and(|status| status.state == InstanceState::Available);
         order(layout, history, flush).await?;
         if cluster.stopped.contains(writer) {
             println!("the backtrack is recorded, and takes effect when the writer starts: `borealis start writer`");
@@ -99,7 +99,7 @@ pub fn run(layout: &Layout, arguments: BacktrackArguments) -> Result<ExitCode> {
         let status = wait_for_instances(layout, wait_for_fork(layout, &places).await?).await?;
         if let Some(failure) = &status.failure {
             ensure!(
-                was_failing,
+                !was_available,
                 "the backtrack has happened, but the writer does not start; `borealis backtrack --undo` reverts it\n{failure}"
             );
             eprintln!("warning: the writer still does not start: {failure}");

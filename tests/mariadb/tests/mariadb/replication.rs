@@ -83,12 +83,12 @@ fn replication_stops_in_both_directions_when_history_changes() -> Result<()> {
     is_refused(&own, BY_GTID)?;
     is_refused(&own, &position)?;
 
-    // Now the cluster is the replica.
+    // Now the cluster is the replica, and the target has a prepared transaction.
     other.sql("STOP SLAVE")?;
     follow(&own, &other, BY_GTID)?;
     other.sql("INSERT INTO d.t VALUES (5)")?;
     wait_for_rows(&own, "1,5")?;
-    own.sql("INSERT INTO d.t VALUES (6)")?;
+    own.sql("INSERT INTO d.t VALUES (6); XA START 'x'; INSERT INTO d.t VALUES (8); XA END 'x'; XA PREPARE 'x'")?;
     let target = now(&cluster)?;
     other.sql("INSERT INTO d.t VALUES (7)")?;
     wait_for_rows(&own, "1,5,6,7")?;
@@ -99,6 +99,6 @@ fn replication_stops_in_both_directions_when_history_changes() -> Result<()> {
         own.sql(&format!("SHOW STATUS LIKE 'Slaves_running'; {ROWS}"))?,
         "Slaves_running\t0\n1,5,6"
     );
-    own.sql("START ALL SLAVES")?;
-    wait_for_rows(&own, "1,5,6,7").map(drop)
+    own.sql("XA COMMIT 'x'; START ALL SLAVES")?;
+    wait_for_rows(&own, "1,5,6,7,8").map(drop)
 }
