@@ -186,10 +186,10 @@ fn a_backend_serves_one_role_and_one_database_with_the_rights_and_defaults_of_on
         assert_eq!(demoted.sql("SET SESSION AUTHORIZATION postgres")?, "E 42501, Z I");
     }
     wires[1].sql("SELECT 1")?;
-    cluster.sql("DROP DATABASE other")?;
+    cluster.sql("DROP DATABASE other WITH (FORCE)")?;
     assert_eq!(
-        wires[1].sql("SELECT 1")?,
-        "E 3D000 database \"other\" does not exist, closed"
+        wires[1].answer()?,
+        "E 57P01 terminating connection due to administrator command, closed"
     );
     Ok(())
 }

@@ -1,6 +1,11 @@
 //! Sessions that move to another backend or instance.
 
+mod detached;
 mod endpoint;
+mod interrupts;
 pub mod kept_clients;
 mod lost_clients;
 mod lost_requests;
+mod pooling_off;
+mod sequences;
+mod unnamed_statements;
