@@ -103,9 +103,9 @@ pub(super) fn leave_session() -> bool {
 
 /// Resets what the next session cannot share with the last one, before its first request. Returns the same as [`leave_session`].
 pub(super) fn enter_session(has_same_settings: bool) -> bool {
-    // SAFETY: a plain variable of this process.
-    let reloaded_at = unsafe { pg_sys::PgReloadTime };
-    if RELOADED_AT.replace(reloaded_at) != reloaded_at || !has_same_settings {
+    // SAFETY: plain variables of this process.
+    let (reloaded_at, will_reload) = unsafe { (pg_sys::PgReloadTime, pg_sys::ConfigReloadPending != 0) };
+    if RELOADED_AT.replace(reloaded_at) != reloaded_at || will_reload || !has_same_settings {
         expose(Exposure::Environment);
     }
     let exposure = EXPOSURE.replace(Exposure::None);

@@ -171,7 +171,9 @@ fn end_prologue() -> Client {
         Answer::Nothing => {}
         Answer::Completion(completion) => resumption::complete(completion),
         Answer::Error(loss) => {
-            random::forget_seed();
+            if loss != Loss::Transaction {
+                random::forget_seed();
+            }
             write(message::ERROR, &loss.error());
         }
     }

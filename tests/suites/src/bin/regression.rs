@@ -58,6 +58,8 @@ fn main() -> Result<()> {
     println!("on a cluster:");
     let server = Server::cluster(arguments.compare, arguments.default_cache, arguments.reader)?;
     if let Server::Cluster(cluster) = &server {
+        // The suites' own library would pin the sessions that call it.
+        cluster.script("ALTER SYSTEM SET borealis.poolable_libraries = 'regress'; SELECT pg_reload_conf();")?;
         let (backends, moves_always) = (arguments.backends, arguments.moves_always);
         cluster.configure_proxy(serde_json::json!({ "backends_max": backends, "moves_always": moves_always }))?;
     }
