@@ -24,13 +24,19 @@ pub fn get(address: &str, path: &str) -> Result<(u16, String)> {
     ensure!(address.ip().is_loopback(), "{address} is not on loopback");
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE).with_context(|| format!("connect to {address}"))?;
     stream.set_read_timeout(Some(PATIENCE))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n")?;
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+    )?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
     let (head, body) = text.split_once("\r\n\r\n").context("no end of the head")?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     let length = format!("Content-Length: {}", body.len());
-    ensure!(head.split("\r\n").any(|line| line == length), "{length} in {head}");
+    ensure!(
+        head.split("\r\n").any(|line| line.eq_ignore_ascii_case(&length)),
+        "{length} in {head}"
+    );
     Ok((status.with_context(|| head.to_owned())?, body.to_owned()))
 }
 

@@ -96,7 +96,7 @@ impl<'a> Reading<'a> {
         if self.date.is_some() || rest.starts_with(':') {
             let (time, rest) = split_number(word, ":.,");
             let padding = if digits.len() == 1 { "0" } else { "" };
-            set_once(&mut self.time, format!("{padding}{time}").parse().ok()?)?;
+            set_once(&mut self.time, format!("T{padding}{time}").parse().ok()?)?;
             return Some(rest);
         }
         match (digits.len(), rest) {
