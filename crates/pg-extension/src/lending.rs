@@ -102,13 +102,8 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
 #[pg_guard]
 unsafe extern "C-unwind" fn before_exit(_code: c_int, _argument: pg_sys::Datum) {
     last_words::look();
-    let end = |loan: &mut loan::Loan| {
-        loan.slate.end();
-        loan.slate.say_goodbye()
-    };
-    let ended = (!outlives_server()).then(|| loan::with(end)).flatten();
-    loan::leave();
-    if let Some(Err(error)) = ended {
-        pgrx::debug1!("borealis: the client has not heard the end of its encryption: {error}");
+    if !outlives_server() {
+        loan::close();
     }
+    loan::leave();
 }

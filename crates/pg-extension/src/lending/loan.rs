@@ -105,6 +105,14 @@ pub(super) fn has_left() -> bool {
     outlook() == Some(Outlook::Over) && is_between_transactions() && in_request(|_| ()).is_some()
 }
 
+/// Ends the session, and sends `close_notify` to a TLS client.
+pub(super) fn close() {
+    with(|loan| loan.slate.end());
+    if let Some(Err(error)) = with(|loan| loan.slate.say_goodbye()) {
+        pgrx::debug1!("borealis: could not send close_notify to the client: {error}");
+    }
+}
+
 /// The slate stays as it is, and the client hears nothing more from this process.
 pub(super) fn leave() {
     take();

@@ -147,6 +147,7 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
             if recall.is_none() || !loan::has_left() {
                 return read;
             }
+            loan::close();
         }
         if !sharing::change_client() && loan::has_left() {
             return Ok(0);

@@ -48,6 +48,9 @@ fn is_over() -> bool {
 /// its next turn.
 fn next(has_more: bool) {
     let has_left = loan::has_left();
+    if has_left {
+        loan::close();
+    }
     party::with(|party| {
         party.end_turn(has_more);
         if !sharing::keeps_kin() {

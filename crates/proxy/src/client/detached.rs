@@ -73,8 +73,11 @@ impl Detached {
             return Ok(false);
         }
         let count = self.client().peek(&mut first).await?;
-        self.client
-            .take_if(|_| self.parcel.heads().is_goodbye(&mut first[..count]));
+        if self.parcel.heads().is_goodbye(&mut first[..count]) {
+            // A TLS client gets `close_notify`, which a reset for unread input could overtake.
+            self.client().try_read(&mut first)?;
+            self.close_with(&[]);
+        }
         Ok(self.client.is_some())
     }
 

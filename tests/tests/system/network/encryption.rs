@@ -301,6 +301,7 @@ fn clients_with_tls_take_turns_and_wait_within_the_limits() -> Result<()> {
     // A goodbye needs no backend.
     rich.sql("BEGIN")?;
     other.send(&message(b'X', b""))?;
+    assert_eq!(other.hear()?, "closed");
     proxy_says(&cluster, "proxy_connections_open", 2.0)?;
     proxy_says(&cluster, "proxy_connections_refused_total", 1.0)?;
     rich.send_unencrypted(&query("COMMIT"))?;
