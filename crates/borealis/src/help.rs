@@ -42,7 +42,8 @@ pub const STATUS: &str = "\
 On a terminal the first line is the cluster's health: healthy, degraded (commits succeed, but something needs attention),
 unavailable (new clients cannot commit) or stopped. Settings that wait for `borealis restart` are listed below the instances.
 
-States: starting, available, catching-up (a storage node that was away), paused, stopped, failed (it keeps dying).
+States: starting, available, catching-up (a storage node that was away), paused, stopped, failed (it keeps dying),
+unresponsive (frozen or hung), waiting-for-quorum (a writer that needs more storage nodes to start).
 Writes need four of a group's six copies, an opening of the volume three; `missing` names the nodes whose copies do not count.
 A node without copies is a spare: `borealis storage --help` tells more.
 
@@ -72,8 +73,8 @@ Examples:
 
 /// Of `pause`.
 pub const PAUSE: &str = "\
-A paused process answers nobody, as one on a host that hangs. Pause the writer and run `borealis failover` to see that the old
-one acknowledges nothing when `borealis start` wakes it.";
+A paused process answers nobody, and failure detection leaves it alone. Pause the writer and run `borealis failover` to see that
+the old one acknowledges nothing when `borealis start` wakes it.";
 
 /// Of `az`.
 pub const ZONE: &str = "\

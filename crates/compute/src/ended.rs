@@ -7,6 +7,9 @@ pub enum Ended {
     Stopped,
     /// Something broke: the next reign begins.
     Broken(String),
+    /// A group needs new segments, which only an opening can give it. This process begins the next reign, also if there are readers:
+    /// another one would not know yet which segments are lost, and would open the volume without repairing it.
+    QuorumLost(String),
     /// The server does not start as things are, and says why: the next reign begins, but an operator has to put it right.
     Refused(String),
     /// The cluster goes on from another place of its history: the next reign begins at once.

@@ -97,7 +97,7 @@ pub(crate) async fn run<'a, D: Database>(
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(Followed::Stopped),
             Ended::Unusable(why) => return Err(why),
-            Ended::Broken(why) | Ended::Replaced(why) => (why, false),
+            Ended::Broken(why) | Ended::QuorumLost(why) | Ended::Replaced(why) => (why, false),
             Ended::Refused(why) => (why, true),
             Ended::Backtracked => {
                 pauses = Pauses::default();

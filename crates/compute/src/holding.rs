@@ -5,7 +5,7 @@ use std::rc::Rc;
 use tokio::sync::mpsc;
 use units::SegmentId;
 use volume::heat::HeatReason;
-use volume::holder::{Holder, HolderEffect, Notice, RunningChange, WriterStanding};
+use volume::holder::{Abdication, Holder, HolderEffect, Notice, RunningChange, WriterStanding};
 use volume::stripes::Stripes;
 
 use crate::ended::Ended;
@@ -115,6 +115,7 @@ impl Holding {
             }
             HolderEffect::Wish { node, wish } => self.watch.wish(node, &wish),
             HolderEffect::Notice(notice) => log(notice),
+            HolderEffect::Abdicate(why @ Abdication::QuorumLost(_)) => return Err(Ended::QuorumLost(why.to_string())),
             HolderEffect::Abdicate(why) => return Err(Ended::Broken(why.to_string())),
         }
         Ok(())

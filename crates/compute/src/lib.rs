@@ -175,6 +175,7 @@ async fn reigns<D: Database>(
             true => process.keep(stop.clone()).await,
             false => process.reign(promoted.take(), stop.clone()).await,
         };
+        let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),
             Ended::Backtracked => {
@@ -187,11 +188,11 @@ async fn reigns<D: Database>(
                 return Err(InstanceError::Replaced(why));
             }
             Ended::Unusable(why) => return Err(InstanceError::Fatal(why)),
-            Ended::Broken(why) => (why, false),
+            Ended::Broken(why) | Ended::QuorumLost(why) => (why, false),
             Ended::Refused(why) => (why, true),
         };
         REIGNS_BROKEN.increment();
-        if process.stage.get() == Stage::Available && !readers(process.instance)?.is_empty() {
+        if may_step_down && !readers(process.instance)?.is_empty() {
             return Err(InstanceError::SteppedDown(why));
         }
         let pause = pauses.after(process.stage.get(), began.elapsed());

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
+use supervision::Process;
 use units::{Lsn, SegmentId, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;
@@ -169,7 +170,11 @@ impl Known<'_> {
             let listed = self.daemon(&entry.name);
             let told = match listed {
                 None if entry.retired => continue,
-                Some(listed) if listed.paused || listed.unresponsive.is_some() => None,
+                Some(listed)
+                    if listed.paused || listed.pid.and_then(Process::of).is_some_and(|own| own.is_stopped()) =>
+                {
+                    None
+                }
                 _ => instance_status(self.layout, &entry.name).await,
             };
             let is_writer = self.cluster.writer().is_some_and(|writer| writer.name == entry.name);
