@@ -52,7 +52,10 @@ pub(super) async fn by_order(agent: &RefCell<Agent>, to: &str) -> Result<Answer>
                     held: held_since.elapsed(),
                 })
             }
-            None => to_new_instance(agent).await,
+            None => {
+                drain(agent).await;
+                to_new_instance(agent).await
+            }
         }
     };
     let outcome = failing_over.await;

@@ -10,10 +10,12 @@ use crate::pooling::shared_backends::value;
 fn no_value_comes_again_whose_wal_record_another_transaction_has_left_unflushed() -> Result<()> {
     let cluster = Cluster::up("sequences", &["shared_buffers=16MB"])?;
     let (mut taker, mut logger) = (Wire::open(cluster.url())?, Wire::open(cluster.url())?);
-    let ends: [&[&[&str]]; 3] = [
+    let ends: [&[&[&str]]; 4] = [
         &[&["failover"]],
         &[&["stop", "writer"], &["start", "writer"]],
         &[&["restart"]],
+        // The first writer is the reader by now, and without it a new instance takes over.
+        &[&["stop", "instance-1"], &["failover"]],
     ];
     for (round, orders) in ends.into_iter().enumerate() {
         let next = format!("SELECT nextval('s{round}')");
