@@ -49,6 +49,8 @@ pub struct Facts {
     pub jobs: &'static str,
     /// What has a server read its rules for clients anew, if those are a file.
     pub reload_signal: Option<Signal>,
+    /// Only a shutdown makes all that its clients have seen durable, such as sequence values. A planned failover begins with one.
+    pub shuts_down_for_failover: bool,
     /// With what to say about each.
     lacks: &'static [(Feature, &'static str)],
 }
@@ -63,6 +65,7 @@ static POSTGRESQL: Facts = Facts {
     verified_tls: "?sslmode=verify-full",
     jobs: "subscriptions and pg_cron",
     reload_signal: Some(Signal::HUP),
+    shuts_down_for_failover: false,
     lacks: &[],
 };
 
@@ -76,6 +79,7 @@ static MARIADB: Facts = Facts {
     verified_tls: "?ssl-mode=VERIFY_IDENTITY",
     jobs: "replication and the event scheduler",
     reload_signal: None,
+    shuts_down_for_failover: true,
     lacks: &[
         (
             Feature::Readers,

@@ -20,12 +20,16 @@ use super::metrics::{PROMOTIONS, PROMOTIONS_WITHHELD};
 use super::write_quorum::{self, CONTROL_HINT, CONTROL_LIMIT, CONTROL_POLL};
 use crate::asking::instance_status;
 use crate::layout::{Cluster, InstanceEntry, USUAL_TIER};
+use crate::maintenance::{self, Request};
 use crate::surface::daemon::Kind;
 use crate::surface::order::Answer;
 use crate::{frozen, setup};
 
 /// The old writer waits so long before it starts as a reader, which would take the processor from the promotion.
 const PROMOTION_FIRST: Duration = Duration::from_millis(300);
+/// A planned failover waits so long for a writer to shut down, and then replaces it as after a crash.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
+const SHUTDOWN_POLL: Duration = Duration::from_millis(10);
 /// A reader with more log to replay would take longer than a new writer takes to start.
 pub const BEHIND_MAX: ByteCount = ByteCount(64 << 20);
 
@@ -52,6 +56,7 @@ pub(super) async fn by_order(agent: &RefCell<Agent>, to: &str) -> Result<Answer>
                     held: held_since.elapsed(),
                 })
             }
+            None if agent.borrow().cluster.engine.facts().shuts_down_for_failover => after_shutdown(agent).await,
             None => {
                 drain(agent).await;
                 to_new_instance(agent).await
@@ -235,6 +240,43 @@ fn kill_replaced(agent: &Agent, old: &str) -> Result<()> {
         running.signal(Signal::KILL)?;
     }
     Ok(())
+}
+
+/// Lets the writer's transactions end and shuts it down, if it runs. Then a new instance takes over.
+async fn after_shutdown(agent: &RefCell<Agent>) -> Result<Answer> {
+    let running = |agent: &Agent| {
+        let name = &agent.cluster.writer().filter(|writer| runs(agent, &writer.name))?.name;
+        let process = agent.components.iter().find(|one| one.name == *name)?.process()?;
+        Some((name.clone(), process, agent.layout.clone()))
+    };
+    let Some((writer, process, layout)) = running(&agent.borrow()) else {
+        return to_new_instance(agent).await;
+    };
+    let keep_down = |is_wanted: bool| {
+        let agent = &mut *agent.borrow_mut();
+        for one in agent.components.iter_mut().filter(|one| one.name == writer) {
+            one.stopped = is_wanted || agent.cluster.stopped.contains(&writer);
+        }
+    };
+    let shutdown = async {
+        if let Err(error) = maintenance::ask::<()>(&layout, &writer, Request::Drain).await {
+            tracing::warn!(writer, "writer.drain: its transactions are rolled back: {error:#}");
+        }
+        process.signal(Signal::TERM)?;
+        while process.is_alive() {
+            tokio::time::sleep(SHUTDOWN_POLL).await;
+        }
+        anyhow::Ok(())
+    };
+    keep_down(true);
+    let ended = tokio::time::timeout(SHUTDOWN_TIMEOUT, shutdown).await;
+    if let Err(error) = ended.unwrap_or_else(|late| Err(late.into())) {
+        tracing::warn!(writer, "writer.shutdown: it is replaced as after a crash: {error:#}");
+    }
+    let outcome = to_new_instance(agent).await;
+    // It is retired by now, or else it has to start again.
+    keep_down(outcome.is_ok());
+    outcome
 }
 
 /// Without a reader, a new instance takes over.

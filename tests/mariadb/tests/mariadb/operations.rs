@@ -97,3 +97,15 @@ fn no_statement_or_dump_locks_the_owner_out() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn a_planned_failover_and_a_restart_repeat_no_sequence_value() -> Result<()> {
+    let cluster = up("m-sequences", &[SMALLEST_POOL], &[])?;
+    sql(&cluster, "CREATE DATABASE shop; CREATE SEQUENCE shop.s NOCACHE")?;
+    assert_eq!(sql(&cluster, "SELECT NEXTVAL(shop.s)")?, "1");
+    for (order, next) in [("failover", "2"), ("restart", "3")] {
+        replace_writer(&cluster, &[order])?;
+        assert_eq!(sql(&cluster, "SELECT NEXTVAL(shop.s)")?, next, "after a {order}");
+    }
+    Ok(())
+}
