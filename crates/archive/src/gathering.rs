@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(given.iter().map(|part| part.runs.len()).sum::<usize>(), 3000);
         assert_eq!(
             given.iter().map(|part| part.content.len()).sum::<usize>(),
-            (0..3000).map(size).sum()
+            (0..3000).map(size).sum::<usize>()
         );
 
         let mut gathering = Gathering::default();

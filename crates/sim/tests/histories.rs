@@ -93,8 +93,10 @@ fn every_mistake_is_found() {
             continue;
         }
         println!("{broken:?}: its seed finds nothing any more; `make mistakes ARGUMENTS=--renew`");
+        let found = (0..SEEDS_UNTIL_FOUND).find(|seed| finds(*seed, *broken));
+        found.inspect(|seed| println!("{name}{seed}"));
         assert!(
-            (0..SEEDS_UNTIL_FOUND).any(|seed| finds(seed, *broken)),
+            found.is_some(),
             "{SEEDS_UNTIL_FOUND} histories went well although this rule is broken: {}",
             broken.words()
         );

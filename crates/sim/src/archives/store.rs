@@ -11,6 +11,8 @@ use crate::random::Random;
 
 /// So many of the newest objects are in no listing while the store fails.
 const UNLISTED_MAX: usize = 3;
+/// Some leases are not listed until this many further objects were made: long enough for a sweep to miss them.
+const LATE_LEASE_OBJECTS: usize = 80;
 
 pub(super) struct Contents {
     pub(super) objects: BTreeMap<String, Bytes>,
@@ -24,6 +26,8 @@ pub(super) struct Contents {
     slow: Vec<(String, Bytes)>,
     /// The last objects that were made: listings do not have them yet.
     pub(super) unlisted: Vec<String>,
+    /// Each is listed once `made_count` has reached its number.
+    late_leases: BTreeMap<String, usize>,
     pub(super) made_count: usize,
     pub(super) requests_count: u64,
     pub(super) listings_count: u64,
@@ -47,6 +51,7 @@ impl SimulatedStore {
             random: Random::new(seed),
             slow: Vec::new(),
             unlisted: Vec::new(),
+            late_leases: BTreeMap::new(),
             made_count: 0,
             requests_count: 0,
             listings_count: 0,
@@ -90,6 +95,7 @@ impl Contents {
         self.is_down = false;
         self.slow.clear();
         self.unlisted.clear();
+        self.late_leases.clear();
     }
 
     pub(super) fn let_slow_ones_arrive(&mut self) {
@@ -110,8 +116,13 @@ impl Contents {
         if 0 < self.failing_changes_percent {
             self.unlisted.insert(0, name.to_owned());
             self.unlisted.truncate(UNLISTED_MAX);
+            if name.starts_with("leases/") && self.random.chance(300) {
+                self.late_leases
+                    .insert(name.to_owned(), self.made_count + LATE_LEASE_OBJECTS);
+            }
         }
         self.made_count += 1;
+        self.late_leases.retain(|_, listed_at| self.made_count < *listed_at);
         Creation::Made
     }
 
@@ -150,7 +161,7 @@ impl Store for SimulatedStore {
     fn list(&self, folder: &str) -> Result<Vec<String>, StoreError> {
         let mut contents = self.read()?;
         contents.listings_count += 1;
-        let is_listed = |name: &&String| !contents.unlisted.contains(name);
+        let is_listed = |name: &&String| !contents.unlisted.contains(name) && !contents.late_leases.contains_key(*name);
         Ok(contents.names_in(folder).filter(is_listed).cloned().collect())
     }
 
