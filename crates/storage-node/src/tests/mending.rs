@@ -80,6 +80,20 @@ async fn announce(caller: &mut Caller, copy: u8) {
     assert!(matches!(caller.ask(announce).await, Response::Announced { .. }));
 }
 
+/// The first byte of the page as of `at`. A repaired segment reports its vote a moment before the sync that lets it serve reads.
+async fn first_byte_after_repair(caller: &mut Caller, at: u64) -> u8 {
+    let began = Instant::now();
+    loop {
+        match caller.ask(read(1, at)).await {
+            Response::Pages(pages) => return pages[0].bytes()[0],
+            Response::Refused(Refusal::NotComplete { .. }) if began.elapsed() < SOON => {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            other => panic!("no page: {other:?}"),
+        }
+    }
+}
+
 /// Four nodes whose log is in layers, for the most part.
 async fn with_layers(configs: &[StorageConfig], members: &[Member]) -> Vec<Caller> {
     let mut callers = Vec::new();
@@ -191,10 +205,8 @@ async fn whatever_happens_to_a_layer_is_found_told_and_mended() {
         assert!(!path.exists(), "{name}: the damaged file is still there");
         // As of any time.
         for flush in [2, 3, 41, 270, FLUSHES] {
-            let Response::Pages(pages) = caller.ask(read(1, STEP * flush)).await else {
-                panic!("{name}: no page");
-            };
-            assert_eq!(pages[0].bytes()[0], (STEP * flush % 251) as u8, "{name}");
+            let byte = first_byte_after_repair(&mut caller, STEP * flush).await;
+            assert_eq!(byte, (STEP * flush % 251) as u8, "{name}");
         }
         let Response::Standing(standing) = caller.ask(Request::TellStanding { segment: segment(1) }).await else {
             panic!("{name}: no standing");
@@ -243,10 +255,7 @@ async fn a_layer_that_a_start_finds_lost_waits_for_a_peer() {
         assert!(began.elapsed() < SOON, "it is never mended");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let Response::Pages(pages) = caller.ask(read(1, END)).await else {
-        panic!("no page");
-    };
-    assert_eq!(pages[0].bytes()[0], (END % 251) as u8);
+    assert_eq!(first_byte_after_repair(&mut caller, END).await, (END % 251) as u8);
     for node in nodes {
         node.end().unwrap();
     }
