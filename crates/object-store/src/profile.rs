@@ -16,6 +16,8 @@ const UNSUPPORTED: [&str; 3] = ["role_arn", "sso_session", "sso_start_url"];
 pub struct ProfileFile {
     profiles: BTreeMap<String, Profile>,
     has_sections: bool,
+    /// The line at which a JSON file stops being valid.
+    invalid_line: Option<usize>,
 }
 
 /// The settings of one profile.
@@ -33,17 +35,16 @@ impl ProfileFile {
         let lines: Vec<&str> = lines
             .filter(|line| !line.is_empty() && !line.starts_with(['#', ';']))
             .collect();
-        let is_header = |line: &&str| fields(line).any(|field| canonical(field) == "accesskeyid");
-        if let Ok(document @ Value::Object(_)) = serde_json::from_str(&text) {
-            file.add_json("", &document);
-        } else if let Some(header) = lines
-            .iter()
-            .position(|line| !line.contains(['=', ':']) && is_header(line))
-        {
+        if lines.iter().any(|line| line.starts_with('{')) {
+            match serde_json::from_str(&text) {
+                Ok(document) => file.add_json("", &document),
+                Err(error) => file.invalid_line = Some(error.line()),
+            }
+        } else if let Some((header, separator)) = csv_header(&lines) {
             for row in &lines[header + 1..] {
-                fields(lines[header])
-                    .zip(fields(row))
-                    .for_each(|(name, value)| file.add(Self::DEFAULT, name, value));
+                for (name, value) in fields(lines[header], separator).zip(fields(row, separator)) {
+                    file.add(Self::DEFAULT, name, value);
+                }
             }
         } else {
             file.add_assignments(&lines);
@@ -71,6 +72,9 @@ impl ProfileFile {
 
     /// The profile of this name.
     pub fn profile(&self, name: &str) -> Result<&Profile, String> {
+        if let Some(line) = self.invalid_line {
+            return Err(format!("line {line} is not valid JSON"));
+        }
         self.profiles.get(name).ok_or_else(|| match self.profiles.is_empty() {
             true => format!("there are no credentials for the profile {name:?}"),
             false => format!("there is no profile {name:?}, only {:?}", self.profiles.keys()),
@@ -173,12 +177,21 @@ fn without_shell_keyword(line: &str) -> &str {
         .map_or(line, str::trim)
 }
 
+/// The index of the row that names the columns, and their separator.
+fn csv_header(lines: &[&str]) -> Option<(usize, char)> {
+    lines.iter().enumerate().find_map(|(index, line)| {
+        let names_key = |separator: &char| fields(line, *separator).any(|field| canonical(field) == "accesskeyid");
+        let separator = [',', ';', '\t', '|'].into_iter().find(names_key)?;
+        (!line.contains(['=', ':'])).then_some((index, separator))
+    })
+}
+
 /// The fields of a CSV row. A separator between double quotes is part of its field.
-fn fields(row: &str) -> impl Iterator<Item = &str> {
+fn fields(row: &str, separator: char) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
     let is_separator = move |letter: char| {
         is_quoted ^= letter == '"';
-        !is_quoted && ",;\t|".contains(letter)
+        !is_quoted && letter == separator
     };
     row.split(is_separator).map(unquote)
 }
@@ -217,6 +230,7 @@ mod tests {
             "Access key ID,Secret access key\nkey,a=b#\n",
             "User name;Access key ID;Secret access key\n\"a;b\";\"key\";a=b#\n;;\n",
             r#"{"AccessKey": {"AccessKeyId": "key", "SecretAccessKey": "a=b#"}}"#,
+            "User,Access key ID,Secret access key\na;b,key,a=b#",
             r#"{"accessKey": "key", "secretKey": "a=b#"}"#,
         ] {
             let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
@@ -236,6 +250,7 @@ mod tests {
     fn incomplete_and_ambiguous_files_are_refused_without_quoting_them() {
         for (text, cause) in [
             ("hush", "no credentials"),
+            ("{hush}", "line 1 is not valid JSON"),
             ("aws_access_key_id = hush", "aws_secret_access_key is missing"),
             ("[profile other]\naws_access_key_id = hush", "only [\"other\"]"),
             ("aws_access_key_id = hush\naws_access_key_id = b", "more than once"),
