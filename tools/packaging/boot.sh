@@ -2,7 +2,7 @@
 # The package's service under systemd as process 1: in a virtual machine with Debian's kernel, without a network. `make fresh`
 # runs it as root, with the package that it has built in FOLDER/readme/mnt/packages.
 set -euo pipefail
-folder=${1:?usage: packaging/boot.sh FOLDER}
+folder=${1:?usage: tools/packaging/boot.sh FOLDER}
 . "$(dirname "$0")/trees.sh"
 
 trap 'rm -rf "${folder:?}"/boot{,.image,.log}' EXIT

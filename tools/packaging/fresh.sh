@@ -3,7 +3,7 @@
 # `make fresh` runs it as root. The trees are made below FOLDER and deleted; nothing of this machine's Debian is used but apt's
 # mirrors, and nothing of its Rust but the toolchain.
 set -euo pipefail
-folder=${1:?usage: packaging/fresh.sh FOLDER}
+folder=${1:?usage: tools/packaging/fresh.sh FOLDER}
 . "$(dirname "$0")/trees.sh"
 
 # What rustup leaves behind for a user.

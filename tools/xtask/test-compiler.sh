@@ -7,7 +7,7 @@ case " $* " in
 esac
 case "$CARGO_PKG_NAME" in
 # What these test of shared memory and `unsafe` depends on the optimiser.
-page-cache | pg-extension | slate) exec "$@" ;;
+page-cache | pg-extension | pg-session) exec "$@" ;;
 # These compute for seconds.
 oracle | page-store | volume) exec "$@" -C opt-level=1 ;;
 *) exec "$@" -C opt-level=0 ;;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use serde_json::Value;
-use system_tests::Cluster;
 
 /// How long nodes may take to be whole once all are back. It is long for a busy machine with a slow disk.
 pub const WHOLE_LIMIT: Duration = Duration::from_secs(120);

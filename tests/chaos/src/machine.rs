@@ -5,8 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use harness::{Lines, SmallDisk, end_of};
 use rustix::process::{Pid, Signal, kill_process};
-use system_tests::{Lines, SmallDisk, end_of};
 
 /// Debian's strace, which the tests need anyway.
 const STRACE: &str = "/usr/bin/strace";

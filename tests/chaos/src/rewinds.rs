@@ -10,9 +10,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use harness::Cluster;
 use jiff::Timestamp;
 use serde_json::Value;
-use system_tests::Cluster;
 use tokio::runtime::Runtime;
 
 use crate::account::{Account, Entry, Outcome};

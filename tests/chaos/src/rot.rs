@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn only_bytes_below_a_synced_offset_are_hit() {
-        let folder = system_tests::new_directory("rot");
+        let folder = harness::new_directory("rot");
         let (start, payload) = (1 << 24, 5000);
         let length = (ENTRY_HEADER_BYTES + payload) as u64;
         let mut bytes = entry(start, 0, payload);
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn an_empty_journal_has_nothing_to_hit() {
-        let folder = system_tests::new_directory("rot-empty");
+        let folder = harness::new_directory("rot-empty");
         assert!(in_journal(&folder, 5).unwrap().is_none());
         assert!(in_layers(&folder, 5).unwrap().is_none());
         fs::remove_dir_all(&folder).unwrap();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::Cluster;
 use jiff::Timestamp;
-use system_tests::Cluster;
 use tokio::runtime::Runtime;
 
 use crate::audit::audit;

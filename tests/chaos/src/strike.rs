@@ -12,8 +12,8 @@ use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SmallDisk, end_of};
 use rustix::process::{Signal, kill_process};
-use system_tests::{Cluster, SmallDisk, end_of};
 
 use crate::book::Book;
 use crate::fault::{Fault, Files, Node, Zone, seconds};

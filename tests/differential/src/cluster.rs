@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chaos::random::Random;
-use system_tests::{Cluster, programs_with_early_tables};
+use harness::{Cluster, programs_with_early_tables};
 
 use crate::history::{Blow, Deed, Step};
 

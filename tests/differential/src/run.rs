@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use chaos::random::Random;
+use harness::Cluster;
 use stock_postgresql::{Scratch, Server};
-use system_tests::Cluster;
 use tokio::runtime::Runtime;
 use tokio_postgres::Config;
 

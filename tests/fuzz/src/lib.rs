@@ -20,7 +20,7 @@ mod store;
 mod tls;
 mod wire;
 
-use wal::resource_manager;
+use pg_wal::resource_manager;
 
 pub use seeds::{gather, seeds};
 

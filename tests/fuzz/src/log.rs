@@ -1,9 +1,9 @@
 //! The log: the stream, its records, what they mean.
 
-use units::Lsn;
-use wal::{
+use pg_wal::{
     DecodedRecord, Marks, PageWriter, StreamDecoder, encode_record, record_end, record_start, state_changes, touches,
 };
+use units::Lsn;
 
 use crate::input::Input;
 use crate::seeds::WORKLOAD_START;
@@ -72,7 +72,7 @@ pub(crate) fn layout(data: &[u8]) {
 
 /// Where a record ends, computed the other way. After a switch record, that is the end of the file.
 fn record_end_of(record: &[u8], start: Lsn) -> Lsn {
-    let header = wal::RecordHeader::decode(record).expect("it was decoded");
+    let header = pg_wal::RecordHeader::decode(record).expect("it was decoded");
     let end = record_end(start, record.len() as u64, WAL_FILE_BYTES);
     if header.is_switch() {
         return Lsn::from_raw(end.raw().next_multiple_of(WAL_FILE_BYTES));
@@ -83,7 +83,7 @@ fn record_end_of(record: &[u8], start: Lsn) -> Lsn {
 /// One record, as it is and under its true length.
 pub(crate) fn record(data: &[u8]) {
     record_of(data);
-    if wal::RECORD_HEADER_BYTES <= data.len() {
+    if pg_wal::RECORD_HEADER_BYTES <= data.len() {
         let mut data = data.to_vec();
         let length = data.len() as u32;
         data[..4].copy_from_slice(&length.to_le_bytes());

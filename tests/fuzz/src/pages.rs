@@ -1,10 +1,10 @@
 //! Redo on any page, images of any bytes, and the control file.
 
 use engine::{Engine, Touch};
-use redo::PostgreSql;
-use skeleton::ControlFile;
+use pg_datadir::ControlFile;
+use pg_redo::PostgreSql;
+use pg_wal::DecodedRecord;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
-use wal::DecodedRecord;
 
 use crate::input::Input;
 
@@ -65,7 +65,7 @@ fn applied(mut record: Vec<u8>, page: &Page) {
             );
             if applied.is_ok() {
                 assert!(page.bytes() == again.bytes(), "redo is a function");
-                redo::mask::mask(&mut page, key.block, record.get(MANAGER_AT).copied().unwrap_or(0));
+                pg_redo::mask::mask(&mut page, key.block, record.get(MANAGER_AT).copied().unwrap_or(0));
             }
         }
     }
@@ -90,7 +90,7 @@ pub(crate) fn image(data: &[u8]) {
     };
     for block in record.blocks() {
         if let Some(image) = &block.image {
-            let _ = redo::restore(image);
+            let _ = pg_redo::restore(image);
         }
     }
 }

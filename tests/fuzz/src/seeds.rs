@@ -6,7 +6,7 @@ mod messages;
 mod pages;
 mod values;
 
-use wal::resource_manager;
+use pg_wal::resource_manager;
 
 use crate::store;
 

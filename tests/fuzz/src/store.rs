@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use io::{Disk, MemoryDisk};
 use page_store::{Horizon, Opened, PageStore, StoreConfig};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
 use timeline::{Branch, Path};
 use units::{Epoch, Lsn, PageKey, Position, RelationKey, SegmentId, fork};
 

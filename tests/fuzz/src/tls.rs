@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::ops::Range;
 
-use slate::layout::{Area, SLATE_BYTES};
-use slate::record::{self, ALERT, APPLICATION_DATA, Content, HANDSHAKE};
-use slate::{Board, Conversation, Number, Secrets, Slate, message};
+use pg_session::layout::{Area, SLATE_BYTES};
+use pg_session::record::{self, ALERT, APPLICATION_DATA, Content, HANDSHAKE};
+use pg_session::{Board, Conversation, Number, Secrets, Slate, message};
 
 use crate::input::Input;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, random_below};
+use harness::{Cluster, random_below};
 
 use crate::{Address, Ledger, Session, Stock, checked};
 

@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use system_tests::SOON;
+use harness::SOON;
 
 use crate::session::{Address, Session};
 

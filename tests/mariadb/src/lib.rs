@@ -11,7 +11,7 @@ mod stock;
 pub mod sysbench;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 pub use ledger::Ledger;
 pub use session::{Address, Session};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 use crate::{SMALLEST_POOL, sql};
 

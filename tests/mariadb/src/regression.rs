@@ -12,8 +12,8 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use harness::{Cluster, end_of, new_directory};
 use rustix::process::{Pid, Signal, kill_process_group};
-use system_tests::{Cluster, end_of, new_directory};
 
 use crate::stock::run as run_program;
 use crate::{Address, SMALLEST_POOL, Stock, sql, up};

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Ports, SOON, new_directory};
+use harness::{Ports, SOON, new_directory};
 
 use crate::session::Address;
 

@@ -1,7 +1,7 @@
 //! What records change besides pages they name: forks, databases and what lies beside them come and go.
 
+use pg_wal::StateChange;
 use units::{ForkKey, Page, PageKey, RelationKey};
-use wal::StateChange;
 
 use crate::state::ClusterState;
 

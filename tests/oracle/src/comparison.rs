@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use anyhow::{Context, Result};
+use pg_wal::resource_manager;
 use units::{ForkKey, Page, PageKey, RelationKey, fork};
-use wal::resource_manager;
 
 use crate::replay::{Replay, first_masked_difference};
 use crate::state::ClusterState;

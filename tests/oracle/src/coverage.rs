@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use wal::{Kind, kinds};
+use pg_wal::{Kind, kinds};
 
 use crate::replay::Tally;
 

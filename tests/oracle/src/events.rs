@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use pg_wal::WAL_PAGE_BYTES;
 use stock_postgresql::Server;
 use units::Lsn;
-use wal::WAL_PAGE_BYTES;
 
 use crate::run::wal_file;
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use engine::{Engine, Touch};
-use redo::PostgreSql;
-use redo::mask::mask;
+use pg_redo::PostgreSql;
+use pg_redo::mask::mask;
+use pg_wal::{Checkpoint, DecodedRecord, Kind, Marks, StateChange, state_changes};
 use units::{Page, PageKey, fork};
-use wal::{Checkpoint, DecodedRecord, Kind, Marks, StateChange, state_changes};
 
 use crate::state::ClusterState;
 
@@ -69,7 +69,7 @@ impl Replay {
     }
 
     /// Follows the log over one record.
-    pub fn follow(&mut self, record: &wal::Record) -> Result<()> {
+    pub fn follow(&mut self, record: &pg_wal::Record) -> Result<()> {
         let decoded = DecodedRecord::decode(&record.bytes).with_context(|| format!("record at {}", record.start))?;
         let kind = decoded.kind()?;
         self.tallies.entry(kind).or_default().seen += 1;
@@ -101,7 +101,7 @@ impl Replay {
     /// At a shutdown PostgreSQL says its counters exactly: the marks, as of the record before, must be as far. Of the oldest
     /// transaction and multixact they may only not be ahead, because a vacuum that takes no status pages away changes them
     /// without a record. Left out is `full_page_writes`, which a start changes so.
-    fn compare_counters(&mut self, record: &wal::Record, kind: Kind, theirs: &Checkpoint) {
+    fn compare_counters(&mut self, record: &pg_wal::Record, kind: Kind, theirs: &Checkpoint) {
         /// `VAR_OID_PREFETCH`: object identifiers are logged so far ahead.
         const OIDS_AHEAD_MAX: u32 = 8192;
         let ours = self.marks.shutdown_checkpoint(record.start, theirs.time);
@@ -134,7 +134,7 @@ impl Replay {
         }
     }
 
-    fn page(&mut self, record: &wal::Record, decoded: &DecodedRecord<'_>, kind: Kind, key: PageKey) -> Result<()> {
+    fn page(&mut self, record: &pg_wal::Record, decoded: &DecodedRecord<'_>, kind: Kind, key: PageKey) -> Result<()> {
         let tally = self.tallies.entry(kind).or_default();
         let block = decoded.blocks().find(|block| block.key == key);
         let image = block.and_then(|block| block.image);
@@ -143,7 +143,7 @@ impl Replay {
         }
         let is_copy = image.as_ref().is_some_and(|image| image.apply);
         let after = block.filter(|_| !is_copy);
-        let after = after.map(|block| redo::after_image(decoded, record.end, &block));
+        let after = after.map(|block| pg_redo::after_image(decoded, record.end, &block));
         let after = after.transpose()?.flatten();
         let page = self.state.pages.entry(key).or_insert_with(Page::zeroed);
         let applied = PostgreSql.apply(&record.bytes, record.end, key, page);
@@ -184,7 +184,7 @@ fn is_only_pinned(decoded: &DecodedRecord<'_>, key: PageKey) -> bool {
     /// `XLOG_HASH_DELETE` (hash_xlog.h).
     const DELETE: u8 = 0x90;
     let is_delete =
-        decoded.header.resource_manager == wal::resource_manager::HASH && decoded.header.info & 0xF0 == DELETE;
+        decoded.header.resource_manager == pg_wal::resource_manager::HASH && decoded.header.info & 0xF0 == DELETE;
     let blocks_count = decoded.blocks().count();
     is_delete && blocks_count == 2 && decoded.blocks().next().is_some_and(|first| first.key == key)
 }

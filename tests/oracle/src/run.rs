@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use pg_wal::{Kind, Marks, StreamDecoder, record_end, record_start};
 use stock_postgresql::{Scratch, Server};
 use units::Lsn;
-use wal::{Kind, Marks, StreamDecoder, record_end, record_start};
 
 use crate::comparison::{Catalog, Comparison, compare};
 use crate::generator::Plan;
@@ -249,7 +249,7 @@ fn follow(data: &Path, file_bytes: u64, last: Lsn, replay: &mut Replay) -> Resul
 
 /// The WAL file that holds `at`, of the newest timeline that has one.
 pub(crate) fn wal_file(data: &Path, at: Lsn, file_bytes: u64) -> Result<PathBuf> {
-    let name = skeleton::wal_file(1, at, file_bytes);
+    let name = pg_datadir::wal_file(1, at, file_bytes);
     let place = name.get("pg_wal/00000001".len()..).context("a WAL file's name")?;
     let mut found: Vec<PathBuf> = Vec::new();
     for entry in data.join("pg_wal").read_dir()? {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use skeleton::ControlFile;
-use skeleton::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE, ImportedFile, classify};
-use skeleton::tablespaces::VERSION_DIRECTORY;
+use pg_datadir::ControlFile;
+use pg_datadir::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE, ImportedFile, classify};
+use pg_datadir::tablespaces::VERSION_DIRECTORY;
 use units::{ForkKey, Lsn, PAGE_BYTES, Page, PageKey, fork};
 
 /// See the module.

@@ -4,8 +4,8 @@
 //! or its oldest rows would come to lie in the future.
 
 use anyhow::{Result, ensure};
+use pg_wal::{MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE, TRANSACTIONS_PER_PAGE};
 use stock_postgresql::{Server, command, run};
-use wal::{MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE, TRANSACTIONS_PER_PAGE};
 
 const STRIDES: u64 = 3;
 const CIRCLE: u64 = 1 << 32;

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use engine::{Engine, Touch};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
+use pg_wal::Record;
 use units::{Page, PageKey};
-use wal::Record;
 
 /// The pages that a recording makes.
 #[derive(Clone, Default)]

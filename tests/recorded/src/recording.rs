@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use pg_wal::{Record, StreamDecoder};
 use stock_postgresql::{Scratch, Server};
 use units::Lsn;
-use wal::{Record, StreamDecoder};
 
 use crate::Load;
 

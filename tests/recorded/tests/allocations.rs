@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, HashMap};
 
 use engine::{Engine, Touch};
+use pg_redo::PostgreSql;
+use pg_wal::{DecodedRecord, Record, StreamDecoder, touches};
 use recorded_wal::{Recording, WAL_FILE_BYTES};
-use redo::PostgreSql;
 use units::{Lsn, Page, PageKey};
-use wal::{DecodedRecord, Record, StreamDecoder, touches};
 
 /// Log of every kind of record, WAL files of 1 MiB.
-const EVERY_KIND: &[u8] = include_bytes!("../../../crates/wal/samples/workload.wal");
+const EVERY_KIND: &[u8] = include_bytes!("../../../crates/postgres/pg-wal/samples/workload.wal");
 const EVERY_KIND_START: Lsn = Lsn::from_raw(7 << 20);
 const EVERY_KIND_FILE_BYTES: u64 = 1 << 20;
 

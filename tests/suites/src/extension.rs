@@ -1,7 +1,7 @@
 //! An extension that users bring: what is made with it, and queries that must answer the same by index and by scan.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 /// What every extension's database begins with.
 const COMMON: &str = include_str!("../extensions/common.sql");

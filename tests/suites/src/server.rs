@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use stock_postgresql::Scratch;
-use system_tests::Cluster;
 
 use crate::survival;
 

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use system_tests::end_of;
+use harness::end_of;
 
 use crate::server::{Server, make_folder};
 use crate::sources::{Sources, isolation_program, regress_program};

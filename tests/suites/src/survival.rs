@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 /// A sequence may go on up to 32 values further, as after any crash.
 const SEQUENCE: &str = "SELECT pg_catalog.setval(";

@@ -1,7 +1,7 @@
 //! The trial of extensions: created, restarted, changed, restarted again; their queries answer the same all the way.
 
 use anyhow::{Context, Result, bail, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 use crate::extension::{Answers, Extension};
 

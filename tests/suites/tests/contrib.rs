@@ -1,9 +1,9 @@
 //! Extensions of PostgreSQL's own contrib, and every kind of index, on a cluster. `make extensions` tries more of them.
 
 use anyhow::Result;
+use harness::Cluster;
 use suites::extension::{ALL, Extension};
 use suites::trial;
-use system_tests::Cluster;
 
 /// They come in packages of their own.
 const ELSEWHERE: [&str; 3] = ["rum", "postgis", "pg_partman"];

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use harness::exposition::scrape;
+use harness::{Cluster, SOON, Session, endpoint, new_directory};
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::Field;
 use serde_json::Value;
-use system_tests::exposition::scrape;
-use system_tests::{Cluster, SOON, Session, endpoint, new_directory};
 use units::Lsn;
 
 const GROUPS: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];

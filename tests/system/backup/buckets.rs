@@ -6,9 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::bucket::{KEY, Relay, SECRET, Server, command, isolate};
-use system_tests::exposition::get;
-use system_tests::{Cluster, Ledger, SOON, endpoint, random_below};
+use harness::bucket::{KEY, Relay, SECRET, Server, command, isolate};
+use harness::exposition::get;
+use harness::{Cluster, Ledger, SOON, endpoint, random_below};
 
 use crate::backup::backups::{Shelf, change, check, check_restore, files, refused, report, with_table};
 use crate::backup::restores::ways;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use harness::exposition::scrape;
+use harness::{Cluster, SOON, run_tool};
 use serde_json::{Value, json};
-use system_tests::exposition::scrape;
-use system_tests::{Cluster, SOON, run_tool};
 
 use crate::backup::backups::{Shelf, change, check_restore, files, refused, report, with_table};
 

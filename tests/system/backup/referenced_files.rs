@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Session, endpoint, run_tool};
+use harness::{Cluster, Session, endpoint, run_tool};
 
 use crate::backup::backups::{Shelf, files};
 

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, Session, endpoint};
 use serde_json::{Value, json};
-use system_tests::{Cluster, SOON, Session, endpoint};
 
 use crate::backup::backups::{Shelf, change, check, files, refused, with_table};
 

@@ -1,7 +1,7 @@
 //! The control process may forget everything that it did not have to remember: an opening finds the log's end by itself.
 
 use anyhow::Result;
-use system_tests::{Cluster, Ledger, SOON};
+use harness::{Cluster, Ledger, SOON};
 
 fn wait_for_new_reign(cluster: &Cluster, before: u64) -> Result<()> {
     cluster.wait_for("the writer to be back under a new epoch", SOON, |cluster| {

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use harness::exposition::scrape;
+use harness::{Cluster, Ledger, SOON, Session, signal};
 use serde_json::Value;
-use system_tests::exposition::scrape;
-use system_tests::{Cluster, Ledger, SOON, Session, signal};
 
 /// Long enough for the agent to act on a failure timeout of one second.
 const PAST_THE_TIMEOUT: Duration = Duration::from_millis(2500);

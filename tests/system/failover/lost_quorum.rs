@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON, end_of};
+use harness::{Cluster, SOON, end_of};
 
 /// For what does not wait for the quorum. It is long for a busy machine; without a quorum, waiting would be for ever.
 const IN_TIME: Duration = Duration::from_secs(120);

@@ -5,7 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON, Session, random_below, signal};
+use harness::{Cluster, Ledger, SOON, Session, random_below, signal};
 use wire_format::feed::{Drain, FeedEvent, FeedRequest};
 use wire_format::frame::encode_fed;
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, SOON, end_of, signal};
+use harness::{Cluster, Ledger, SOON, end_of, signal};
 
 const COMMITS: usize = 50;
 /// From the kill to the next reign's commits, on a machine that has time: the best round counts, and how long as many commits
@@ -106,7 +106,7 @@ fn a_writer_that_slept_through_a_failover_acknowledges_nothing_and_ends() -> Res
     })?;
     cluster.borealis(&["pause", &name])?;
     let attempt = std::thread::spawn({
-        let psql = std::path::Path::new(system_tests::POSTGRESQL_BIN).join("psql");
+        let psql = std::path::Path::new(harness::POSTGRESQL_BIN).join("psql");
         move || {
             Command::new(psql)
                 .args(["-X", "-c", "INSERT INTO t VALUES (666)", &direct])

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 /// Some 100 MB of log.
 const LOAD: &str =

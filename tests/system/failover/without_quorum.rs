@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 
 use anyhow::Result;
+use harness::{Cluster, SOON};
 use serde_json::json;
-use system_tests::{Cluster, SOON};
 
 use super::frozen::agent_metric;
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use harness::wire::{Wire, encrypted, message, query};
+use harness::{Cluster, Lines, SOON};
 use serde_json::json;
-use system_tests::wire::{Wire, encrypted, message, query};
-use system_tests::{Cluster, Lines, SOON};
 
 use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};
 

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::run_tool;
+use harness::run_tool;
 
 /// Set in a test that already runs in a namespace of its own.
 const INSIDE_VARIABLE: &str = "BOREALIS_TEST_IN_NAMESPACE";

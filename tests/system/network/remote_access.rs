@@ -7,10 +7,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
+use harness::wire::{Wire, query};
+use harness::{Cluster, POSTGRESQL_BIN, SOON, end_of, endpoint, signal};
 use postgres_protocol::message::frontend;
 use serde_json::json;
-use system_tests::wire::{Wire, query};
-use system_tests::{Cluster, POSTGRESQL_BIN, SOON, end_of, endpoint, signal};
 
 use super::encryption::said;
 use super::namespaces::{HOST, HOST_V6, Machine, Running, on_isolated_host};

@@ -9,8 +9,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, storage_node};
 use serde_json::Value;
-use system_tests::{Cluster, SOON, storage_node};
 
 /// How long a caller may take to say something.
 const PATIENCE: Duration = Duration::from_millis(300);

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
+use harness::wire::{self, TLS_1_2, Wire, encrypted, query};
+use harness::{Cluster, SOON};
 use postgres_protocol::message::frontend;
 use rustls::{ClientConnection, KeyLog};
 use slate::record::{APPLICATION_DATA, Content, HANDSHAKE, Number, Secrets, wanted_bytes};
-use system_tests::wire::{self, TLS_1_2, Wire, encrypted, query};
-use system_tests::{Cluster, SOON};
 
 #[derive(Debug, Default)]
 struct LoggedSecrets(Mutex<HashMap<String, Vec<u8>>>);

@@ -1,7 +1,7 @@
 //! `ALTER SYSTEM` refuses a value with which PostgreSQL would not start.
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Session};
+use harness::{Cluster, Session};
 
 #[test]
 fn a_value_that_would_prevent_the_next_start_is_refused() -> Result<()> {

@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Lines, Ports, SOON, end_of, new_directory, program, random_below};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use system_tests::{Cluster, Lines, Ports, SOON, end_of, new_directory, program, random_below};
 
 /// How long a command asks a control process that does not answer.
 const CONTROL_LIMIT: Duration = Duration::from_secs(5);

@@ -8,8 +8,8 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::{Cluster, Ports, SOON, new_directory, program, random_below};
 use serde_json::Value;
-use system_tests::{Cluster, Ports, SOON, new_directory, program, random_below};
 
 /// An ordinary user that every system has.
 const NOBODY: u32 = 65534;

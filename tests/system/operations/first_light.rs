@@ -1,7 +1,7 @@
 //! What the README promises: one command, an ordinary PostgreSQL, down and up again.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 #[test]
 fn a_cluster_comes_up_serves_goes_down_and_comes_up_again() -> Result<()> {

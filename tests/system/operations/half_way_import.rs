@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, random_below};
+use harness::{Cluster, random_below};
 
 const KILLS_A_ROUND: u32 = 2;
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, SmallDisk, run_tool};
+use harness::{Cluster, SmallDisk, run_tool};
 
 use crate::backup::backups::refused;
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, SOON, program};
+use harness::{Cluster, SOON, program};
 
 /// What a command prints on a pseudo-terminal.
 fn on_terminal(cluster: &Cluster, arguments: &str) -> Result<String> {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, POSTGRESQL_BIN, SOON};
 
 /// What an administrator of his own asks, in a database that nobody renames.
 fn ask(cluster: &Cluster, statement: &str) -> Result<String> {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON, Session};
+use harness::{Cluster, SOON, Session};
 
 /// Each of these, run by another superuser in another database, makes the cluster's URL useless.
 const LOCKOUTS: [&[&str]; 6] = [

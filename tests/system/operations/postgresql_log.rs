@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 const SOON: Duration = Duration::from_secs(20);
 

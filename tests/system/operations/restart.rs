@@ -3,8 +3,8 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use harness::{Cluster, SOON, Session};
 use serde_json::{Value, json};
-use system_tests::{Cluster, SOON, Session};
 
 fn json_of(cluster: &Cluster, command: &str) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.borealis(&[command, "--json"])?)?)

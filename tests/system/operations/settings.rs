@@ -1,7 +1,7 @@
 //! PostgreSQL's settings, wherever a person puts them: they work, and they outlive restarts and failovers.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 fn restart(cluster: &mut Cluster) -> Result<()> {
     cluster.borealis(&["down"])?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 fn write(cluster: &Cluster, name: &str, text: &[u8]) -> Result<PathBuf> {
     let path = cluster.directory().join(name);

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ports, program};
+use harness::{Cluster, Ports, program};
 
-const README: &str = include_str!("../../../../README.md");
+const README: &str = include_str!("../../../README.md");
 /// Where README's cluster is, and where it listens.
 const DIRECTORY: &str = "/tmp/demo";
 const PORT: &str = "--port 5611";

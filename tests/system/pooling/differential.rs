@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use harness::exposition::scrape;
+use harness::wire::{Wire, execute, parse, query, sync};
+use harness::{Cluster, Ports, SOON};
 use serde_json::json;
 use stock_postgresql::{Scratch, Server};
-use system_tests::exposition::scrape;
-use system_tests::wire::{Wire, execute, parse, query, sync};
-use system_tests::{Cluster, Ports, SOON};
 use test_support::{scaled, seed};
 
 pub const TENANTS: &str = include_str!("tenants.sql");

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
+use harness::wire::{Wire, execute, parse};
 use serde_json::json;
-use system_tests::Cluster;
-use system_tests::wire::{Wire, execute, parse};
 use test_support::scaled;
 
 use crate::pooling::differential::TENANTS;

@@ -1,9 +1,9 @@
 //! While backends are short, a free one lets a new client in, but only as a new process would.
 
 use anyhow::{Context, Result};
+use harness::wire::{Wire, execute, parse, query};
+use harness::{Cluster, SOON};
 use serde_json::json;
-use system_tests::wire::{Wire, execute, parse, query};
-use system_tests::{Cluster, SOON};
 
 use crate::pooling::shared_backends::value;
 use crate::sessions::kept_clients::proxy_says;

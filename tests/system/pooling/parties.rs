@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::exposition::scrape;
+use harness::wire::{Wire, encrypted, execute, message, parse, query};
+use harness::{Cluster, SOON};
 use serde_json::json;
-use system_tests::exposition::scrape;
-use system_tests::wire::{Wire, encrypted, execute, message, parse, query};
-use system_tests::{Cluster, SOON};
 
 use crate::pooling::shared_backends::value;
 use crate::sessions::kept_clients::{ONE, proxy_says};

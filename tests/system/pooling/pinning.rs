@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use harness::wire::{Wire, execute, parse, query};
+use harness::{Cluster, SOON};
 use serde_json::{Value, json};
-use system_tests::wire::{Wire, execute, parse, query};
-use system_tests::{Cluster, SOON};
 
 use crate::pooling::isolation::run;
 use crate::pooling::shared_backends::value;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
+use harness::wire::{Wire, execute, message, parse, query};
 use serde_json::{Value, json};
-use system_tests::Cluster;
-use system_tests::wire::{Wire, execute, message, parse, query};
 
 use crate::readers::replicas::with_readers;
 use crate::sessions::kept_clients::{ONE, SETUP, all_answers, furnished, proxy_says};

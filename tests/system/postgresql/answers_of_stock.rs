@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use oracle::workload::{Connection, Scenario, scenarios};
 use stock_postgresql::{Scratch, Server};
-use system_tests::Cluster;
 
 /// What scenarios need, alike on both servers.
 const SETTINGS: &[&str] = &[

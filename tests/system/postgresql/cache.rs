@@ -1,8 +1,8 @@
 //! The page cache on the writer's host: it outlives PostgreSQL, and never shows a page of the past.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, Session};
 use serde_json::Value;
-use system_tests::{Cluster, SOON, Session};
 
 const ROWS: &str = "
 CREATE TABLE rows (id int PRIMARY KEY, word text, n int DEFAULT 0) WITH (fillfactor = 50);

@@ -1,8 +1,8 @@
 //! Compare mode: PostgreSQL's own files are kept beside the volume, and every page read back must be the same.
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use serde_json::Value;
-use system_tests::Cluster;
 use test_support::scaled;
 
 const COMPARED: &[&str] = &[

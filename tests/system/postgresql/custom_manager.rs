@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 const SOURCE: &str = r#"
 #include "postgres.h"

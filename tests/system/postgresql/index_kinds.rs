@@ -2,8 +2,8 @@
 //! volume, and right after the writer was killed. Whatever a query finds by an index, a scan of the table must find, too.
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use serde_json::Value;
-use system_tests::Cluster;
 
 /// Less memory than any of the indexes needs.
 pub(crate) const SMALL: &[&str] = &[

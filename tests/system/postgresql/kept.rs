@@ -2,7 +2,7 @@
 //! failover, each as far as in stock PostgreSQL.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 /// Rows of 200 bytes: some 40 on a page.
 const ROWS: u32 = 40_000;

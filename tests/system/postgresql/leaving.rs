@@ -1,8 +1,8 @@
 //! Whoever leaves takes everything along: what `pg_dumpall` writes is restored by stock PostgreSQL without a word, and comes back.
 
 use anyhow::{Result, ensure};
+use harness::{Cluster, SOON};
 use stock_postgresql::{Scratch, Server};
-use system_tests::{Cluster, SOON};
 
 /// Something of everything that a dump may hold.
 const VARIETY: &str = r#"

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, Ledger, POSTGRESQL_BIN, SOON};
 use units::Lsn;
 
 const TINY: [&str; 6] = ["--group-size", "8MiB", "--stripe-size", "1MiB", "--retention", "1h"];

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, POSTGRESQL_BIN, SOON};
+use harness::{Cluster, POSTGRESQL_BIN, SOON};
 
 const PAGE_BYTES: u64 = 8192;
 

@@ -1,8 +1,8 @@
 //! PostgreSQL keeps its WAL files until the instance has all of them, and no commit waits for one that is gone.
 
 use anyhow::{Result, ensure};
-use system_tests::wire::{Wire, query};
-use system_tests::{Cluster, SOON, signal};
+use harness::wire::{Wire, query};
+use harness::{Cluster, SOON, signal};
 
 /// Looks at the walsender while it sends the padding of a WAL file.
 const SWITCH: &str = "DO $$ DECLARE file_end pg_lsn; sender record; BEGIN

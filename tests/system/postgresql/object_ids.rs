@@ -1,8 +1,8 @@
 //! Object ids that have begun anew: new files get the next free number, however many relations of earlier writers stand there.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, programs_with_early_tables};
 use serde_json::Value;
-use system_tests::{Cluster, programs_with_early_tables};
 
 /// The next object id of the cluster.
 const JUST_BEFORE_THE_END: u32 = u32::MAX - 95;

@@ -1,7 +1,7 @@
 //! Ordinary SQL right before and after a writer's restart, with buffers so small that pages really leave them.
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 /// Small enough that every table below is read back from storage many times.
 const TINY: &[&str] = &[

@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON};
 use serde_json::Value;
-use system_tests::{Cluster, SOON};
 
 /// SQLSTATE `disk_full`.
 const DISK_FULL: &str = "53100";

@@ -1,8 +1,8 @@
 //! What this version cannot do is refused up front, with a message that says so, and harms nothing.
 
 use anyhow::{Context, Result, ensure};
+use harness::Cluster;
 use owned_settings::OWNED;
-use system_tests::Cluster;
 
 /// SQLSTATE `feature_not_supported`.
 const FEATURE_NOT_SUPPORTED: &str = "0A000";

@@ -1,7 +1,7 @@
 //! What a commit says beside its rows: when it was, how far the log it was replayed from had come, and messages.
 
 use anyhow::{Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 #[test]
 fn origins_and_commit_timestamps_survive_the_writer() -> Result<()> {

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::{Cluster, SOON, random_below};
 use rustix::process::{Pid, Signal, kill_process};
 use stock_postgresql::{Scratch, Server};
-use system_tests::{Cluster, SOON, random_below};
 
 const PUBLISHER: &str = "wal_level = logical
 max_prepared_transactions = 10

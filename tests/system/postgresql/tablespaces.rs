@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 /// A directory that PostgreSQL's own user may take for a tablespace: it runs as another user than we may be.
 fn location(cluster: &Cluster, name: &str) -> Result<PathBuf> {

@@ -2,7 +2,7 @@
 //! volume has none of their pages, and must not be taken to have them.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::Cluster;
+use harness::Cluster;
 
 use crate::postgresql::index_kinds::{INDEXES, ROWS, SMALL, no_difference_in};
 

@@ -1,7 +1,7 @@
 //! The cluster in SQL: its members, reads that see one's own writes, feedback, settings, faults.
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, SOON, Session};
+use harness::{Cluster, SOON, Session};
 
 use crate::readers::replicas::with_readers;
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use bytes::BytesMut;
+use harness::{Ledger, SOON, Session};
 use serde_json::Value;
-use system_tests::{Ledger, SOON, Session};
 use units::Lsn;
 use wire_format::feed::{FEED_VERSION, FeedEvent, FeedRequest};
 use wire_format::frame::{FRAME_BYTES_MAX, decode_fed, encode_fed, take_frame};

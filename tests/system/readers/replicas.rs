@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, SOON, Session};
+use harness::{Cluster, SOON, Session};
 use units::Lsn;
 use wire_format::feed::{FEED_VERSION, FeedRequest};
 use wire_format::frame::encode_fed;

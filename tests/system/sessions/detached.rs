@@ -1,9 +1,9 @@
 //! A session without a backend counts as connected.
 
 use anyhow::{Context, Result};
+use harness::wire::{Wire, query};
+use harness::{Cluster, SOON};
 use serde_json::json;
-use system_tests::wire::{Wire, query};
-use system_tests::{Cluster, SOON};
 
 use crate::pooling::shared_backends::value;
 use crate::sessions::kept_clients::{ONE, proxy_says};

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, SOON};
+use harness::{Cluster, SOON};
 
 /// A person at a terminal.
 struct Session {

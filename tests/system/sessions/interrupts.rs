@@ -1,9 +1,9 @@
 //! A session can be cancelled and terminated whether or not it has a backend.
 
 use anyhow::{Context, Result};
+use harness::wire::{Wire, encrypted, execute, message, parse, query};
+use harness::{Cluster, SOON};
 use serde_json::{Value, json};
-use system_tests::wire::{Wire, encrypted, execute, message, parse, query};
-use system_tests::{Cluster, SOON};
 
 use crate::pooling::shared_backends::value;
 use crate::sessions::detached::{TERMINATED, url_of};

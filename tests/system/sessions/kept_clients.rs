@@ -1,10 +1,10 @@
 //! A client outlives its backend with its session, unless that holds what cannot move.
 
 use anyhow::{Context, Result, ensure};
+use harness::exposition::scrape;
+use harness::wire::{Wire, execute, message, parse, query};
+use harness::{Cluster, Ledger, SOON, Troubles};
 use serde_json::json;
-use system_tests::exposition::scrape;
-use system_tests::wire::{Wire, execute, message, parse, query};
-use system_tests::{Cluster, Ledger, SOON, Troubles};
 
 use crate::readers::replicas::with_readers;
 

@@ -1,9 +1,9 @@
 //! A client that is killed leaves no transaction, no backend and no place taken; a writer that wakes up late reaches no client.
 
 use anyhow::Result;
+use harness::wire::{Wire, encrypted, message, query};
+use harness::{Cluster, SOON};
 use serde_json::json;
-use system_tests::wire::{Wire, encrypted, message, query};
-use system_tests::{Cluster, SOON};
 
 use crate::sessions::kept_clients::{ONE, proxy_says};
 

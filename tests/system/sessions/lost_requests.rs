@@ -1,8 +1,8 @@
 //! A client whose server ends amid its request or transaction is told the truth, and may go on.
 
 use anyhow::Result;
-use system_tests::wire::{Wire, encrypted, execute, message, parse, query, sync};
-use system_tests::{Cluster, SOON, signal};
+use harness::wire::{Wire, encrypted, execute, message, parse, query, sync};
+use harness::{Cluster, SOON, signal};
 
 const ROWS: &str = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), 'none') FROM t";
 const GOES_ON: &str = "T, D 1, C SELECT 1, Z I";

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use harness::Cluster;
+use harness::wire::{Wire, encrypted};
 use serde_json::json;
-use system_tests::Cluster;
-use system_tests::wire::{Wire, encrypted};
 
 use crate::pooling::shared_backends::value;
 use crate::sessions::detached::{refusal, url_of};

@@ -1,8 +1,8 @@
 //! No orderly end of a writer repeats a sequence value.
 
 use anyhow::Result;
-use system_tests::Cluster;
-use system_tests::wire::Wire;
+use harness::Cluster;
+use harness::wire::Wire;
 
 use crate::pooling::shared_backends::value;
 

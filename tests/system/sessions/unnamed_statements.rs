@@ -1,9 +1,9 @@
 //! An unnamed statement that has moved to another backend behaves like one that stayed.
 
 use anyhow::Result;
+use harness::Cluster;
+use harness::wire::{Wire, execute, message, parse};
 use serde_json::json;
-use system_tests::Cluster;
-use system_tests::wire::{Wire, execute, message, parse};
 
 use crate::pooling::shared_backends::value;
 

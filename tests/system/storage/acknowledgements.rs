@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use system_tests::{Cluster, SOON, storage_node};
+use harness::{Cluster, SOON, storage_node};
 use units::Position;
 use wire_format::frame::{FRAME_BYTES_MAX, decode_response, take_frame};
 use wire_format::{Batch, Response};

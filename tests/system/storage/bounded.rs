@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use system_tests::Cluster;
-use system_tests::small_table::{GROWTH_BYTES_MAX, LOG_BYTES_MIN, SmallTableUpdates};
+use harness::Cluster;
+use harness::small_table::{GROWTH_BYTES_MAX, LOG_BYTES_MIN, SmallTableUpdates};
 
 /// How long the load lasts, and how long it may last until enough log went through on a busy machine.
 const LOAD: Duration = Duration::from_secs(45);

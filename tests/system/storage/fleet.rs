@@ -1,8 +1,8 @@
 //! A volume of many groups on a fleet of more than six storage nodes: where new groups go, and how all copies of a node move.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Ledger, Load, SOON, storage_node};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, Load, SOON, storage_node};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];

@@ -1,7 +1,7 @@
 //! A volume of many small groups: it grows under load, loses nodes, zones, writers and everything, and gives space back.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];

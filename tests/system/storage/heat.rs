@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::{Cluster, Ledger, SOON, SmallDisk};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON, SmallDisk};
 
 /// Long enough for several decisions, of which there is one a second.
 const A_WHILE: Duration = Duration::from_secs(6);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON};
 
 #[test]
 fn a_node_two_nodes_and_a_zone_may_die_under_load() -> Result<()> {

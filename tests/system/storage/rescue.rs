@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Ledger, SOON};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON};
 
 /// Groups of 8 MiB with stripes of 1 MiB: dozens of them on little data.
 const TINY: [&str; 4] = ["--group-size", "8MiB", "--stripe-size", "1MiB"];

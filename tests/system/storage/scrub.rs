@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Ledger, SOON, endpoint, storage_node};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON, endpoint, storage_node};
 
 /// Small, so that every page is read from a storage node.
 const SETTINGS: [&str; 2] = ["shared_buffers=1MB", "borealis.overlay_size=1MB"];

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use system_tests::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON};
 
 /// Waits until every copy counts, and `name` holds so many.
 fn wait_until_whole(cluster: &Cluster, name: &str, segments: u64) -> Result<()> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON};
 
 /// Journal that a node keeps for copies that are away.
 const JOURNAL_BYTES: u64 = 8 << 20;

@@ -1,7 +1,7 @@
 //! A volume of three full segments and three tails: what each kind survives without, and what a tail costs.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Ledger, Load, SOON};
+use harness::{Cluster, Ledger, Load, SOON};
 
 /// One in each zone, like the full ones.
 const TAILS: [&str; 3] = ["storage-2", "storage-4", "storage-6"];

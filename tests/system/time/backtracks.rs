@@ -4,8 +4,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use system_tests::wire::{Wire, query};
-use system_tests::{Cluster, SOON, Session, random_below};
+use harness::wire::{Wire, query};
+use harness::{Cluster, SOON, Session, random_below};
 
 /// Everything in the tables of `pgbench`, and which relations there are.
 const CHECKSUMS: &str = "SELECT sum(hashtext(a::text)::bigint) FROM pgbench_accounts a; \

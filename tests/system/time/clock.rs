@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Session, random_below};
 use serde_json::Value;
-use system_tests::{Cluster, Session, random_below};
 
 use crate::backup::backups::{Shelf, change, check, check_fork, check_restore};
 
@@ -65,7 +65,7 @@ fn write_entries(cluster: &Cluster, moments_count: usize) -> Result<Vec<Moment>>
 /// Gives the cluster a clock of its own, and a function that puts that ahead by some seconds.
 fn with_own_clock(cluster: &mut Cluster, shelf: &Shelf) -> Result<impl Fn(i64) -> Result<()> + use<>> {
     let (library, shift) = (shelf.path("clock.so"), shelf.path("shift"));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/time/shifted_clock.c");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/time/shifted_clock.c");
     let compiled = Command::new("cc")
         .args(["-fPIC", "-shared", source, "-o"])
         .arg(&library)

@@ -1,8 +1,8 @@
 //! `borealis clone` and `borealis cluster`: further clusters that share files with their originals, and are free of them.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, Ledger, SOON};
 use serde_json::Value;
-use system_tests::{Cluster, Ledger, SOON};
 
 const SUM: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big";
 const BIG: &str = "CREATE TABLE big AS SELECT i, repeat(md5(i::text), 9) AS filler FROM generate_series(1, 60000) i";

@@ -1,8 +1,8 @@
 //! The first start after a backtrack or a clone: it succeeds whatever the target holds, and nothing continues on a wrong history.
 
 use anyhow::{Result, ensure};
+use harness::{Cluster, SOON, endpoint};
 use stock_postgresql::{Scratch, Server};
-use system_tests::{Cluster, SOON, endpoint};
 
 const NOW: &str = "SELECT clock_timestamp()";
 const ROWS: &str = "SELECT string_agg(n::text, ',' ORDER BY n) FROM t";

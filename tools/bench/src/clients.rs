@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use harness::wire::{Wire, execute, parse};
+use harness::{Cluster, SOON};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use system_tests::wire::{Wire, execute, parse};
-use system_tests::{Cluster, SOON};
 
 use crate::machine::Machine;
 use crate::processor;

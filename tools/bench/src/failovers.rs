@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use system_tests::wire::{Wire, execute, parse};
-use system_tests::{Cluster, Ledger, SOON};
+use harness::wire::{Wire, execute, parse};
+use harness::{Cluster, Ledger, SOON};
 
 use crate::machine::Machine;
 use crate::spread::distribution;

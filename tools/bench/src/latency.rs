@@ -1,7 +1,7 @@
 //! How long one client waits for the commit of one row: mean, median, 99th percentile.
 
 use anyhow::{Context, Result, ensure};
-use system_tests::new_directory;
+use harness::new_directory;
 
 use crate::system::System;
 
@@ -80,7 +80,7 @@ fn measure_in(
 
 /// The median latency of a run of `pgbench`, in milliseconds. It gets the arguments that make it log its transactions.
 pub fn median_of<T>(pgbench: impl FnOnce(&[&str]) -> Result<T>) -> Result<f64> {
-    let directory = system_tests::new_directory("bench-latency");
+    let directory = harness::new_directory("bench-latency");
     pgbench(&["-l", &format!("--log-prefix={}/log", directory.display())])?;
     let median = of_directory(&directory, 0)?.p50;
     std::fs::remove_dir_all(&directory)?;

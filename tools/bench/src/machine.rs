@@ -116,7 +116,7 @@ impl Machine {
 }
 
 impl Machine {
-    /// Prints the report of a subcommand, and keeps it in `bench/results` unless options have changed its sizes.
+    /// Prints the report of a subcommand, and keeps it in `tools/bench/results` unless options have changed its sizes.
     pub fn publish(&self, title: &str, body: &str) -> Result<()> {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         let Machine {
@@ -132,8 +132,8 @@ impl Machine {
         );
         println!("{page}");
         if let [name] = &arguments[..] {
-            std::fs::create_dir_all("bench/results")?;
-            std::fs::write(format!("bench/results/{name}.md"), page)?;
+            std::fs::create_dir_all("tools/bench/results")?;
+            std::fs::write(format!("tools/bench/results/{name}.md"), page)?;
         }
         Ok(())
     }

@@ -160,8 +160,8 @@ fn compare(run: &Run) -> Result<()> {
     let text = report::write(&run.plan, &machine, &results, run.started.elapsed(), command.trim_end())?;
     println!("{text}");
     if let Some(name) = run.plan.report {
-        std::fs::create_dir_all("bench/results")?;
-        std::fs::write(format!("bench/results/{name}.md"), &text)?;
+        std::fs::create_dir_all("tools/bench/results")?;
+        std::fs::write(format!("tools/bench/results/{name}.md"), &text)?;
     }
     ensure!(results.failures.is_empty(), "failed:\n{}", results.failures.join("\n"));
     Ok(())

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
+use harness::Cluster;
 use mariadb_tests::sysbench::Sysbench;
 use mariadb_tests::{Address, Stock, up};
-use system_tests::Cluster;
 
 use crate::machine::Machine;
 use crate::processor::wait_for_rest;

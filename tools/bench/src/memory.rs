@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_group_that_limits_nothing_is_removed() {
-        let folder = system_tests::new_directory("cgroup");
+        let folder = harness::new_directory("cgroup");
         let made = Host::make(&folder, "a", 1 << 30)
             .err()
             .expect("a plain folder is no cgroup");

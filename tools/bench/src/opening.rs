@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use system_tests::Cluster;
+use harness::Cluster;
 
 use crate::machine::Machine;
 
@@ -48,7 +48,7 @@ struct Round {
     up_seconds: f64,
 }
 
-/// Loads, kills and opens; prints the page and writes it to `bench/results/opening.md`.
+/// Loads, kills and opens; prints the page and writes it to `tools/bench/results/opening.md`.
 pub fn run(size: &Size) -> Result<()> {
     let machine = Machine::observe()?;
     let mut cluster = Cluster::prepare("opening", &["shared_buffers=256MB", "borealis.cache_size="])?.without_reader();
@@ -61,8 +61,8 @@ pub fn run(size: &Size) -> Result<()> {
     let rounds = (0..ROUNDS).map(|_| round(&mut cluster)).collect::<Result<Vec<_>>>()?;
     let page = page(size, &machine, (groups, bytes), &rounds)?;
     println!("{page}");
-    std::fs::create_dir_all("bench/results")?;
-    std::fs::write("bench/results/opening.md", &page)?;
+    std::fs::create_dir_all("tools/bench/results")?;
+    std::fs::write("tools/bench/results/opening.md", &page)?;
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::Args;
-use system_tests::{Cluster, Session};
+use harness::{Cluster, Session};
 
 use crate::clients::transactions_a_second;
 use crate::machine::Machine;

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use harness::exposition::scrape;
+use harness::{Cluster, new_directory};
 use serde_json::Value;
-use system_tests::exposition::scrape;
-use system_tests::{Cluster, new_directory};
 
 use crate::latency;
 use crate::machine::Machine;
@@ -264,8 +264,8 @@ pub fn run(sizes: &Sizes) -> Result<()> {
         writeln!(page, "\nA repair was over before the load that was measured with it.")?;
     }
     println!("{page}");
-    std::fs::create_dir_all("bench/results")?;
-    std::fs::write("bench/results/repair.md", &page)?;
+    std::fs::create_dir_all("tools/bench/results")?;
+    std::fs::write("tools/bench/results/repair.md", &page)?;
     ensure!(
         RATE_SHARE_MIN <= share,
         "the repair has {share:.2} of a plain copy's rate"

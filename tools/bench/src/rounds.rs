@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use system_tests::Cluster;
+use harness::Cluster;
 
 use crate::plan::{Caches, Extent, Part, Plan};
 use crate::results::Results;

@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use system_tests::Cluster;
+use harness::Cluster;
 
 use crate::machine::Machine;
 use crate::turn::number;
@@ -62,8 +62,8 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     }
     let page = page(sizes, &machine, &rounds)?;
     println!("{page}");
-    std::fs::create_dir_all("bench/results")?;
-    std::fs::write("bench/results/segments.md", page)?;
+    std::fs::create_dir_all("tools/bench/results")?;
+    std::fs::write("tools/bench/results/segments.md", page)?;
     Ok(())
 }
 

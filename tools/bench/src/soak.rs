@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use system_tests::small_table::{GROWTH_BYTES_MAX, LOG_BYTES_MIN, SmallTableUpdates};
-use system_tests::{Cluster, Footprint};
+use harness::small_table::{GROWTH_BYTES_MAX, LOG_BYTES_MIN, SmallTableUpdates};
+use harness::{Cluster, Footprint};
 
 use crate::machine::Machine;
 
@@ -110,9 +110,9 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let page = soak.page(sizes, &machine, &verdicts)?;
     println!("{page}");
     let name = if sizes.is_whole() { "soak" } else { "soak-short" };
-    std::fs::create_dir_all("bench/results")?;
-    std::fs::write(format!("bench/results/{name}.md"), &page)?;
-    std::fs::write(format!("bench/results/{name}.csv"), soak.curve()?)?;
+    std::fs::create_dir_all("tools/bench/results")?;
+    std::fs::write(format!("tools/bench/results/{name}.md"), &page)?;
+    std::fs::write(format!("tools/bench/results/{name}.csv"), soak.curve()?)?;
     let broken: Vec<String> = verdicts
         .into_iter()
         .filter(|one| !one.holds)

@@ -5,8 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::{POSTGRESQL_BIN, Ports, new_directory};
 use rustix::process::{Pid, Signal, kill_process};
-use system_tests::{POSTGRESQL_BIN, Ports, new_directory};
 
 /// How many copies of the log or the pages the peers keep, as many as ours.
 const COPIES_COUNT: usize = 6;

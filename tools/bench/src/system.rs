@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use harness::{Cluster, POSTGRESQL_BIN};
 use rustix::fs::{Advice, fadvise};
 use serde_json::Value;
-use system_tests::{Cluster, POSTGRESQL_BIN};
 
 use crate::memory::Host;
 use crate::stock::{Copies, Stock};

@@ -8,8 +8,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
+use harness::{Cluster, Session, endpoint};
 use serde_json::Value;
-use system_tests::{Cluster, Session, endpoint};
 
 use crate::clients::transactions_a_second;
 use crate::machine::{Machine, ProcessorTimes, wait_for_rest};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use system_tests::new_directory;
+use harness::new_directory;
 
 use crate::latency;
 use crate::plan::{Caches, Extent, Part, Plan};

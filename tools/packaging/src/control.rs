@@ -33,7 +33,7 @@ pub fn write_all(tree: &Path, program: &Path, work: &Path) -> Result<()> {
     let (_, changelog) = SOURCE[1];
     ensure!(
         changelog.starts_with(&format!("borealis ({VERSION})")),
-        "packaging/debian/changelog does not begin with version {VERSION}"
+        "tools/packaging/debian/changelog does not begin with version {VERSION}"
     );
     let installed = tree.join("usr/share/doc/borealis/changelog");
     write(&installed, changelog.as_bytes())?;

@@ -16,7 +16,7 @@ const NAMES: [&str; 5] = ["license", "licence", "copying", "copyright", "notice"
 
 /// The libraries that the program and what travels inside it are linked with, and every text of theirs once.
 pub fn text() -> Result<String> {
-    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.toml");
     let compiler = run(Command::new("rustc").arg("-vV"))?;
     let host = compiler.lines().find_map(|line| line.strip_prefix("host: "));
     let mut cargo = Command::new("cargo");

@@ -17,14 +17,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-/// What is installed as it stands in `packaging/debian` and at the top of the sources.
+/// What is installed as it stands in `tools/packaging/debian` and at the top of the sources.
 const FILES: &[(&str, &str)] = &[
     (
         "usr/lib/systemd/system/borealis.service",
         include_str!("../debian/borealis.service"),
     ),
     ("usr/share/doc/borealis/copyright", include_str!("../debian/copyright")),
-    ("usr/share/doc/borealis/NOTICE", include_str!("../../NOTICE")),
+    ("usr/share/doc/borealis/NOTICE", include_str!("../../../NOTICE")),
 ];
 
 fn main() -> Result<()> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Ports, new_directory, program};
+use harness::{Ports, new_directory, program};
 
 /// `nobody`, and its group.
 const NOBODY: u32 = 65_534;

@@ -28,7 +28,7 @@ const MEMORY_MIB_MAX: u32 = 1024;
 /// The longest input. Pages have 8 KiB.
 const INPUT_BYTES_MAX: u32 = 32 << 10;
 /// Every target has its folder here.
-const CORPUS: &str = "fuzz/corpus";
+const CORPUS: &str = "tests/fuzz/corpus";
 
 /// What was asked for.
 struct Options {
@@ -75,7 +75,7 @@ impl Options {
 
 /// Every target, by the folders of the corpus.
 fn names() -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(CORPUS).context("list fuzz/corpus (run from the top of the checkout)")?;
+    let entries = std::fs::read_dir(CORPUS).context("list tests/fuzz/corpus (run from the top of the checkout)")?;
     let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<Result<Vec<_>>>()?;
     names.sort();
@@ -109,7 +109,7 @@ fn build(work: &Path, is_brief: bool) -> Result<()> {
         "--target",
         TRIPLE,
         "--manifest-path",
-        "fuzz/libfuzzer/Cargo.toml",
+        "tests/fuzz/libfuzzer/Cargo.toml",
     ];
     println!("==> RUSTFLAGS={:?} cargo {}", COVERAGE.join(" "), arguments.join(" "));
     let status = crate::steps::command("cargo")

@@ -28,5 +28,5 @@ pub fn make() -> Result<()> {
 pub fn fresh() -> Result<()> {
     dependencies::install_for_fresh()?;
     let folder = Path::new(&steps::target_folder()).join("fresh");
-    steps::run(&[], "packaging/fresh.sh", &[&folder.display().to_string()])
+    steps::run(&[], "tools/packaging/fresh.sh", &[&folder.display().to_string()])
 }

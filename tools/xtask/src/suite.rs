@@ -22,7 +22,7 @@ use jobs::Runner;
 /// How long the simulator runs on fresh seeds; its tests have fixed ones.
 const FRESH_SEEDS_SECONDS: &str = "30";
 /// Runs the lints at idle priority.
-const IN_SPARE_TIME: &str = "xtask/in-spare-time.sh";
+const IN_SPARE_TIME: &str = "tools/xtask/in-spare-time.sh";
 
 /// Which form of the tests runs.
 #[derive(Clone, Copy, PartialEq)]
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn what_runs_in_spare_time_fails_as_it_would_otherwise() {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(IN_SPARE_TIME);
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(IN_SPARE_TIME);
         let status = steps::command(script).args(["sh", "-c", "exit 3"]).status().unwrap();
         assert_eq!(status.code(), Some(3));
     }

@@ -14,12 +14,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("units", &[]),
     ("engine", &["units"]),
     ("timeline", &["units"]),
-    ("wal", &["units", "engine"]),
-    ("redo", &["units", "engine", "wal"]),
+    ("pg-wal", &["units", "engine"]),
+    ("pg-redo", &["units", "engine", "pg-wal"]),
     ("innodb-log", &[]),
     ("innodb-redo", &["units", "engine", "innodb-log"]),
     ("mariadb-messages", &[]),
-    ("skeleton", &["units", "wal"]),
+    ("pg-datadir", &["units", "pg-wal"]),
     ("quorum", &["units", "timeline"]),
     ("wire-format", &["units", "timeline"]),
     ("replication-protocol", &["units"]),
@@ -71,8 +71,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("control-plane", &["units", "telemetry"]),
-    ("owned-settings", &[]),
+    ("metadata-store", &["units", "telemetry"]),
+    ("pg-settings", &[]),
     ("page-cache", &["units"]),
     // No crate of an engine.
     (
@@ -86,7 +86,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire-format",
             "node-link",
             "telemetry",
-            "control-plane",
+            "metadata-store",
         ],
     ),
     (
@@ -96,15 +96,15 @@ const ARROWS: &[(&str, &[&str])] = &[
             "units",
             "engine",
             "timeline",
-            "wal",
-            "skeleton",
+            "pg-wal",
+            "pg-datadir",
             "volume",
             "wire-format",
             "replication-protocol",
             "node-link",
             "supervision",
             "telemetry",
-            "owned-settings",
+            "pg-settings",
             "page-cache",
         ],
     ),
@@ -123,15 +123,15 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("slate", &[]),
+    ("pg-session", &[]),
     ("file-passing", &[]),
     (
         "proxy",
         &[
-            "control-plane",
+            "metadata-store",
             "wire-format",
             "mariadb-messages",
-            "slate",
+            "pg-session",
             "file-passing",
             "supervision",
             "telemetry",
@@ -141,11 +141,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         "pg-extension",
         &[
             "units",
-            "wal",
+            "pg-wal",
             "wire-format",
-            "owned-settings",
+            "pg-settings",
             "page-cache",
-            "slate",
+            "pg-session",
             "file-passing",
             "supervision",
         ],
@@ -165,7 +165,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "timeline",
             "engine",
             "io",
-            "redo",
+            "pg-redo",
             "innodb-redo",
             "compute-mariadb",
             "mariadb-library",
@@ -176,7 +176,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "storage-node",
             "compute",
             "compute-postgresql",
-            "control-plane",
+            "metadata-store",
             "proxy",
             "supervision",
             "telemetry",
@@ -216,7 +216,7 @@ pub fn check() -> Result<()> {
 
 fn check_arrows(folder: &Path, name: &str, allowed: &BTreeMap<&str, &[&str]>, broken: &mut Vec<String>) -> Result<()> {
     let Some(may) = allowed.get(name) else {
-        broken.push(format!("crate {name} is not on the map in xtask/src/tidy.rs"));
+        broken.push(format!("crate {name} is not on the map in tools/xtask/src/tidy.rs"));
         return Ok(());
     };
     let manifest = fs::read_to_string(folder.join("Cargo.toml")).with_context(|| format!("manifest of {name}"))?;

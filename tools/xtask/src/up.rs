@@ -29,7 +29,7 @@ pub fn run(options: &[&str]) -> Result<()> {
         "--locked",
         "--quiet",
         "--path",
-        "crates/borealis",
+        "crates/cli/borealis",
     ];
     let is_installed = steps::run(&[], "cargo", &install).is_ok();
     steps::built("borealis", &[&["up"], options].concat())?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bytes::BytesMut;
 use compute::status::InstanceStatus;
-use control_plane::Client;
+use metadata_store::Client;
 use node_link::{Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

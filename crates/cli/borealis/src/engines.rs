@@ -107,7 +107,7 @@ pub fn of(name: EngineName) -> &'static dyn Engine {
 
 /// What a storage node makes pages with. It serves volumes of all engines.
 pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
-    vec![Arc::new(redo::PostgreSql), Arc::new(innodb_redo::MariaDb)]
+    vec![Arc::new(pg_redo::PostgreSql), Arc::new(innodb_redo::MariaDb)]
 }
 
 /// How long a server may take for its first word.

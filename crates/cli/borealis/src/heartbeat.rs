@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use control_plane::Client;
-use control_plane::message::Heartbeat;
+use metadata_store::Client;
+use metadata_store::message::Heartbeat;
 use storage_node::load::{LOAD, SyncTimes};
 use storage_node::{DiskSpace, StorageConfig};
 

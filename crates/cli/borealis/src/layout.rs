@@ -444,7 +444,7 @@ mod tests {
             u32::from(wire_format::BATCH_VERSION),
         ];
         assert_eq!(formats, [5, 1, 5, 2, 1], "raise the directory's version, too");
-        assert_eq!(control_plane::FORMAT_VERSION, 1, "raise the directory's version, too");
+        assert_eq!(metadata_store::FORMAT_VERSION, 1, "raise the directory's version, too");
     }
 
     #[test]

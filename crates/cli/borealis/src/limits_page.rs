@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use compute::config::READERS_MAX;
 use compute_postgresql::settings::OWNED;
-use owned_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
+use pg_settings::library::{OVERLAY_KIB, READAHEAD_BLOCKS, RELATION_SIZES, SPILL_MIB};
 use serde::Serialize;
 use serde_json::{Value, json};
 use storage_node::StorageConfig;
@@ -323,7 +323,7 @@ fn fixed() -> String {
         ("further clusters of a directory", CLUSTERS_MAX.to_string(), "refused"),
         (
             "histories that backtracks have left",
-            control_plane::LEFT_VOLUMES_MAX.to_string(),
+            metadata_store::LEFT_VOLUMES_MAX.to_string(),
             "the oldest goes",
         ),
         ("custom endpoints", ENDPOINTS_MAX.to_string(), "refused"),
@@ -361,8 +361,8 @@ fn fixed() -> String {
             "connections to the control process",
             format!(
                 "{}, none silent for {}",
-                control_plane::CONNECTIONS_MAX,
-                time(control_plane::SILENCE_MAX)
+                metadata_store::CONNECTIONS_MAX,
+                time(metadata_store::SILENCE_MAX)
             ),
             "further ones wait",
         ),
@@ -450,7 +450,7 @@ fn the_pages_tell_every_limit_and_every_owned_setting() {
         ("storage nodes", table(&storage(), STORAGE)),
         (
             "the control process",
-            table(&control_plane::ControlConfig::default(), CONTROL),
+            table(&metadata_store::ControlConfig::default(), CONTROL),
         ),
         (
             "instances",
@@ -462,7 +462,7 @@ fn the_pages_tell_every_limit_and_every_owned_setting() {
     ];
     let settings = [("owned settings", owned())];
     for (name, parts) in [("limits.md", &limits[..]), ("settings.md", &settings[..])] {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name);
         let written = std::fs::read_to_string(&path).expect("the page is there");
         let page = renewed(&written, parts);
         if std::env::var_os(RENEW).is_some() {

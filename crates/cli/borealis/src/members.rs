@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use compute::status::{InstanceState, InstanceStatus};
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
 use proxy::Members;
 use tokio::sync::watch;
 

@@ -50,7 +50,7 @@ fn chapters() -> [(&'static str, &'static Table); 7] {
     [
         ("Storage nodes", storage_node::metrics::STORAGE),
         ("Instances", compute::metrics::INSTANCE),
-        ("The control process", control_plane::metrics::CONTROL),
+        ("The control process", metadata_store::metrics::CONTROL),
         ("The proxy", proxy::metrics::PROXY),
         ("The backup process", crate::backup::metrics::BACKUP),
         ("The agent", crate::agent::metrics::AGENT),
@@ -83,7 +83,7 @@ fn page() -> String {
 }
 
 fn path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/metrics.md")
 }
 
 #[test]

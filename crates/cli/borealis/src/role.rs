@@ -134,7 +134,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             }
             Kind::Control => {
                 let config = configuration::of_control(layout, &cluster)?;
-                control_plane::run(&layout.metadata_file(), &layout.control_socket(), config, metrics, stop).await?;
+                metadata_store::run(&layout.metadata_file(), &layout.control_socket(), config, metrics, stop).await?;
             }
             Kind::Proxy => {
                 let config = configuration::of_proxy(layout, &cluster)?;

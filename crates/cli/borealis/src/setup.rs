@@ -14,7 +14,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use compute::config::READERS_MAX;
 use compute_postgresql::config::InstanceConfig;
-use control_plane::ControlConfig;
+use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;

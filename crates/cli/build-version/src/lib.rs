@@ -24,7 +24,7 @@ pub fn text(_: TokenStream) -> TokenStream {
 
 /// Queries only the project's own repository: sources that were unpacked inside another one do not belong to it.
 fn git(arguments: &[&str]) -> Option<String> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.git");
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../.git");
     let mut git = Command::new("git");
     let output = git.arg("--git-dir").arg(repository).args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

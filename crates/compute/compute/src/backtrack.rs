@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use control_plane::message::{Backtrack, Leaving};
+use metadata_store::message::{Backtrack, Leaving};
 use units::{Epoch, Lsn, Position};
 use volume::VolumeDescriptor;
 

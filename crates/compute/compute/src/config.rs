@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use control_plane::Client;
+use metadata_store::Client;
 use node_link::Caller;
 use serde::{Deserialize, Serialize};
 use volume::{SegmentKinds, ShipperLimits};

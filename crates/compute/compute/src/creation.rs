@@ -10,8 +10,8 @@
 
 use std::time::Duration;
 
-use control_plane::message::StoredVolume;
-use control_plane::{Client, ControlError};
+use metadata_store::message::StoredVolume;
+use metadata_store::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
 use units::{EngineId, Epoch, Lsn, PageKey, Position, SegmentId, VolumeId};
 use volume::descriptor::MemberDescriptor;

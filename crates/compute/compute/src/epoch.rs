@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use control_plane::message::StoredVolume;
-use control_plane::{Client, ControlError};
+use metadata_store::message::StoredVolume;
+use metadata_store::{Client, ControlError};
 
 use crate::config::Instance;
 use crate::ended::{Ended, broken};

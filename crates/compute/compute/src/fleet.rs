@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use control_plane::Client;
-use control_plane::message::{self, BackupHold, StorageWish};
+use metadata_store::Client;
+use metadata_store::message::{self, BackupHold, StorageWish};
 use node_link::{Caller, NodeLink};
 use tokio::time::{Instant, timeout};
 use units::VolumeId;

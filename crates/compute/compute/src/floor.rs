@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use control_plane::message::BackupHold;
+use metadata_store::message::BackupHold;
 use timeline::Path;
 use tokio::time::Instant;
 use units::{Epoch, Lsn, Position};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use control_plane::message::Leaving;
-use control_plane::{Client, ControlError};
+use metadata_store::message::Leaving;
+use metadata_store::{Client, ControlError};
 use node_link::{Caller, NodeLink};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use control_plane::{Client, ControlError};
+use metadata_store::{Client, ControlError};
 use units::Epoch;
 use volume::VolumeDescriptor;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control_plane::message;
+use metadata_store::message;
 use tokio::time::{Instant, timeout_at};
 use units::Epoch;
 use volume::fleet::{Identities, Pace};

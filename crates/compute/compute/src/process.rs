@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use control_plane::Client;
+use metadata_store::Client;
 use tokio::time::Instant;
 use units::Epoch;
 use volume::fleet::{Identities, Pace};

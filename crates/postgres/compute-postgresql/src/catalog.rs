@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use compute::catalog::Catalog;
-use skeleton::blob::{self, Blob};
+use pg_datadir::blob::{self, Blob};
+use pg_wal::{Prepare, StateChange};
 use units::{ForkKey, Lsn, RelationKey, fork};
-use wal::{Prepare, StateChange};
 use wire_format::{CatalogEntry, CatalogKey};
 
 /// Content of a database's `PG_VERSION`.

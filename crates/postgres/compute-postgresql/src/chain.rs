@@ -1,11 +1,11 @@
 //! Records in a row, checked against each other, and onto pages.
 
 use compute::log::Records;
-use units::Lsn;
-use wal::{
+use pg_wal::{
     LONG_HEADER_BYTES, PageWriter, RecordHeader, SHORT_HEADER_BYTES, WAL_PAGE_BYTES, record_checksum, record_end,
     record_start,
 };
+use units::Lsn;
 
 use crate::last_page::LogFacts;
 
@@ -126,7 +126,7 @@ fn first_start(records: &Records, file_bytes: u64) -> Option<Lsn> {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use wal::encode_record;
+    use pg_wal::encode_record;
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 use compute::files::{DirectoryError, at, make};
-use skeleton::control_file::CONTROL_FILE;
-use skeleton::{ControlFile, Skeleton};
+use pg_datadir::control_file::CONTROL_FILE;
+use pg_datadir::{ControlFile, Skeleton};
+use pg_wal::Marks;
 use units::{Lsn, Position, VolumeId};
 use volume::Opened;
-use wal::Marks;
 use wire_format::broker::TABLESPACE_LOCATIONS;
 use wire_format::reign::{REIGN_FILE, Reign};
 

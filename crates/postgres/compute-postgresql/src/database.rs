@@ -12,7 +12,7 @@ use compute::pages::PageSource;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken};
-use skeleton::{Skeleton, blob};
+use pg_datadir::{Skeleton, blob};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Position};
 use volume::{FlushParts, Opened};

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 use compute::database::FirstContents;
-use skeleton::import::{ImportedFile, classify};
-use skeleton::{ControlFile, blob};
+use pg_datadir::import::{ImportedFile, classify};
+use pg_datadir::{ControlFile, blob};
+use pg_wal::{Marks, WAL_PAGE_BYTES, record_end};
 use units::{ForkKey, Lsn, Page, PageKey, fork};
-use wal::{Marks, WAL_PAGE_BYTES, record_end};
 use wire_format::{CatalogEntry, CatalogKey};
 
 use crate::import::{self, ImportError};
@@ -101,7 +101,7 @@ impl Contents {
             return Ok(());
         }
         let start = Lsn::from_raw(marks.end.raw() - on_page);
-        let path = skeleton::wal_file(marks.state.timeline, start, file_bytes);
+        let path = pg_datadir::wal_file(marks.state.timeline, start, file_bytes);
         let mut bytes = vec![0; usize::try_from(on_page).expect("less than a page")];
         let read =
             File::open(data.join(&path)).and_then(|file| file.read_exact_at(&mut bytes, start.raw() % file_bytes));

@@ -2,9 +2,9 @@
 
 use compute::system::now_us;
 use compute::{Ended, broken};
-use skeleton::LastRecord;
+use pg_datadir::LastRecord;
+use pg_wal::{DecodedRecord, Marks};
 use volume::{FlushParts, Opened, Share};
-use wal::{DecodedRecord, Marks};
 use wire_format::Item;
 
 use crate::first_start::next_oid;

@@ -9,7 +9,7 @@ use std::path::Path;
 use compute::catalog::Catalog;
 use compute::database::StartReport;
 use compute::{Ended, broken};
-use skeleton::blob::Blob;
+use pg_datadir::blob::Blob;
 use volume::{FirstStart, ForkKind};
 use wire_format::reign::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 

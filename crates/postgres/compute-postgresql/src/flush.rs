@@ -17,9 +17,9 @@ use bytes::Bytes;
 use compute::catalog::Catalog;
 use compute::route::{Route, Shares, route};
 use engine::Touch;
+use pg_wal::{DecodedRecord, Marks, Record, RunningTransactions, StateChange, StreamDecoder, StreamError};
 use units::Lsn;
 use volume::FlushParts;
-use wal::{DecodedRecord, Marks, Record, RunningTransactions, StateChange, StreamDecoder, StreamError};
 use wire_format::{CatalogEntry, Item};
 
 use crate::cache::Cache;
@@ -158,7 +158,7 @@ impl FlushBuilder {
     fn look(&mut self, record: &Record, decoded: &DecodedRecord<'_>) -> Result<Route, FlushError> {
         let unreadable = |what| unreadable(record, what);
         let mut changes = Vec::new();
-        wal::state_changes(decoded, &mut changes).map_err(|error| unreadable(error.to_string()))?;
+        pg_wal::state_changes(decoded, &mut changes).map_err(|error| unreadable(error.to_string()))?;
         if let Some(StateChange::DatabaseCopied { database, .. }) = changes
             .iter()
             .find(|change| matches!(change, StateChange::DatabaseCopied { .. }))
@@ -171,7 +171,7 @@ impl FlushBuilder {
         let is_one_group = catalog.stripes.groups_count() == 1;
         if !is_one_group || self.cache.is_some() {
             self.touches.clear();
-            wal::touches(decoded, &mut self.touches).map_err(|error| unreadable(error.to_string()))?;
+            pg_wal::touches(decoded, &mut self.touches).map_err(|error| unreadable(error.to_string()))?;
         }
         if let Some(cache) = &self.cache {
             cache.borrow_mut().note(&self.touches, record.end);
@@ -246,9 +246,9 @@ fn unreadable(record: &Record, what: String) -> FlushError {
 
 #[cfg(test)]
 mod tests {
+    use pg_wal::{PageWriter, encode_record, record_start, resource_manager};
     use units::{ForkKey, GroupId, RelationKey, fork};
     use volume::stripes::Geometry;
-    use wal::{PageWriter, encode_record, record_start, resource_manager};
     use wire_format::CatalogKey;
 
     use super::*;

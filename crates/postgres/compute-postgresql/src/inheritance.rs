@@ -1,6 +1,6 @@
 //! What one data directory leaves to the next.
 //!
-//! A data directory is thrown away with its writer, but for what only it has (`skeleton::fate`). Files that PostgreSQL does not know
+//! A data directory is thrown away with its writer, but for what only it has (`pg_datadir::fate`). Files that PostgreSQL does not know
 //! stay in any case. Unlogged relations and statistics stay if PostgreSQL ended in an orderly way and nobody wrote since: the
 //! directory has a note that says where in the volume's history it stands, and the next reign compares that with the end that it
 //! opened, whichever instance's directory it is.
@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use compute::discarded::{Discarded, is_discarded};
 use compute::files::{DirectoryError, at, make, remove, replace};
+use pg_datadir::fate::{self, Fate};
 use serde::{Deserialize, Serialize};
-use skeleton::fate::{self, Fate};
 use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 

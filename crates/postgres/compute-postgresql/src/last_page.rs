@@ -7,8 +7,8 @@
 //! Invariant: memory for the records of one page and the last page of a longer one, however long the log's end is.
 
 use bytes::Bytes;
+use pg_wal::{PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_start};
 use units::Lsn;
-use wal::{PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_start};
 use wire_format::Item;
 
 /// A record at the end of the log.
@@ -209,8 +209,8 @@ impl LastPage {
 
 #[cfg(test)]
 mod tests {
+    use pg_wal::encode_record;
     use proptest::prelude::*;
-    use wal::encode_record;
 
     use super::*;
 

@@ -14,8 +14,8 @@ use compute::system::random_bytes;
 use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
+use pg_wal::{Marks, Parameters, WAL_PAGE_BYTES};
 use units::{Lsn, VolumeId};
-use wal::{Marks, Parameters, WAL_PAGE_BYTES};
 
 use crate::cache::Cache;
 use crate::config::InstanceConfig;

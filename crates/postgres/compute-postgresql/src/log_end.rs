@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use compute::log::{LogError, LogReader, parts_of_others};
-use skeleton::ControlFile;
+use pg_datadir::ControlFile;
+use pg_wal::{Marks, WAL_PAGE_BYTES};
 use units::{GroupId, Lsn};
-use wal::{Marks, WAL_PAGE_BYTES};
 use wire_format::Item;
 use wire_format::log::LoggedFlush;
 

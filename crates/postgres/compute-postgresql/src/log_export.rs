@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_link::Caller;
-use skeleton::{ControlFile, blob};
+use pg_datadir::{ControlFile, blob};
+use pg_wal::Marks;
 use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position};
 use volume::VolumeDescriptor;
 use volume::descriptor::DescriptorError;
-use wal::Marks;
 use wire_format::message::Standing;
 use wire_format::{CatalogKey, Request, Response};
 

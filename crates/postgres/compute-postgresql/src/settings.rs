@@ -5,9 +5,9 @@
 
 use std::process::Command;
 
-use wal::Parameters;
+use pg_wal::Parameters;
 
-pub use owned_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
+pub use pg_settings::{LIBRARY_SETTINGS, OWNED, OwnedSetting, refusal};
 use units::{Lsn, VolumeId};
 
 use crate::config::InstanceConfig;

@@ -16,11 +16,13 @@ use compute::system::now_us;
 use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
-use skeleton::control_file::CONTROL_FILE;
-use skeleton::{ControlFile, Skeleton, shutdown_checkpoint};
+use pg_datadir::control_file::CONTROL_FILE;
+use pg_datadir::{ControlFile, Skeleton, shutdown_checkpoint};
+use pg_wal::{
+    DecodedRecord, Marks, Parameters, RecordHeader, StateChange, TransactionEnd, link_record, record_checksum,
+};
 use units::{Epoch, Lsn, Position, VolumeId};
 use volume::{FlushParts, Opened};
-use wal::{DecodedRecord, Marks, Parameters, RecordHeader, StateChange, TransactionEnd, link_record, record_checksum};
 use wire_format::CatalogEntry;
 use wire_format::broker::{READER_FILE, WITH_CACHE};
 
@@ -201,7 +203,7 @@ impl Standby for HotStandby {
             let unreadable = |error: &dyn Display| broken(&format!("the record that ends at {end}"), error);
             let decoded = DecodedRecord::decode(record).map_err(|error| unreadable(&error))?;
             changes.clear();
-            wal::state_changes(&decoded, &mut changes).map_err(|error| unreadable(&error))?;
+            pg_wal::state_changes(&decoded, &mut changes).map_err(|error| unreadable(&error))?;
             if let [StateChange::ParametersChanged(parameters)] = &changes[..] {
                 self.require(parameters)?;
             }

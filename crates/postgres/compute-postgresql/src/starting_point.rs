@@ -1,7 +1,7 @@
 //! What the writer tells a reader that starts: PostgreSQL's part of a [`StartingPoint`].
 
 use bytes::Bytes;
-use wal::{Marks, RunningTransactions};
+use pg_wal::{Marks, RunningTransactions};
 use wire_format::codec::{Reader, Writer};
 use wire_format::feed::StartingPoint;
 use wire_format::{CodecError, Element, layout};

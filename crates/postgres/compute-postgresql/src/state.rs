@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use compute::catalog::Catalog;
 use compute::state::{StateReader, Unreachable};
-use skeleton::blob::Blob;
-use skeleton::status_files::{self, StatusRange};
-use skeleton::tablespaces::is_in_users_tablespace;
-use skeleton::{ControlFile, SkeletonInputs, blob};
+use pg_datadir::blob::Blob;
+use pg_datadir::status_files::{self, StatusRange};
+use pg_datadir::tablespaces::is_in_users_tablespace;
+use pg_datadir::{ControlFile, SkeletonInputs, blob};
+use pg_wal::Marks;
 use units::{Page, PageKey, RelationKey, fork};
-use wal::Marks;
 
 use crate::catalog::{init_forks, prepared, tablespaces};
 
@@ -24,7 +24,7 @@ pub enum StateError {
     Missing(&'static str),
     /// The control file is not one.
     #[error(transparent)]
-    Control(#[from] skeleton::ControlFileError),
+    Control(#[from] pg_datadir::ControlFileError),
 }
 
 /// Everything that a skeleton is made from, but for the log's last page.
@@ -80,7 +80,7 @@ pub(crate) async fn skeleton_inputs(
     for range in status_files::needed(&inputs.marks) {
         status(reader, &range, &mut inputs.status_pages).await?;
     }
-    let oldest = wal::multixact_offset_page(inputs.marks.state.oldest_multixact);
+    let oldest = pg_wal::multixact_offset_page(inputs.marks.state.oldest_multixact);
     let oldest = inputs.status_pages.get(&oldest);
     let oldest = oldest.and_then(|page| status_files::oldest_offset(&inputs.marks, page));
     let members = status_files::needed_members(&inputs.marks, oldest);

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pg_wal::{LONG_HEADER_BYTES, Marks, PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_end, record_start};
 use units::{Lsn, Page, PageKey, RelationKey};
-use wal::{LONG_HEADER_BYTES, Marks, PageHeader, PageWriter, WAL_PAGE_BYTES, page_flag, record_end, record_start};
 
 use crate::control_file::CONTROL_FILE;
 use crate::tablespaces::{self, folder};
@@ -284,8 +284,8 @@ pub(crate) fn cut_into_files(inputs: &SkeletonInputs, page_start: u64, bytes: &[
 
 #[cfg(test)]
 mod tests {
+    use pg_wal::StreamDecoder;
     use proptest::prelude::*;
-    use wal::StreamDecoder;
 
     use super::*;
     use crate::control_file::tests::{WAL_FILE_BYTES, file};

@@ -1,7 +1,7 @@
 //! `global/pg_control` of PostgreSQL 15 on x86-64: `ControlFileData` in `catalog/pg_control.h`.
 
+use pg_wal::{CHECKPOINT_BYTES, Checkpoint, Parameters, is_wal_file_size};
 use units::Lsn;
-use wal::{CHECKPOINT_BYTES, Checkpoint, Parameters, is_wal_file_size};
 
 use crate::import::BLOCKS_PER_FILE;
 

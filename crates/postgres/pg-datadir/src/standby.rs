@@ -3,13 +3,13 @@
 //! The standby never reads the real log below its starting point. So the skeleton puts a preamble there, which ends exactly at that
 //! point: a checkpoint, and records that tell the running transactions. It stays in this directory, and never reaches the volume.
 
+use pg_wal::{Checkpoint, PageWriter, RECORD_HEADER_BYTES, WAL_PAGE_BYTES, link_record, record_start, start_before};
 use units::Lsn;
-use wal::{Checkpoint, PageWriter, RECORD_HEADER_BYTES, WAL_PAGE_BYTES, link_record, record_start, start_before};
 
 use crate::build::{BuildError, LastRecord, Skeleton, SkeletonInputs, cut_into_files, page_header};
 
 impl Skeleton {
-    /// Makes a standby's, as of the marks. `running` and `oldest_running` come from [`wal::RunningTransactions`]. The first record
+    /// Makes a standby's, as of the marks. `running` and `oldest_running` come from [`pg_wal::RunningTransactions`]. The first record
     /// that the standby gets has to be linked to [`Skeleton::last`].
     pub fn of_standby(
         inputs: SkeletonInputs,

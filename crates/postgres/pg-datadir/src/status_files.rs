@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use units::{PAGE_BYTES, Page, PageKey, RelationKey};
-use wal::{
+use pg_wal::{
     Marks, commit_timestamp_page, multixact_member_page, multixact_offset_page, next_multixact, transaction_status_page,
 };
+use units::{PAGE_BYTES, Page, PageKey, RelationKey};
 
 /// `SLRU_PAGES_PER_SEGMENT`.
 const PAGES_PER_FILE: u32 = 32;
@@ -113,7 +113,7 @@ pub fn oldest_offset(marks: &Marks, page: &Page) -> Option<u32> {
     if state.oldest_multixact == state.next_multixact {
         return None;
     }
-    let at = 4 * (state.oldest_multixact % wal::MULTIXACT_OFFSETS_PER_PAGE) as usize;
+    let at = 4 * (state.oldest_multixact % pg_wal::MULTIXACT_OFFSETS_PER_PAGE) as usize;
     let bytes = &page.bytes()[at..at + 4];
     Some(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
 }

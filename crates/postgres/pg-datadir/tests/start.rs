@@ -8,13 +8,13 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crashed::{control_file, inputs, log_end, two_phase_files};
-use skeleton::Skeleton;
-use stock_postgresql::{Scratch, Server, command, run};
-use units::Lsn;
-use wal::{
+use pg_datadir::Skeleton;
+use pg_wal::{
     COMMIT_TIMESTAMPS_PER_PAGE, Checkpoint, MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE, Marks,
     TRANSACTIONS_PER_PAGE, WAL_PAGE_BYTES, record_end, record_start,
 };
+use stock_postgresql::{Scratch, Server, command, run};
+use units::Lsn;
 
 /// `sizeof` the checkpoint record, which is put behind the end of the log.
 const CHECKPOINT_RECORD_BYTES: u64 = 114;

@@ -12,8 +12,8 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int, c_long, c_void};
 use std::ptr::null_mut;
 
+use pg_session::{Number, Secrets};
 use pgrx::pg_sys;
-use slate::{Number, Secrets};
 
 use crate::client_socket::Port;
 use crate::errors;

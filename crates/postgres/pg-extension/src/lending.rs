@@ -47,9 +47,9 @@ pub use board::SharedBoard;
 pub use libraries::warn_of_unknown_libraries;
 pub use loan::outlives_server;
 pub use login::keep_rules;
+use pg_session::{Change, Slate, Topic};
 use pgrx::{pg_guard, pg_sys};
 pub use readmission::reserve_names;
-use slate::{Change, Slate, Topic};
 pub use statements::{Utility, before_execution};
 
 use crate::{drain, encryption, last_words};

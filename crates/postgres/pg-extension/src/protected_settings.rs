@@ -36,7 +36,7 @@ pub unsafe fn check(statement: *const pg_sys::VariableSetStmt) {
 }
 
 fn check_name(name: &str) {
-    if let Some(reason) = owned_settings::refusal(name) {
+    if let Some(reason) = pg_settings::refusal(name) {
         errors::raise(
             PgSqlErrorCode::ERRCODE_CANT_CHANGE_RUNTIME_PARAM,
             format!("{} is set by Borealis: {reason}", name.to_ascii_lowercase()),

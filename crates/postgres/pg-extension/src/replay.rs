@@ -11,10 +11,10 @@
 
 use std::sync::OnceLock;
 
+use pg_wal::{SideEffect, resource_manager};
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMode, RmgrData, XLogReaderState};
 use units::{Lsn, PageKey};
-use wal::{SideEffect, resource_manager};
 
 use crate::counters::count;
 use crate::{cache, databases, last_written, log_position, overlay, shared_memory, storage_manager, tablespaces};

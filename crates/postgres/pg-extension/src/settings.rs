@@ -5,8 +5,8 @@
 use std::ffi::{CStr, c_char, c_int};
 use std::ptr;
 
-use owned_settings::library::{self, Range};
 use page_cache::Layout;
+use pg_settings::library::{self, Range};
 use pgrx::pg_sys;
 use units::{Lsn, VolumeId};
 

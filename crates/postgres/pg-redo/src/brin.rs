@@ -1,9 +1,9 @@
 //! Block range indexes (BRIN): summaries on regular pages, found by the range map on the pages behind the metapage.
 //! Follows `brin_redo` in `access/brin/brin_xlog.c`, and `brin_pageops.c` and `brin_revmap.c` for what it calls.
 
+use pg_wal::data::brin::{BrinRecord, Range, Summary};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::{Lsn, PAGE_BYTES};
-use wal::data::brin::{BrinRecord, Range, Summary};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
 use crate::fault::{Applied, Fault};

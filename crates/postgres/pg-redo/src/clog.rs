@@ -1,6 +1,6 @@
 //! Transaction status and commit timestamps. Follows `access/transam/clog.c` and `commit_ts.c`.
 
-use wal::{COMMIT_TIMESTAMPS_PER_PAGE, DecodedRecord, TRANSACTIONS_PER_PAGE, TransactionEnd};
+use pg_wal::{COMMIT_TIMESTAMPS_PER_PAGE, DecodedRecord, TRANSACTIONS_PER_PAGE, TransactionEnd};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

@@ -1,6 +1,6 @@
 //! Why redo of one record on one page stopped.
 
-use wal::data::TooShort;
+use pg_wal::data::TooShort;
 
 /// Without the names that the caller adds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

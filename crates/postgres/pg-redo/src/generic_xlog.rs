@@ -1,8 +1,8 @@
 //! Generic page changes. Follows `generic_redo` in `access/transam/generic_xlog.c`.
 
+use pg_wal::BlockReference;
+use pg_wal::data::other::Overwrite;
 use units::Lsn;
-use wal::BlockReference;
-use wal::data::other::Overwrite;
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

@@ -1,9 +1,9 @@
 //! Inverted indexes (GIN): the entry tree, posting trees below it, the list of pending entries. Follows `gin_redo` in
 //! `access/gin/ginxlog.c`.
 
+use pg_wal::data::gin::{GinRecord, META_BYTES, NewEntry, NewPostingItem, UpdateMeta};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::Lsn;
-use wal::data::gin::{GinRecord, META_BYTES, NewEntry, NewPostingItem, UpdateMeta};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, mask_header};
 use crate::fault::{Applied, Fault};

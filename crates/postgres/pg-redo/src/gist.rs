@@ -5,10 +5,10 @@
 //! Up to 15.18 PostgreSQL marks pages that lost items (`F_TUPLES_DELETED`), in redo more often than before it; 15.20 does
 //! not, and no version looks at the mark. Here it stays as it is.
 
+use pg_wal::data::Numbers;
+use pg_wal::data::gist::{GistRecord, Split, SplitPage};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::{Lsn, PAGE_BYTES};
-use wal::data::Numbers;
-use wal::data::gist::{GistRecord, Split, SplitPage};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
 use crate::fault::{Applied, Fault};

@@ -3,10 +3,10 @@
 //! Some records name a bucket's primary page as block 0 only so that a replica waits for its readers there. Redo leaves
 //! that page as it is, its LSN included.
 
+use pg_wal::data::Numbers;
+use pg_wal::data::hash::{BeginSplit, HashRecord, SplitMeta, Squeeze, carried_number};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::Lsn;
-use wal::data::Numbers;
-use wal::data::hash::{BeginSplit, HashRecord, SplitMeta, Squeeze, carried_number};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use wal::data::heap::NewRow;
+use pg_wal::data::heap::NewRow;
 
 use crate::bufpage::{PageMut, State};
 use crate::fault::{Applied, Fault};

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use pg_wal::data::heap::{Delete, FrozenRow, HeapRecord, Insert, Lock, MultiInsert, NewRow, NewVersion, Update};
+use pg_wal::data::{Numbers, TooShort};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::Lsn;
-use wal::data::heap::{Delete, FrozenRow, HeapRecord, Insert, Lock, MultiInsert, NewRow, NewVersion, Update};
-use wal::data::{Numbers, TooShort};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{DEAD, PageMut, Pointer, State, UNUSED};
 use crate::fault::{Applied, Fault};

@@ -2,8 +2,8 @@
 
 use std::io::Read;
 
+use pg_wal::{BlockImage, Compression};
 use units::{Lsn, PAGE_BYTES, Page};
-use wal::{BlockImage, Compression};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

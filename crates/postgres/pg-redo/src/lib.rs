@@ -2,7 +2,7 @@
 //!
 //! [`PostgreSql`] is what storage nodes ask. Each module follows one part of PostgreSQL's own redo code and is named after
 //! it; each function names the one it follows. What PostgreSQL does besides to pages (files, shared memory, conflicts with
-//! readers) is not here: `wal::touches` and `wal::state_changes` say which of it matters to the volume.
+//! readers) is not here: `pg_wal::touches` and `pg_wal::state_changes` say which of it matters to the volume.
 //!
 //! Invariants:
 //! - Total: any record on any page gives a page or an error.
@@ -37,8 +37,8 @@ mod spgist;
 mod spgutils;
 
 use engine::{Engine, EngineError, Touch};
+use pg_wal::{BlockReference, DecodedRecord, resource_manager};
 use units::{EngineId, Lsn, Page, PageKey, RelationKey, fork};
-use wal::{BlockReference, DecodedRecord, resource_manager};
 
 use bufpage::PageMut;
 use fault::{Applied, Fault};
@@ -57,7 +57,7 @@ impl Engine for PostgreSql {
     fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
         let malformed = |what: String| EngineError::Malformed { end, what };
         let record = DecodedRecord::decode(record).map_err(|error| malformed(error.to_string()))?;
-        wal::touches(&record, touches).map_err(|error| malformed(error.to_string()))
+        pg_wal::touches(&record, touches).map_err(|error| malformed(error.to_string()))
     }
 
     fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {

@@ -1,9 +1,9 @@
 //! Visibility map and free space map. Follows `access/heap/visibilitymap.c` and `storage/freespace`.
 
+use pg_wal::DecodedRecord;
+use pg_wal::data::TooShort;
+use pg_wal::data::heap::HeapRecord;
 use units::{Lsn, PAGE_BYTES, PageKey};
-use wal::DecodedRecord;
-use wal::data::TooShort;
-use wal::data::heap::HeapRecord;
 
 use crate::bufpage::{HEADER_BYTES, PageMut};
 use crate::fault::{Applied, Fault};
@@ -39,12 +39,12 @@ pub(crate) fn set_visibility(page: &mut PageMut<'_>, heap_block: u32, flags: u8,
 /// `visibilitymap_clear` for the heap pages of this record whose bits are on this page of the map. The page's LSN stays;
 /// a page of zeros stays one.
 pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &mut PageMut<'_>) -> Applied {
-    let cleared = wal::cleared_visibility(record).map_err(|_| Fault::Mismatch("its flags cannot be read"))?;
+    let cleared = pg_wal::cleared_visibility(record).map_err(|_| Fault::Mismatch("its flags cannot be read"))?;
     // Locks take only the frozen bit.
     let is_lock = matches!(HeapRecord::decode(record)?, HeapRecord::Lock(_));
     let bits = if is_lock { ALL_FROZEN } else { VALID_BITS };
     for heap_page in cleared.into_iter().flatten() {
-        if wal::visibility_page(heap_page) == key {
+        if pg_wal::visibility_page(heap_page) == key {
             let (byte, shift) = place(heap_page.block);
             page.bytes_mut()[byte] &= !(bits << shift);
         }
@@ -53,7 +53,7 @@ pub(crate) fn clear_visibility(record: &DecodedRecord<'_>, key: PageKey, page: &
 }
 
 fn blocks_left(record: &DecodedRecord<'_>) -> Result<u32, TooShort> {
-    Ok(wal::Truncation::decode(record).or(Err(TooShort))?.blocks)
+    Ok(pg_wal::Truncation::decode(record).or(Err(TooShort))?.blocks)
 }
 
 /// `visibilitymap_prepare_truncate`: bits of blocks that are gone, on the last page that stays.

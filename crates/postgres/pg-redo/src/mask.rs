@@ -3,8 +3,8 @@
 //! and of a tuple's infomask everything but the four bits that readers set as hints. A wrong lock bit or a page wrongly
 //! all-visible gives wrong answers to queries; PostgreSQL's own masks would hide both. Used by oracles, never by redo.
 
+use pg_wal::resource_manager;
 use units::Page;
-use wal::resource_manager;
 
 use crate::bufpage::{HINTS, MARKER, PageMut, Pointer, State, aligned};
 use crate::heap_tuple::{TupleId, XMAX_COMMITTED, XMAX_INVALID};

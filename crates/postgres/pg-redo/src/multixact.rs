@@ -1,10 +1,10 @@
 //! Multixacts. Follows `multixact_redo` and `RecordNewMultiXact` in `access/transam/multixact.c`.
 
-use units::{PageKey, RelationKey};
-use wal::{
+use pg_wal::{
     DecodedRecord, MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE, MultixactCreation, multixact_member_page,
     multixact_offset_page, next_multixact,
 };
+use units::{PageKey, RelationKey};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

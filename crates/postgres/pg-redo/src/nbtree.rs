@@ -1,9 +1,9 @@
 //! Btrees. Follows `btree_redo` in `access/nbtree/nbtxlog.c`.
 
+use pg_wal::data::Numbers;
+use pg_wal::data::btree::{BtreeRecord, Metadata, PostingInsertion, Split, Unlink, take_deleted_places};
+use pg_wal::{BlockReference, DecodedRecord};
 use units::{Lsn, PAGE_BYTES};
-use wal::data::Numbers;
-use wal::data::btree::{BtreeRecord, Metadata, PostingInsertion, Split, Unlink, take_deleted_places};
-use wal::{BlockReference, DecodedRecord};
 
 use crate::bufpage::{HEADER_BYTES, PageMut, aligned};
 use crate::fault::{Applied, Fault, slice_at};

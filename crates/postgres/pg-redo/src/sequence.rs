@@ -1,8 +1,8 @@
 //! Sequences. Follows `seq_redo` in `commands/sequence.c`.
 
+use pg_wal::DecodedRecord;
+use pg_wal::data::other::sequence_row;
 use units::Lsn;
-use wal::DecodedRecord;
-use wal::data::other::sequence_row;
 
 use crate::bufpage::PageMut;
 use crate::fault::Applied;

@@ -2,12 +2,12 @@
 //!
 //! The ids of block references have fixed meanings, and references that a record does not need are left out.
 
-use units::Lsn;
-use wal::data::TooShort;
-use wal::data::spgist::{
+use pg_wal::data::TooShort;
+use pg_wal::data::spgist::{
     AddLeaf, AddNode, MoveLeafs, PickSplit, SpgistRecord, SplitTuple, State, VacuumLeaf, VacuumRedirect,
 };
-use wal::{BlockReference, DecodedRecord};
+use pg_wal::{BlockReference, DecodedRecord};
+use units::Lsn;
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault};

@@ -2,9 +2,9 @@
 //!
 //! Every tuple begins with a word whose lowest two bits are its state; of leaf and dead tuples the rest is the size.
 
+use pg_wal::data::Numbers;
+use pg_wal::data::spgist::{DEAD_BYTES, Downlink, INNER_HEADER_BYTES, SIZE_SHIFT, State};
 use units::PAGE_BYTES;
-use wal::data::Numbers;
-use wal::data::spgist::{DEAD_BYTES, Downlink, INNER_HEADER_BYTES, SIZE_SHIFT, State};
 
 use crate::bufpage::PageMut;
 use crate::fault::{Applied, Fault, slice_at, u16_at, u32_at};

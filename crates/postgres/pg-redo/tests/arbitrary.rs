@@ -4,8 +4,8 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, Touch};
+use pg_redo::PostgreSql;
 use proptest::prelude::*;
-use redo::PostgreSql;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey};
 
 fn page(seed: &[u8], lower: u16, upper: u16, special: u16, last: u16) -> Page {
@@ -121,7 +121,7 @@ proptest! {
                 page.bytes_mut()[PAGE_BYTES - 2..].copy_from_slice(&page_id.to_le_bytes());
             }
             let _ = PostgreSql.apply(&record, end, key, &mut page);
-            redo::mask::mask(&mut page, key.block, manager);
+            pg_redo::mask::mask(&mut page, key.block, manager);
         }
     }
 
@@ -144,7 +144,7 @@ proptest! {
             let mut page = sound_page(&seed, count, last, method);
             let applied = PostgreSql.apply(&record, Lsn::from_raw(100), relation.fork(0).page(block), &mut page);
             prop_assert!(applied.is_err() || is_sound(&page), "manager {manager}, {info:#x}, block {block}");
-            redo::mask::mask(&mut page, block, manager);
+            pg_redo::mask::mask(&mut page, block, manager);
         }
     }
 

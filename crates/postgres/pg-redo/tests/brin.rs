@@ -4,11 +4,11 @@ mod built;
 
 use built::{Block, record};
 use engine::{Engine, EngineError};
+use pg_redo::PostgreSql;
+use pg_redo::mask::mask;
+use pg_wal::resource_manager::BRIN;
 use proptest::prelude::*;
-use redo::PostgreSql;
-use redo::mask::mask;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
-use wal::resource_manager::BRIN;
 
 const END: Lsn = Lsn::from_raw(0x1_0000_0100);
 const CREATE_INDEX: u8 = 0x00;

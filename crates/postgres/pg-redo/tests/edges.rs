@@ -4,9 +4,9 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError, Touch};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
+use pg_wal::resource_manager;
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
-use wal::resource_manager;
 
 const END: Lsn = Lsn::from_raw(0x1_0000_0100);
 const RELATION: RelationKey = RelationKey {
@@ -53,7 +53,7 @@ fn a_commit_across_two_status_pages_sets_its_own_bits_on_each() {
     let (own, others) = (32767u32, [32768u32, 32769]);
     let time = 0x0102_0304_0506_0708u64.to_le_bytes();
     let data = [&time[..], &words(&[HAS_SUBTRANSACTIONS, 2, others[0], others[1]])].concat();
-    let record = wal::encode_record(resource_manager::TRANSACTION, INFO, own, Lsn::ZERO, &data);
+    let record = pg_wal::encode_record(resource_manager::TRANSACTION, INFO, own, Lsn::ZERO, &data);
     let pages = applied(&record, 0);
     let first = page_of(&pages, RelationKey::TRANSACTION_STATUS, 0);
     let second = page_of(&pages, RelationKey::TRANSACTION_STATUS, 1);
@@ -71,7 +71,7 @@ fn a_commit_across_two_status_pages_sets_its_own_bits_on_each() {
 #[test]
 fn an_abort_replaces_the_bits_of_its_transaction_only() {
     const ABORT: u8 = 0x20;
-    let record = wal::encode_record(resource_manager::TRANSACTION, ABORT, 5, Lsn::ZERO, &[0; 8]);
+    let record = pg_wal::encode_record(resource_manager::TRANSACTION, ABORT, 5, Lsn::ZERO, &[0; 8]);
     let pages = applied(&record, 0xFF);
     assert_eq!(pages.len(), 1, "an abort has no time");
     let page = page_of(&pages, RelationKey::TRANSACTION_STATUS, 0);
@@ -83,7 +83,7 @@ fn the_last_multixact_of_a_page_says_on_the_next_where_its_members_end() {
     const CREATE_ID: u8 = 0x20;
     // Members 1635 and 1636: the last of one page, the first of the next.
     let data = words(&[2047, 1635, 2, 700, 1, 701, 4]);
-    let record = wal::encode_record(resource_manager::MULTIXACT, CREATE_ID, 701, Lsn::ZERO, &data);
+    let record = pg_wal::encode_record(resource_manager::MULTIXACT, CREATE_ID, 701, Lsn::ZERO, &data);
     let pages = applied(&record, 0);
     assert_eq!(pages.len(), 4);
     assert_eq!(
@@ -104,7 +104,7 @@ fn the_last_multixact_of_a_page_says_on_the_next_where_its_members_end() {
 fn counters_of_multixacts_wrap_around_zero() {
     const CREATE_ID: u8 = 0x20;
     let data = words(&[u32::MAX, u32::MAX, 1, 700, 1]);
-    let record = wal::encode_record(resource_manager::MULTIXACT, CREATE_ID, 700, Lsn::ZERO, &data);
+    let record = pg_wal::encode_record(resource_manager::MULTIXACT, CREATE_ID, 700, Lsn::ZERO, &data);
     let pages = applied(&record, 0);
     let last = page_of(&pages, RelationKey::MULTIXACT_OFFSETS, u32::MAX / 2048);
     assert_eq!(u32_at(last, 4 * 2047), u32::MAX);
@@ -116,7 +116,7 @@ fn counters_of_multixacts_wrap_around_zero() {
 fn a_truncation_clears_the_tails_of_the_maps() {
     const TRUNCATE: u8 = 0x20;
     let data = words(&[6, 1663, 5, 16384, 7]);
-    let record = wal::encode_record(resource_manager::STORAGE, TRUNCATE, 7, Lsn::ZERO, &data);
+    let record = pg_wal::encode_record(resource_manager::STORAGE, TRUNCATE, 7, Lsn::ZERO, &data);
     let pages = applied(&record, 0x33);
     let map = |fork, block| {
         let key = RELATION.fork(fork).page(block);

@@ -5,9 +5,9 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError, Touch};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
+use pg_wal::resource_manager::GIST;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
-use wal::resource_manager::GIST;
 
 const END: Lsn = Lsn::from_raw(0x1_0000_0100);
 const END_BYTES: [u8; 8] = [1, 0, 0, 0, 0, 1, 0, 0];

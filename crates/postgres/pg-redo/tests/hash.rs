@@ -5,9 +5,9 @@ mod built;
 
 use built::{Block, Image, record};
 use engine::{Engine, EngineError};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
+use pg_wal::resource_manager::HASH;
 use units::{Lsn, PAGE_BYTES, Page, RelationKey, fork};
-use wal::resource_manager::HASH;
 
 const END: Lsn = Lsn::from_raw(0x1_0000_0100);
 const INIT_META_PAGE: u8 = 0x00;

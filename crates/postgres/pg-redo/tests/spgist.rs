@@ -4,10 +4,10 @@ mod built;
 
 use built::{Block, record};
 use engine::{Engine, EngineError};
+use pg_redo::PostgreSql;
+use pg_wal::resource_manager::SPGIST;
 use proptest::prelude::*;
-use redo::PostgreSql;
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
-use wal::resource_manager::SPGIST;
 
 const END: Lsn = Lsn::from_raw(0x1_0000_0100);
 const ADD_LEAF: u8 = 0x10;
@@ -393,7 +393,7 @@ proptest! {
             if is_sound {
                 check_items(&page);
             }
-            redo::mask::mask(&mut page, number, SPGIST);
+            pg_redo::mask::mask(&mut page, number, SPGIST);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Decoding recorded log as an instance process does: cut as a walsender cuts it, to records, and what they touch.
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use pg_wal::{DecodedRecord, StreamDecoder, touches};
 use recorded_wal::{Load, Recording, WAL_FILE_BYTES};
-use wal::{DecodedRecord, StreamDecoder, touches};
 
 /// `MAX_SEND_SIZE` of PostgreSQL's walsender.
 const MESSAGE_BYTES: usize = 128 << 10;

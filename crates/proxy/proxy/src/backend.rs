@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::Ends;
@@ -75,7 +75,7 @@ impl Backend {
         };
         answer.truncate(count);
         let says = |code: &[u8]| answer.windows(code.len()).any(|part| part == code);
-        let is_error = answer.first() == Some(&slate::message::ERROR);
+        let is_error = answer.first() == Some(&pg_session::message::ERROR);
         let starting = match is_error {
             true => says(STARTING) || (startup.is_returning && says(FULL)),
             // It has not heard in time that the client is returning, and wants a password.

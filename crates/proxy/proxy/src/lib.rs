@@ -39,10 +39,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use control_plane::Client;
-use control_plane::message::Instance;
+use metadata_store::Client;
+use metadata_store::message::Instance;
+use pg_session::Tie;
 use serde::{Deserialize, Serialize};
-use slate::Tie;
 use supervision::Daemon;
 use telemetry::metrics::Scrape;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};

@@ -6,8 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use control_plane::message::Instance;
-use slate::{Parcel, fields};
+use metadata_store::message::Instance;
+use pg_session::{Parcel, fields};
 use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 

@@ -1,6 +1,6 @@
 //! What the cluster endpoint tells in numbers.
 
-use slate::Tie;
+use pg_session::Tie;
 use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
 
 telemetry::metrics! {

@@ -7,8 +7,8 @@ use std::net::TcpStream;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use control_plane::message::Instance;
-use slate::Parcel;
+use metadata_store::message::Instance;
+use pg_session::Parcel;
 use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::handover::{Handover, Server, Turn};
 

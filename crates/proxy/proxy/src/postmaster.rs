@@ -12,7 +12,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
 use supervision::Listener;
 use tokio::net::TcpStream;
 use wire_format::broker::READER_FILE;

@@ -8,9 +8,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
+use pg_session::Identity;
 use serde::{Deserialize, Serialize};
-use slate::Identity;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use wire_format::handover::{CancelKey, Server};

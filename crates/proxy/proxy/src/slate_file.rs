@@ -6,9 +6,9 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use pg_session::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN, SLATE_BYTES, slate_behind};
+use pg_session::{Heads, Parcel};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
-use slate::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN, SLATE_BYTES, slate_behind};
-use slate::{Heads, Parcel};
 
 /// See the module.
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
 use tokio::sync::watch;
 
 /// One such endpoint, as things are just now.

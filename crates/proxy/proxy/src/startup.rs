@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use slate::message;
+use pg_session::message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP_BYTES_MAX};

@@ -8,11 +8,11 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use engine::{Engine, Touch};
 use io::MemoryDisk;
 use page_store::{JournalEntry, PageStore, StoreConfig};
+use pg_redo::PostgreSql;
+use pg_wal::Record;
 use recorded_wal::{Load, Pages, Recording};
-use redo::PostgreSql;
 use timeline::{Branch, Path};
 use units::{Epoch, GroupId, Page, PageKey, Position, SegmentId, VolumeId};
-use wal::Record;
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item};
 
 const SEGMENT: SegmentId = SegmentId::from_bytes([7; 16]);

@@ -122,7 +122,7 @@ impl Running {
                 .unwrap();
             runtime.block_on(crate::run(
                 config,
-                vec![its_engine, Arc::new(redo::PostgreSql)],
+                vec![its_engine, Arc::new(pg_redo::PostgreSql)],
                 Box::new(crate::archives::tests::NoArchives),
                 None,
                 stopping,

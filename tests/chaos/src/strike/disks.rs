@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use system_tests::{SmallDisk, run_tool};
+use harness::{SmallDisk, run_tool};
 
 use super::{Done, Hand, POLL, SLOW_SYNC, Undo, VICTIM_LIMIT};
 use crate::fault::{Fault, Files, Node, Rot};

@@ -5,9 +5,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use harness::end_of;
 use rustix::process::Pid;
 use serde_json::Value;
-use system_tests::end_of;
 
 use super::{Done, Hand, POLL, VICTIM_LIMIT};
 

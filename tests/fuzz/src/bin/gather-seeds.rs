@@ -1,4 +1,4 @@
-//! Gathers records with their pages out of log that was recorded, into `fuzz/samples/redo.seeds`:
+//! Gathers records with their pages out of log that was recorded, into `tests/fuzz/samples/redo.seeds`:
 //! `cargo run --release -p fuzz-targets --bin gather-seeds -- START FILE …`, where each log begins and what has it, as
 //! `cargo run --release -p recorded-wal --bin record -- indexes` leaves them in the target folder.
 
@@ -18,5 +18,5 @@ fn main() {
     let logs: Vec<_> = arguments.chunks(2).map(log).collect();
     let seeds = fuzz_targets::gather(&logs, WAL_FILE_BYTES);
     println!("{} bytes", seeds.len());
-    std::fs::write("fuzz/samples/redo.seeds", seeds).expect("run from the top of the checkout");
+    std::fs::write("tests/fuzz/samples/redo.seeds", seeds).expect("run from the top of the checkout");
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use pg_wal::{DecodedRecord, Marks, Record, StreamDecoder};
 use units::Lsn;
-use wal::{DecodedRecord, Marks, Record, StreamDecoder};
 
 /// Real log of PostgreSQL 15, WAL files of 1 MiB.
-pub(super) const WORKLOAD: &[u8] = include_bytes!("../../../crates/wal/samples/workload.wal");
+pub(super) const WORKLOAD: &[u8] = include_bytes!("../../../../crates/postgres/pg-wal/samples/workload.wal");
 /// Where it begins.
 pub(crate) const WORKLOAD_START: Lsn = Lsn::from_raw(7 << 20);
 const WAL_FILE_BYTES: u64 = 1 << 20;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use engine::{Engine, Touch};
-use redo::PostgreSql;
+use pg_redo::PostgreSql;
+use pg_wal::{DecodedRecord, Record, resource_manager};
 use units::{Lsn, Page, PageKey};
-use wal::{DecodedRecord, Record, resource_manager};
 
 use super::log::{kind, records, workload};
 use super::part;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use harness::{Cluster, SOON};
 use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
-use system_tests::{Cluster, SOON};
 
 use crate::{error_of, typed};
 
@@ -95,7 +95,7 @@ fn settings_are_taken_as_people_save_them_and_wrong_ones_are_named() -> Result<(
         sql(&cluster, "SELECT @@max_connections, @@global.wait_timeout")?,
         "77\t99"
     );
-    let mut client = std::process::Command::new(system_tests::program());
+    let mut client = std::process::Command::new(harness::program());
     client
         .args(["sql", "--dir"])
         .arg(cluster.directory())

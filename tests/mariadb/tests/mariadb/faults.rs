@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use harness::{SOON, SmallDisk, signal};
 use mariadb_tests::{Address, Ledger, SMALLEST_POOL, Session, Stock, checked, kills, replace_writer, sql, up};
-use system_tests::{SOON, SmallDisk, signal};
 
 use crate::error_of;
 

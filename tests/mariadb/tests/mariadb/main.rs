@@ -10,7 +10,7 @@ mod starts;
 mod time;
 
 use anyhow::Result;
-use system_tests::Cluster;
+use harness::Cluster;
 
 /// The error of what has to fail.
 fn error_of<T: std::fmt::Debug>(result: Result<T>) -> String {
@@ -19,7 +19,7 @@ fn error_of<T: std::fmt::Debug>(result: Result<T>) -> String {
 
 /// `borealis sql -- -Ne …`, as people type it.
 fn typed(cluster: &Cluster, name: &str, statements: &str) -> Result<String> {
-    let mut command = std::process::Command::new(system_tests::program());
+    let mut command = std::process::Command::new(harness::program());
     command
         .args(["sql", "--cluster", name, "--dir"])
         .arg(cluster.directory());

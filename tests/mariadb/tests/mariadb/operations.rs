@@ -1,8 +1,8 @@
 //! `reload`, `restart` and `password reset` on MariaDB.
 
 use anyhow::Result;
+use harness::SOON;
 use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
-use system_tests::SOON;
 
 use crate::{error_of, typed};
 

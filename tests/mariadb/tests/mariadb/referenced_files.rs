@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 use mariadb_tests::up;
-use system_tests::Cluster;
 
 use crate::typed;
 

@@ -1,8 +1,8 @@
 //! Binlog replication does not continue across a backtrack or into a clone.
 
 use anyhow::{Context, Result, ensure};
+use harness::{Cluster, SOON, endpoint};
 use mariadb_tests::{Address, SMALLEST_POOL, Stock, replace_writer, sql, up};
-use system_tests::{Cluster, SOON, endpoint};
 
 const ROWS: &str = "SELECT GROUP_CONCAT(n ORDER BY n) FROM d.t";
 const BY_GTID: &str = "master_use_gtid = slave_pos";

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
+use harness::{SOON, endpoint};
 use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
-use system_tests::{SOON, endpoint};
 
 #[test]
 fn it_starts_without_its_commit_coordinator_and_without_a_system_table() -> Result<()> {

@@ -3,8 +3,8 @@
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, Result};
+use harness::{Cluster, SOON, endpoint};
 use mariadb_tests::{Address, SMALLEST_POOL, sql, up};
-use system_tests::{Cluster, SOON, endpoint};
 
 use crate::{error_of, typed};
 

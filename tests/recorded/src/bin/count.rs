@@ -3,8 +3,8 @@
 //! Only what happens inside of [`counted_decode`] and [`counted_apply`] is counted. `count records` prints how many records
 //! that is.
 
+use pg_wal::{DecodedRecord, Record, StreamDecoder, touches};
 use recorded_wal::{Pages, Recording, WAL_FILE_BYTES};
-use wal::{DecodedRecord, Record, StreamDecoder, touches};
 
 #[inline(never)]
 fn counted_decode(recording: &Recording, decoder: &mut StreamDecoder, pages: &mut Vec<engine::Touch>) -> usize {

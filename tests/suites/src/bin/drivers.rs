@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
+use harness::Cluster;
 use serde_json::json;
-use system_tests::Cluster;
 
 const PYTHON: &str = "/usr/bin/python3";
 const JDBC: &str = "/usr/share/java/postgresql.jar";
@@ -75,7 +75,7 @@ impl Program {
         let (name, lines) = (self.name, self.said.collect::<Result<Vec<_>, _>>()?);
         let is_whole = self.child.wait()?.success() && lines.len() == CLIENTS_COUNT;
         ensure!(is_whole, "{name}: {} clients came to the end", lines.len());
-        let (session, mut sums) = (system_tests::Session::open(cluster.url())?, (0, 0));
+        let (session, mut sums) = (harness::Session::open(cluster.url())?, (0, 0));
         for line in lines {
             let numbers = line.split(' ').map(str::parse).collect::<Result<Vec<u64>, _>>()?;
             let [client, done, lost] = numbers[..].try_into().context("three numbers")?;

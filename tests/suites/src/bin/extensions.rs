@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
+use harness::Cluster;
 use suites::extension::{ALL, Extension};
 use suites::trial;
-use system_tests::Cluster;
 
 const SETTINGS: &[&str] = &[
     "shared_buffers=1MB",

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
+use harness::Cluster;
 use mariadb_tests::{Address, Session, up};
-use system_tests::Cluster;
 
 use crate::report::cell;
 

@@ -4,9 +4,9 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use harness::bucket::{Relay, SECRET, Server, command};
+use harness::{Cluster, Session, new_directory};
 use serde_json::Value;
-use system_tests::bucket::{Relay, SECRET, Server, command};
-use system_tests::{Cluster, Session, new_directory};
 
 use super::{BALANCED, MEBIBYTE, compared, endpoint, half_rate, loaded, page_milliseconds, remove};
 use crate::clients::transactions_a_second;

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use system_tests::{Cluster, Session};
+use harness::{Cluster, Session};
 
 use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, remove, timed};
 use crate::spread::{distribution, in_turns};

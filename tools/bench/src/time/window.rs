@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use system_tests::{Cluster, Session};
+use harness::{Cluster, Session};
 
 use super::{MEBIBYTE, compared, endpoint, page_milliseconds, remove};
 use crate::clients::transactions_a_second;

@@ -12,21 +12,21 @@ pub struct Area {
 const AREAS: &[Area] = &[
     Area::new("backup", "archive object-store"),
     Area::new("chaos", "chaos differential"),
-    Area::new("failover", "compute control-plane node-link supervision"),
+    Area::new("failover", "compute metadata-store node-link supervision"),
     Area::new(
         "mariadb",
-        "mariadb compute-mariadb innodb-log innodb-redo mariadb-library mariadb-messages",
+        "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages",
     ),
-    Area::new("network", "proxy slate"),
-    Area::new("operations", "borealis owned-settings packaging telemetry"),
+    Area::new("network", "pg-session proxy"),
+    Area::new("operations", "borealis packaging pg-settings telemetry"),
     Area::new("pooling", "proxy"),
     Area::new(
         "postgresql",
-        "compute-postgresql page-cache pg-extension replication-protocol skeleton suites",
+        "compute-postgresql page-cache pg-datadir pg-extension replication-protocol suites",
     ),
     Area::new("readers", "compute"),
-    Area::new("redo", "oracle recorded redo wal"),
-    Area::new("sessions", "file-passing proxy slate"),
+    Area::new("redo", "oracle pg-redo pg-wal recorded"),
+    Area::new("sessions", "file-passing pg-session proxy"),
     Area::new("simulation", "sim specification"),
     Area::new(
         "storage",
@@ -35,7 +35,7 @@ const AREAS: &[Area] = &[
     Area::new("time", "timeline"),
     Area::new(
         "tools",
-        "bench fuzz pgrx-pg-config shipped-library stock support tests xtask",
+        "bench fuzz harness pgrx-pg-config shipped-library stock support xtask",
     ),
 ];
 

@@ -11,7 +11,7 @@ use crate::steps;
 /// Every run names the whole workspace: with fewer packages Cargo would choose other features, and build again.
 pub const CARGO_TEST: [&str; 4] = ["test", "--release", "--workspace", "--locked"];
 /// Lowers the optimisation level of test code.
-const COMPILER_WRAPPER: &str = "xtask/test-compiler.sh";
+const COMPILER_WRAPPER: &str = "tools/xtask/test-compiler.sh";
 
 /// A test program.
 #[derive(Clone)]

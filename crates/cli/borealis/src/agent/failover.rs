@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use compute::drain::WRITER_NAMED;
 use compute::status::{InstanceState, InstanceStatus, Role};
-use control_plane::Client;
+use metadata_store::Client;
 use rustix::process::Signal;
 use units::{ByteCount, Lsn};
 use wire_format::feed::Drain;

@@ -1,7 +1,7 @@
 //! More storage nodes, and fewer.
 
 use anyhow::{Context, Result, bail};
-use control_plane::message::StorageWish;
+use metadata_store::message::StorageWish;
 
 use super::orders::{Shared, stop};
 use crate::asking::{copies_count, descriptor, kept_volumes};

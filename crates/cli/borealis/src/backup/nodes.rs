@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use archive::{ArchiveError, Left, Look, Ownership, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
-use control_plane::message::{BackupHold, Histories};
+use metadata_store::message::{BackupHold, Histories};
 use node_link::Credentials;
 use tokio::runtime::Runtime;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};

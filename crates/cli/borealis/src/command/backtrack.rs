@@ -7,9 +7,9 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use compute::moments::Flush;
 use compute::status::{InstanceState, InstanceStatus};
-use control_plane::ControlError;
-use control_plane::message::Backtrack;
 use jiff::Timestamp;
+use metadata_store::ControlError;
+use metadata_store::message::Backtrack;
 use units::{ByteCount, Lsn};
 use volume::VolumeDescriptor;
 

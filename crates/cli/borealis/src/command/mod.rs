@@ -107,7 +107,7 @@ fn serves_all_clusters(name: &str) -> bool {
 pub fn version() -> Result<ExitCode> {
     println!("borealis {}", env!("CARGO_PKG_VERSION"));
     println!("directory format {FORMAT_VERSION}");
-    println!("metadata store format {}", control_plane::FORMAT_VERSION);
+    println!("metadata store format {}", metadata_store::FORMAT_VERSION);
     println!("archive format {}", archive::FORMAT_VERSION);
     println!("storage protocol {}", wire_format::frame::PROTOCOL_VERSION);
     Ok(ExitCode::SUCCESS)

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 use compute::status::{ChangeStatus, InstanceStatus};
-use control_plane::Client;
-use control_plane::message::{Roster, StorageWish};
+use metadata_store::Client;
+use metadata_store::message::{Roster, StorageWish};
 
 use crate::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
 use crate::command::{ask_agent, order, scrub};

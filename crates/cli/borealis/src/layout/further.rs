@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use control_plane::Client;
+use metadata_store::Client;
 use serde::{Deserialize, Serialize};
 
 use super::{Cluster, Layout};

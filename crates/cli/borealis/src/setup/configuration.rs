@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use compute::config::StorageAddress;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
-use control_plane::ControlConfig;
+use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -1,6 +1,6 @@
 //! What `borealis storage list --json` prints. Scripts rely on it: fields are added, never renamed.
 
-use control_plane::message::{HeatSettings, StorageWish};
+use metadata_store::message::{HeatSettings, StorageWish};
 use serde::Serialize;
 
 /// All storage nodes, and when copies leave one by themselves.

@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use pg_wal::WAL_PAGE_BYTES;
 use units::Lsn;
-use wal::WAL_PAGE_BYTES;
 
 use crate::last_page::{LastPage, LogFacts};
 
@@ -61,7 +61,7 @@ impl WalFiles {
         let file = start.raw() - start.raw() % self.facts.wal_file_bytes;
         if file < page {
             // Tools look there for the size of the files.
-            let header = LastPage::new(Lsn::from_raw(file + wal::LONG_HEADER_BYTES), self.facts).unknown();
+            let header = LastPage::new(Lsn::from_raw(file + pg_wal::LONG_HEADER_BYTES), self.facts).unknown();
             self.write(Lsn::from_raw(file), &header)?;
         }
         if page < start.raw() {

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use compute::files::{at, make, remove};
-use skeleton::control_file::CONTROL_FILE;
+use pg_datadir::control_file::CONTROL_FILE;
 
 use crate::config::InstanceConfig;
 use crate::data_directory::default_settings;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use skeleton::blob::Blob;
-use skeleton::import::{ImportedFile, classify};
-use skeleton::status_files::{self, StatusRange};
-use skeleton::{ControlFile, SkeletonInputs};
+use pg_datadir::blob::Blob;
+use pg_datadir::import::{ImportedFile, classify};
+use pg_datadir::status_files::{self, StatusRange};
+use pg_datadir::{ControlFile, SkeletonInputs};
+use pg_wal::{DecodedRecord, Marks, StateChange, StreamDecoder, WAL_PAGE_BYTES, state_changes};
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
-use wal::{DecodedRecord, Marks, StateChange, StreamDecoder, WAL_PAGE_BYTES, state_changes};
 
 pub fn control_file(data: &Path) -> ControlFile {
     let bytes = std::fs::read(data.join("global/pg_control")).expect("pg_control");
@@ -188,7 +188,7 @@ fn needed_status(marks: &Marks, all: &BTreeMap<PageKey, Page>) -> BTreeMap<PageK
         }
     };
     status_files::needed(marks).iter().for_each(&mut take);
-    let oldest = all.get(&wal::multixact_offset_page(marks.state.oldest_multixact));
+    let oldest = all.get(&pg_wal::multixact_offset_page(marks.state.oldest_multixact));
     let oldest = oldest.and_then(|page| status_files::oldest_offset(marks, page));
     take(&status_files::needed_members(marks, oldest));
     wanted

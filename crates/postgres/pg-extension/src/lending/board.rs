@@ -10,10 +10,10 @@ use std::ptr::null_mut;
 use std::rc::Rc;
 use std::sync::atomic::{Ordering, compiler_fence};
 
-use slate::layout::{
+use pg_session::layout::{
     Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, SENT_AT, SLATE_BYTES, head_at, slate_behind,
 };
-use slate::{Board, Conversation};
+use pg_session::{Board, Conversation};
 
 /// The start of a head. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
 /// on the slate even if the process never runs again.

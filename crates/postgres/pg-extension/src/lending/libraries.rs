@@ -9,9 +9,9 @@ use std::ffi::{CStr, CString};
 use std::mem::ManuallyDrop;
 use std::ptr::null_mut;
 
+use pg_session::Tie;
 use pgrx::pg_sys::{self, PGFunction};
 use pgrx::{PgLogLevel, PgSqlErrorCode};
-use slate::Tie;
 
 use super::library_names::{is_poolable, name_of};
 use super::loan;

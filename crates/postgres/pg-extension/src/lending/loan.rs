@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
+use pg_session::{Completion, Outlook, Resumption, Slate};
 use rustix::fs::{Mode, OFlags};
-use slate::{Completion, Outlook, Resumption, Slate};
 use units::VolumeId;
 use wire_format::reign::{REIGN_FILE, Reign};
 

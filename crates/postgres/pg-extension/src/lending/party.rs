@@ -169,7 +169,7 @@ impl Party {
     /// The guest whose turn it is. The kernel is asked who has spoken only when the line is short, but before anybody is served twice.
     pub(super) fn next_in_line(&mut self) -> Option<usize> {
         if self.line.len() <= 1 {
-            let mut room = [const { MaybeUninit::uninit() }; slate::layout::SLATES_COUNT];
+            let mut room = [const { MaybeUninit::uninit() }; pg_session::layout::SLATES_COUNT];
             // After a signal the caller waits, which ends at once if anybody has spoken.
             if let Ok((events, _)) = epoll::wait(&self.epoll, &mut room, Some(&Timespec::default())) {
                 events.iter().for_each(|event| self.line_up(event.data.u64() as usize));

@@ -12,8 +12,8 @@ use std::ffi::{CStr, CString, c_int};
 use std::mem::offset_of;
 use std::ptr::null_mut;
 
+use pg_session::{Tie, fields};
 use pgrx::pg_sys::{self, CachedPlanSource, FormData_pg_attribute, Oid, RawStmt};
-use slate::{Tie, fields};
 
 use super::loan;
 use crate::errors;

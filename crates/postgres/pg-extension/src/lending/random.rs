@@ -9,10 +9,10 @@ use std::cell::Cell;
 use std::ffi::{CStr, c_int, c_void};
 use std::sync::OnceLock;
 
+use pg_session::{Change, Topic};
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, pg_prng_state};
 use rustix::rand::{GetRandomFlags, getrandom};
-use slate::{Change, Topic};
 
 use super::loan;
 use crate::{builtin_functions, errors, settings};

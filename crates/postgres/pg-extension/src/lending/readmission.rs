@@ -10,9 +10,9 @@
 use std::cell::RefCell;
 use std::ffi::{c_char, c_int};
 
+use pg_session::Identity;
 use pgrx::pg_sys::SysCacheIdentifier::{self, AUTHNAME, AUTHOID, DATABASEOID};
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, NameData, Oid};
-use slate::Identity;
 
 use super::catalog;
 use crate::client_socket::Port;

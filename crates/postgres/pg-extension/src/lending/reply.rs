@@ -1,13 +1,13 @@
 //! Whether a backend waits for its client's next request while other clients wait for it, and how long.
 //!
 //! The wait costs nothing while the processors have other work, and spares them a change of clients. While they stand idle, backends
-//! are what is short. A client that is always late is seldom waited for at all ([`slate::Patience`]).
+//! are what is short. A client that is always late is seldom waited for at all ([`pg_session::Patience`]).
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use pg_session::Wait;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use slate::Wait;
 
 use super::loan::Loan;
 

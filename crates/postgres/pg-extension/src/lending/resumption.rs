@@ -8,8 +8,8 @@
 use std::ffi::CStr;
 use std::time::Duration;
 
+use pg_session::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
 use pgrx::pg_sys;
-use slate::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
 
 use super::loan::{self, Parameters};
 use super::sequences::Known;

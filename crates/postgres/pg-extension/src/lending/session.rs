@@ -7,8 +7,8 @@ use std::ffi::CStr;
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime};
 
+use pg_session::{Change, Identity, Tie, Topic};
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
-use slate::{Change, Identity, Tie, Topic};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;

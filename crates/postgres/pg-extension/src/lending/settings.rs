@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char};
 use std::mem::ManuallyDrop;
 
+use pg_session::fields;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
-use slate::fields;
 
 use super::{placeholders, socket_options};
 use crate::errors;

@@ -10,9 +10,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use pg_session::{Change, Outlook, Session, Slate, Tie, Topic};
 use pgrx::pg_sys;
 use rustix::rand::{GetRandomFlags, getrandom};
-use slate::{Change, Outlook, Session, Slate, Tie, Topic};
 use wire_format::handover::{Turn, cancel_key};
 
 use super::board::SharedBoard;

@@ -4,11 +4,11 @@
 
 use std::ffi::{CStr, c_char, c_void};
 
+use pg_session::{Change, Completion, Rest, Tie, Topic};
 use pgrx::pg_sys::{
     self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
 };
 use pgrx::{PgSqlErrorCode, pg_guard};
-use slate::{Change, Completion, Rest, Tie, Topic};
 
 use super::{loan, own_transaction, prepared, session};
 use crate::errors;

@@ -3,8 +3,8 @@
 use std::ffi::CStr;
 use std::sync::OnceLock;
 
+use pg_session::Tie;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
-use slate::Tie;
 
 use super::{contexts, loan};
 use crate::builtin_functions::{self, Function};

@@ -10,9 +10,9 @@ use std::ffi::{c_char, c_int, c_void};
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicI32, Ordering};
 
+use pg_session::{Answer, Loss, Topic, message};
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use slate::{Answer, Loss, Topic, message};
 
 use super::{loan, login, party, prepared, random, resumption, session, sharing, turns, watch};
 use crate::client_socket::FeBeWaitSet;

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::io;
 
+use pg_session::{Outlook, Session};
 use pgrx::pg_sys;
-use slate::{Outlook, Session};
 use wire_format::handover::Turn;
 
 use super::party::{self, Party};

@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::SystemTime;
 
+use pg_session::{Cancellation, GOODBYE_BYTES_MAX, Parcel, Progress};
 use rustix::net::{RecvFlags, SendFlags};
-use slate::{Cancellation, GOODBYE_BYTES_MAX, Parcel, Progress};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 

@@ -9,9 +9,9 @@ use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
+use pg_session::{Outlook, Parcel};
 use rustix::process::Signal;
-use slate::{Outlook, Parcel};
 use tokio::net::TcpStream;
 use wire_format::handover::Order;
 

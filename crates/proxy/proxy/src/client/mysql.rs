@@ -8,8 +8,8 @@ use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::AsFd;
 
-use control_plane::message::Instance;
 use mariadb_messages::socket::{CLIENTS, LOCAL_CLIENT, REMOTE_CLIENT, REMOTE_TLS_CLIENT};
+use metadata_store::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
-use slate::Parcel;
+use pg_session::Parcel;
 use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{Order, Parting, Turn};
 

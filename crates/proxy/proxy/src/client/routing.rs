@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use control_plane::message::Instance;
+use metadata_store::message::Instance;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use slate::layout::SLATES_COUNT;
+use pg_session::layout::SLATES_COUNT;
 
 use super::{Class, Seats};
 

@@ -167,7 +167,7 @@ fn no_party_begins_beside_room_or_for_more_than_its_slates_or_for_a_class_that_m
     let (mut seats, now) = short_of(2, &own, 0);
     seats.release(&own);
     assert_eq!(seats.gather(now, &own, || 1), None);
-    let (mut seats, now) = short_of(2, &own, 2 * slate::layout::SLATES_COUNT);
+    let (mut seats, now) = short_of(2, &own, 2 * pg_session::layout::SLATES_COUNT);
     assert_eq!(seats.gather(now, &own, || 1), None);
     let (mut seats, now) = short_of(4, &other, 0);
     seats.release(&other);

@@ -55,7 +55,7 @@ impl Tenant {
         };
         let bytes = match self.engine.name() {
             "toy" => vec![mark].into(),
-            _ => wal::encode_page_image(Lsn::ZERO, FORK.page(0), &[mark; 8 << 10]).into(),
+            _ => pg_wal::encode_page_image(Lsn::ZERO, FORK.page(0), &[mark; 8 << 10]).into(),
         };
         let page = wire_format::SentPage::new(vec![mark; self.engine.page_bytes()].into()).unwrap();
         let batch = Batch {

@@ -67,7 +67,7 @@ pub struct UpArguments {
     pub(super) restoring: RestoringArguments,
 }
 
-/// As much as the library takes (`owned_settings::library::CACHE_DISK_MIB`).
+/// As much as the library takes (`pg_settings::library::CACHE_DISK_MIB`).
 const CACHE_DISK_BYTES_MAX: u64 = 64 << 40;
 /// What a new volume is divided into, in bytes. Smaller groups are possible, and are of use for tests.
 const STRIPE_BYTES_MIN: u64 = 64 << 10;
