@@ -18,12 +18,12 @@ const COMPLETIONS: [(Shell, &str); 3] = [
 pub fn write_all(tree: &Path) -> Result<()> {
     for (shell, path) in COMPLETIONS {
         let mut script = Vec::new();
-        generate(shell, &mut borealis::command_line(), "borealis", &mut script);
+        generate(shell, &mut command_line::definition(), "borealis", &mut script);
         crate::write(&tree.join(path), &script)?;
     }
     let pages = tree.join("usr/share/man/man1");
     fs::create_dir_all(&pages).with_context(|| format!("make {}", pages.display()))?;
-    clap_mangen::generate_to(borealis::command_line(), &pages).context("write the manual pages")?;
+    clap_mangen::generate_to(command_line::definition(), &pages).context("write the manual pages")?;
     for page in fs::read_dir(&pages).with_context(|| format!("list {}", pages.display()))? {
         compress(&page?.path())?;
     }

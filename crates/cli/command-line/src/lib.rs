@@ -1,15 +1,7 @@
-//! The one binary: roles of the daemons and commands of a person.
+//! The commands of the program: arguments and output.
 //!
 //! | module | job |
 //! |---|---|
-//! | `layout` | what a cluster's directory looks like |
-//! | `engine_name`, `engines` | the database engines, and what they do differently |
-//! | `setup` | making one, and the configuration of its daemons |
-//! | `place` | which directory this is |
-//! | `role` | the daemons |
-//! | `agent` | the daemon that keeps the others running |
-//! | `backup` | the daemon that keeps a cluster's archive, and the way back from one |
-//! | `maintenance` | reloads, drains and password resets, which an instance carries out on request |
 //! | `command` | what a person asks for |
 //! | `output` | what a command says, also when nobody listens |
 //! | `help` | what `--help` teaches beside the names of things |
@@ -18,29 +10,8 @@
 #[macro_use]
 mod output;
 
-mod agent;
-mod asking;
-mod backup;
 mod command;
-mod engine_name;
-mod engines;
-mod files;
-mod frozen;
-mod heartbeat;
 mod help;
-mod layout;
-#[cfg(test)]
-mod limits_page;
-mod maintenance;
-mod members;
-#[cfg(test)]
-mod metrics_page;
-mod network;
-mod place;
-mod role;
-mod settings_bundle;
-mod setup;
-mod surface;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -48,10 +19,11 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::engine_name::Feature;
-use crate::surface::daemon::Kind;
-use crate::surface::order::Verb;
-use layout::{Cluster, Layout};
+use cluster_config::engine_name::Feature;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Verb;
+use cluster_config::engines::Libraries;
+use cluster_config::layout::{self, Cluster, Layout};
 
 /// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
@@ -301,15 +273,15 @@ fn default_directory() -> Result<PathBuf> {
 }
 
 /// The definition of the command line, for whatever is made from it: completions of shells, manual pages.
-pub fn command_line() -> clap::Command {
+pub fn definition() -> clap::Command {
     Arguments::command()
 }
 
 /// The whole program: does what its command line asks for. `version` is an argument so that a commit does not rebuild this crate.
-pub fn main(version: &'static str) -> ExitCode {
-    let matches = command_line().version(version).get_matches();
+pub fn main(version: &'static str, libraries: Libraries) -> ExitCode {
+    let matches = definition().version(version).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match run(arguments).and_then(|code| output::finish().map(|()| code)) {
+    match run(arguments, libraries).and_then(|code| output::finish().map(|()| code)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -318,7 +290,7 @@ pub fn main(version: &'static str) -> ExitCode {
     }
 }
 
-fn run(arguments: Arguments) -> Result<ExitCode> {
+fn run(arguments: Arguments, libraries: Libraries) -> Result<ExitCode> {
     let directory = arguments.dir.map_or_else(default_directory, Ok)?;
     let home = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
     let layout = home.named(arguments.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
@@ -330,7 +302,7 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
             "that is for all clusters of the directory\nhint:  `borealis cluster start {0}` and `borealis cluster stop {0}` are for one",
             layout.name()
         ),
-        Command::Up(up) => command::up::run(&layout, up),
+        Command::Up(up) => command::up::run(&layout, up, libraries),
         Command::Down => command::down::run(&layout),
         Command::Status { json, check } => command::status::run(&layout, json, check),
         Command::Restart { name, json } => command::restart::restart(&layout, name.as_deref(), json),
@@ -363,6 +335,6 @@ fn run(arguments: Arguments) -> Result<ExitCode> {
         Command::Logs { follow, name } => command::logs(&layout, &name, follow),
         Command::Version => command::version(),
         Command::Agent => agent::run(&layout),
-        Command::Role { kind, name } => Ok(role::run(&layout, kind, &name)),
+        Command::Role { kind, name } => Ok(daemons::run(&layout, kind, &name)),
     }
 }

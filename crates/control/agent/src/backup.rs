@@ -9,11 +9,11 @@ use anyhow::{Context, Result, anyhow, ensure};
 use object_store::Location;
 
 use super::orders::{self, Shared};
-use crate::backup::{NAME, config, explain, random, ways};
-use crate::layout::{Layout, Stage};
-use crate::surface::backup::{ArchiveWay, BackupSettings};
-use crate::surface::daemon::Kind;
-use crate::surface::order::Answer;
+use backup_service::{NAME, config, explain, random, ways};
+use cluster_config::layout::{Layout, Stage};
+use cluster_config::surface::backup::{ArchiveWay, BackupSettings};
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Answer;
 
 /// How long the process may take for its last round.
 const STOP_LIMIT: Duration = Duration::from_secs(5);

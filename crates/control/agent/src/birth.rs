@@ -12,10 +12,10 @@ use supervision::Process;
 
 use super::Agent;
 use super::orders::Shared;
-use crate::asking::instance_status;
-use crate::engines::postgresql::inherited_hba;
-use crate::layout::{Cluster, Stage};
-use crate::maintenance::{self, Request};
+use cluster_config::asking::instance_status;
+use cluster_config::engines::postgresql::inherited_hba;
+use cluster_config::layout::{Cluster, Stage};
+use cluster_config::maintenance::{self, Request};
 
 const POLL: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

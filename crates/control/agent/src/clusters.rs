@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail, ensure};
 use super::component::Launcher;
 use super::orders::{self, Shared, end_all};
 use super::{Agent, birth};
-use crate::files::{remove_file, remove_folder};
-use crate::layout::{Cluster, FIRST_NAME, Layout, Stage};
-use crate::setup;
-use crate::surface::daemon::Kind;
-use crate::surface::order::{Answer, Order, Verb};
+use cluster_config::files::{remove_file, remove_folder};
+use cluster_config::layout::{Cluster, FIRST_NAME, Layout, Stage};
+use cluster_config::setup;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::{Answer, Order, Verb};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
 const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];

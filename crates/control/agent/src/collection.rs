@@ -14,10 +14,10 @@ use wire_format::{Request, Response};
 
 use super::clusters::finish_removal;
 use super::orders::Shared;
-use crate::asking::{ask_node, ask_node_all, credentials};
-use crate::backup::ways;
-use crate::files::remove_file;
-use crate::layout::{Cluster, Layout, Stage};
+use cluster_config::asking::{ask_node, ask_node_all, credentials};
+use backup_service::ways;
+use cluster_config::files::remove_file;
+use cluster_config::layout::{Cluster, Layout, Stage};
 
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.

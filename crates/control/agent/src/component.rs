@@ -10,13 +10,13 @@ use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 
-use crate::frozen;
-use crate::layout::{Cluster, Layout};
-use crate::role::REPLACED;
-use crate::setup::arrival::mark_storage_running;
-use crate::setup::ports::is_taken;
-use crate::surface::daemon::Kind;
-use crate::surface::word;
+use cluster_config::frozen;
+use cluster_config::layout::{Cluster, Layout};
+use daemons::REPLACED;
+use cluster_config::setup::arrival::mark_storage_running;
+use cluster_config::setup::ports::is_taken;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::word;
 
 /// A daemon that lived so long was sound: its death is not one of a row.
 const SOUND_AFTER: Duration = Duration::from_secs(10);

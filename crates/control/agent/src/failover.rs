@@ -18,12 +18,13 @@ use wire_format::feed::Drain;
 use super::Agent;
 use super::metrics::{PROMOTIONS, PROMOTIONS_WITHHELD};
 use super::write_quorum::{self, CONTROL_HINT, CONTROL_LIMIT, CONTROL_POLL};
-use crate::asking::instance_status;
-use crate::layout::{Cluster, InstanceEntry, USUAL_TIER};
-use crate::maintenance::{self, Request};
-use crate::surface::daemon::Kind;
-use crate::surface::order::Answer;
-use crate::{frozen, setup};
+use cluster_config::asking::instance_status;
+use cluster_config::layout::{Cluster, InstanceEntry, USUAL_TIER};
+use cluster_config::maintenance::{self, Request};
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Answer;
+use cluster_config::frozen;
+use cluster_config::setup;
 
 /// The old writer waits so long before it starts as a reader, which would take the processor from the promotion.
 const PROMOTION_FIRST: Duration = Duration::from_millis(300);

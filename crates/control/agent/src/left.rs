@@ -11,8 +11,8 @@ use volume::left::{self, Holdings};
 use wire_format::{Request, Response};
 
 use super::orders::Shared;
-use crate::asking::{ask_node, ask_node_all, credentials};
-use crate::layout::{Cluster, Layout, Stage};
+use cluster_config::asking::{ask_node, ask_node_all, credentials};
+use cluster_config::layout::{Cluster, Layout, Stage};
 
 /// Between two looks while nothing moves, and while something does.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);

@@ -5,7 +5,6 @@ mod birth;
 mod clusters;
 mod collection;
 mod component;
-pub mod config;
 mod detector;
 pub mod failover;
 mod left;
@@ -34,14 +33,14 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-use crate::layout::{Cluster, Layout, Stage};
-use crate::role::metrics_address;
-use crate::setup;
-use crate::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
-use crate::setup::ports::replace_taken;
-use crate::surface::daemon::Kind;
-use crate::surface::order::{Answer, Order};
-use crate::surface::word;
+use cluster_config::layout::{Cluster, Layout, Stage};
+use daemons::metrics_address;
+use cluster_config::setup;
+use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
+use cluster_config::setup::ports::replace_taken;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::{Answer, Order};
+use cluster_config::surface::word;
 use component::{Component, End, Launcher};
 
 /// How often the daemons are looked at. The death of its own children the agent hears at once.
@@ -106,8 +105,8 @@ impl Agent {
             }
         }
         agent.add(Kind::Proxy, "proxy");
-        if crate::backup::config::exists(layout)? {
-            agent.add(Kind::Backup, crate::backup::NAME);
+        if backup_service::config::exists(layout)? {
+            agent.add(Kind::Backup, backup_service::NAME);
         }
         Ok(agent)
     }

@@ -10,11 +10,11 @@ use supervision::Process;
 use tokio::time::Instant;
 
 use super::{Agent, backup, failover, password, readers, restart, storage};
-use crate::asking::instance_status;
-use crate::engine_name::Facts;
-use crate::frozen;
-use crate::surface::daemon::{Kind, Listed};
-use crate::surface::order::{Answer, Order, Verb};
+use cluster_config::asking::instance_status;
+use cluster_config::engine_name::Facts;
+use cluster_config::frozen;
+use cluster_config::surface::daemon::{Kind, Listed};
+use cluster_config::surface::order::{Answer, Order, Verb};
 
 /// How long a daemon may take to end by itself before it is killed. An instance's PostgreSQL has a limit of its own.
 const STOP_LIMIT: Duration = Duration::from_secs(5);

@@ -12,10 +12,10 @@ use compute::status::InstanceState;
 use tokio::sync::Mutex;
 
 use super::orders::Shared;
-use crate::asking::instance_status;
-use crate::layout::Layout;
-use crate::maintenance::{self, Request};
-use crate::surface::order::{Answer, Password};
+use cluster_config::asking::instance_status;
+use cluster_config::layout::Layout;
+use cluster_config::maintenance::{self, Request};
+use cluster_config::surface::order::{Answer, Password};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

@@ -3,10 +3,10 @@
 use anyhow::{Result, bail, ensure};
 
 use super::Agent;
-use crate::layout::{Cluster, ENDPOINTS_MAX, EndpointEntry, Selection};
-use crate::setup::{self, ports};
-use crate::surface::daemon::Kind;
-use crate::surface::order::Answer;
+use cluster_config::layout::{Cluster, ENDPOINTS_MAX, EndpointEntry, Selection};
+use cluster_config::setup::{self, ports};
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Answer;
 
 /// As long as a label in a host's name.
 const NAME_BYTES_MAX: usize = 63;

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use super::component::Component;
 use super::orders::{Shared, end, limit_of, resolve};
 use super::{Agent, write_quorum};
-use crate::maintenance::{self, Request};
-use crate::surface::daemon::Kind;
-use crate::surface::order::Answer;
+use cluster_config::maintenance::{self, Request};
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Answer;
 
 /// Returns when the old process has ended and the next one is being started.
 pub(super) async fn run(agent: &Shared, name: &str) -> Result<Answer> {

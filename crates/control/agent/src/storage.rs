@@ -4,10 +4,10 @@ use anyhow::{Context, Result, bail};
 use metadata_store::message::StorageWish;
 
 use super::orders::{Shared, stop};
-use crate::asking::{copies_count, descriptor, kept_volumes};
-use crate::setup;
-use crate::surface::daemon::Kind;
-use crate::surface::order::Answer;
+use cluster_config::asking::{copies_count, descriptor, kept_volumes};
+use cluster_config::setup;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Answer;
 
 /// Starts one more.
 pub(super) fn add(agent: &Shared, zone: &str) -> Result<Answer> {

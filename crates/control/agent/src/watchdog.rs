@@ -13,13 +13,13 @@ use tokio::sync::oneshot;
 
 use super::Agent;
 use super::component::Component;
-use super::config::AgentConfig;
+use cluster_config::agent_settings::AgentConfig;
 use super::detector::{Detector, INTERVAL, Observation};
 use super::metrics::FAILURES_DETECTED;
-use crate::asking::instance_status_without_timeout;
-use crate::frozen;
-use crate::layout::Layout;
-use crate::surface::daemon::Kind;
+use cluster_config::asking::instance_status_without_timeout;
+use cluster_config::frozen;
+use cluster_config::layout::Layout;
+use cluster_config::surface::daemon::Kind;
 
 /// Daemons without a standby get this multiple of the failure timeout: restarting the proxy disconnects clients.
 const NO_STANDBY_FACTOR: u32 = 5;

@@ -8,8 +8,8 @@ use tokio::task::JoinSet;
 use volume::VolumeDescriptor;
 use wire_format::Request;
 
-use crate::asking::{ask_node, credentials, descriptor};
-use crate::layout::{Cluster, Layout};
+use cluster_config::asking::{ask_node, credentials, descriptor};
+use cluster_config::layout::{Cluster, Layout};
 
 /// How long the control process may be unavailable during a failover.
 pub(super) const CONTROL_LIMIT: Duration = Duration::from_secs(5);

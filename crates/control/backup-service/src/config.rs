@@ -12,11 +12,11 @@ use object_store::Location;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::files::remove_file;
-use crate::layout::Layout;
-use crate::place::Place;
-use crate::setup::write_secret;
-use crate::surface::backup::BackupSettings;
+use cluster_config::files::remove_file;
+use cluster_config::layout::Layout;
+use cluster_config::place::Place;
+use cluster_config::setup::write_secret;
+use cluster_config::surface::backup::BackupSettings;
 
 /// A value, and the directory that it was written in.
 #[derive(Serialize, Deserialize)]

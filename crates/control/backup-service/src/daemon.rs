@@ -16,10 +16,10 @@ use units::Lsn;
 use super::jobs::Job;
 use super::worker::{Told, Worker};
 use super::{NAME, config, metrics};
-use crate::asking::instance_status;
-use crate::files::remove_file;
-use crate::layout::{Cluster, Layout};
-use crate::surface::backup::{Question, Reply, Report, Time};
+use cluster_config::asking::instance_status;
+use cluster_config::files::remove_file;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::surface::backup::{Question, Reply, Report, Time};
 
 /// Between two looks at the writer.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);

@@ -18,9 +18,9 @@ use wire_format::versions::Outline;
 
 use super::giving::Giving;
 use super::{explain, ways};
-use crate::engine_name::EngineName;
-use crate::engines::{self, Files};
-use crate::layout::{Cluster, Layout};
+use cluster_config::engine_name::EngineName;
+use cluster_config::engines::{self, Files};
+use cluster_config::layout::{Cluster, Layout};
 
 /// How long the storage nodes may take to be heard of: they may be starting.
 const NODES_LIMIT: Duration = Duration::from_secs(10);

@@ -17,7 +17,7 @@ use volume::placement::DISK_FREE_BYTES_MIN;
 use wire_format::versions::{Outline, Run};
 use wire_format::{Member, Request, Response};
 
-use crate::layout::Layout;
+use cluster_config::layout::Layout;
 
 /// Requests, and bytes of versions in them, that are sent together, about.
 const REQUESTS_MAX: usize = 256;

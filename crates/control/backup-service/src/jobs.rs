@@ -7,7 +7,7 @@ use archive::{ArchiveError, Scope};
 use tokio::sync::oneshot;
 
 use super::explain;
-use crate::surface::backup::Question;
+use cluster_config::surface::backup::Question;
 
 /// For how long a request may fail before the client is told: a writer may be starting.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -13,9 +13,9 @@ use object_store::Store;
 
 use super::config::{read_secret, write_durably};
 use super::restore_files::RestoreFile;
-use crate::files::remove_file;
-use crate::layout::Layout;
-use crate::surface::backup::Way;
+use cluster_config::files::remove_file;
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::Way;
 
 /// Between two looks at the files.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);

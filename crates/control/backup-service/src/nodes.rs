@@ -18,11 +18,11 @@ use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
 use super::{config, metrics, ways};
-use crate::asking::{ask_node, ask_node_within, credentials, descriptor};
-use crate::engines::{self, Engine};
-use crate::layout::{Cluster, Layout};
-use crate::settings_bundle::Purpose;
-use crate::surface::backup::{BackupSettings, OmittedFile};
+use cluster_config::asking::{ask_node, ask_node_within, credentials, descriptor};
+use cluster_config::engines::{self, Engine};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::settings_bundle::Purpose;
+use cluster_config::surface::backup::{BackupSettings, OmittedFile};
 
 /// Bytes of versions that are asked for at once.
 const PART_BYTES_MAX: u32 = 4 << 20;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 
-use crate::layout::Layout;
-use crate::surface::backup::{Question, Reply, Report};
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::{Question, Reply, Report};
 
 /// How long it may take to tell what it knows, and to do something: a round may have a backlog to upload.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use archive::{Catalog, Rollback};
 use jiff::Timestamp;
 
-use crate::surface::backup::{Damage, Report, Time, Trouble, WentBack};
+use cluster_config::surface::backup::{Damage, Report, Time, Trouble, WentBack};
 
 /// Lost objects that a report names. `backup verify` names the others, too.
 const EXAMPLES_MAX: usize = 3;

@@ -6,8 +6,8 @@ use anyhow::Result;
 use archive::ArchiveError;
 use object_store::{Patience, Route, Store};
 
-use crate::layout::Layout;
-use crate::surface::backup::Way;
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::Way;
 
 /// Each is named by the number by which layers know the archive.
 #[derive(Clone, Copy)]

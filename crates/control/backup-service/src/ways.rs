@@ -18,9 +18,9 @@ use wire_format::versions::Origin;
 use super::config::{read_secret, write_durably};
 use super::restore_files::RestoreFile;
 use super::{explain, leases};
-use crate::files::remove_file;
-use crate::layout::Layout;
-use crate::surface::backup::{ArchiveWay, Way};
+use cluster_config::files::remove_file;
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::{ArchiveWay, Way};
 
 /// Keeps a way, if it leads this user to the object that it names, and the store takes a lease. A link's share stands for one.
 pub fn keep(home: &Layout, ArchiveWay { archive, way, object }: &ArchiveWay) -> Result<()> {

@@ -16,8 +16,8 @@ use super::config::Config;
 use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
 use super::{explain, metrics, report};
-use crate::layout::Layout;
-use crate::surface::backup::{Question, Report, Sparing, Time, Trouble};
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::{Question, Report, Sparing, Time, Trouble};
 
 /// Log that begins a round before its time.
 pub const ROUND_LOG_BYTES: u64 = 64 << 20;

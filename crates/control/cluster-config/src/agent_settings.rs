@@ -44,7 +44,8 @@ impl AgentConfig {
         )
     }
 
-    pub(super) fn failure_timeout(&self) -> Option<Duration> {
+    /// How long an instance may be frozen, or `None` if it is never replaced.
+    pub fn failure_timeout(&self) -> Option<Duration> {
         self.failure_timeout_seconds
             .map(|seconds| Duration::from_secs(seconds.get()))
     }

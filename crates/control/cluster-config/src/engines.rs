@@ -32,6 +32,15 @@ use crate::settings_bundle::{Bundle, Purpose};
 /// An instance process, to its end.
 pub type Running = Daemon<InstanceError>;
 
+/// The libraries that the servers preload. They travel inside the program, so that neither meets another version of the other.
+#[derive(Clone, Copy)]
+pub struct Libraries {
+    /// The shared library for PostgreSQL.
+    pub postgresql: &'static [u8],
+    /// The shared library for MariaDB.
+    pub mariadb: &'static [u8],
+}
+
 /// An engine's own client, ready to run.
 pub struct Client {
     pub command: Command,
@@ -43,9 +52,8 @@ pub trait Engine: Sync {
     /// Refuses to begin without programs that Borealis knows.
     fn check_programs(&self) -> Result<()>;
 
-    /// Where in a cluster's directory the library goes that the server loads, and its bytes. It travels inside the program, so that
-    /// neither ever meets another version of the other.
-    fn library(&self) -> (&'static str, &'static [u8]);
+    /// Where in a cluster's directory the library goes that the server loads, and its bytes.
+    fn library(&self, libraries: Libraries) -> (&'static str, &'static [u8]);
 
     /// The settings files of a new cluster.
     fn first_files(&self) -> &'static [(&'static str, &'static str)];

@@ -1,5 +1,8 @@
 //! The daemons: each reads its own settings, logs to its own file, and ends on SIGTERM.
 
+mod heartbeat;
+pub mod members;
+
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
@@ -9,11 +12,14 @@ use supervision::Process;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use crate::backup::ways::NodeArchives;
-use crate::layout::{Cluster, Layout};
-use crate::setup::configuration;
-use crate::surface::daemon::Kind;
-use crate::{engines, heartbeat, maintenance, members};
+use backup_service::ways::NodeArchives;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::configuration;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::engines;
+use crate::heartbeat;
+use cluster_config::maintenance;
+use crate::members;
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
@@ -142,7 +148,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told));
                 proxy::run(config, further, metrics, stop).await?;
             }
-            Kind::Backup => crate::backup::daemon::run(layout, metrics, stop).await?,
+            Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;
                 maintenance::serve(layout, name, engines::of(cluster.engine).maintenance(&config))?;

@@ -7,8 +7,8 @@ use metadata_store::message::Instance;
 use proxy::Members;
 use tokio::sync::watch;
 
-use crate::asking::instance_status;
-use crate::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::asking::instance_status;
+use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 
 /// Between two looks at the cluster.
 pub const PAUSE: Duration = Duration::from_millis(100);

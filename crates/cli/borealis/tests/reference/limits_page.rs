@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use storage_node::StorageConfig;
 use volume::stripes::{Geometry, STRIPES_BEYOND_SIZE};
 
-use crate::agent::failover::BEHIND_MAX;
-use crate::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
+use agent::failover::BEHIND_MAX;
+use cluster_config::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
 
 /// With it in the environment the pages are written, not compared: `cargo xtask limits`.
 const RENEW: &str = "BOREALIS_RENEW_LIMITS_PAGE";
@@ -370,8 +370,8 @@ fn fixed() -> String {
             "orders to the agent at once",
             format!(
                 "{}, of {}",
-                crate::agent::ORDERS_MAX,
-                size(crate::agent::ORDER_BYTES_MAX)
+                agent::ORDERS_MAX,
+                size(agent::ORDER_BYTES_MAX)
             ),
             "refused",
         ),
@@ -402,7 +402,7 @@ fn fixed() -> String {
             "ports of the daemons, each takes two (`up --ports FIRST-LAST`)",
             format!(
                 "from {} on, below those of outgoing connections",
-                crate::setup::ports::PORT_MIN
+                cluster_config::setup::ports::PORT_MIN
             ),
             "nothing more is started, and it says so",
         ),

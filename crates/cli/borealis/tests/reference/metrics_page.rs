@@ -52,8 +52,8 @@ fn chapters() -> [(&'static str, &'static Table); 7] {
         ("Instances", compute::metrics::INSTANCE),
         ("The control process", metadata_store::metrics::CONTROL),
         ("The proxy", proxy::metrics::PROXY),
-        ("The backup process", crate::backup::metrics::BACKUP),
-        ("The agent", crate::agent::metrics::AGENT),
+        ("The backup process", backup_service::metrics::BACKUP),
+        ("The agent", agent::metrics::AGENT),
         ("Every daemon", PROCESS),
     ]
 }

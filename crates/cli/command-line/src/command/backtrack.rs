@@ -16,9 +16,9 @@ use volume::VolumeDescriptor;
 use super::moment::{self, Moment, age, of_micros, shown};
 use super::places::{History, Places, explain};
 use super::{block_on, retention};
-use crate::asking::instance_status;
-use crate::engine_name::EngineName;
-use crate::layout::{Cluster, Layout};
+use cluster_config::asking::instance_status;
+use cluster_config::engine_name::EngineName;
+use cluster_config::layout::{Cluster, Layout};
 
 /// How long the command waits for the writer. The order stays after that.
 const ORDER_LIMIT: Duration = Duration::from_secs(90);

@@ -15,11 +15,11 @@ use units::ByteCount;
 use super::moment::{age, shown};
 use super::stores::{self, AccessArguments};
 use super::{block_on, done, order, values};
-use crate::backup::questions::ask;
-use crate::backup::{NAME, config};
-use crate::layout::{Cluster, Layout};
-use crate::surface::backup::{Backup, BackupSettings, Question, Report, Span, Sparing};
-use crate::surface::order::{Order, Verb};
+use backup_service::questions::ask;
+use backup_service::{NAME, config};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::surface::backup::{Backup, BackupSettings, Question, Report, Span, Sparing};
+use cluster_config::surface::order::{Order, Verb};
 
 /// For how long every second can be kept.
 pub const KEEP_SECONDS_MAX: u64 = 35 * 86_400;

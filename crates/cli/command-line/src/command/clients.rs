@@ -12,8 +12,8 @@ use proxy::{LentClient, Selection, Termination};
 use serde::de::DeserializeOwned;
 use wire_format::handover::Call;
 
-use crate::layout::{Cluster, Layout};
-use crate::setup::configuration;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::configuration;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 

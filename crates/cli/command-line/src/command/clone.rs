@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use super::cluster::{self, MakingArguments};
 use super::moment::{self, Moment, of_micros, shown};
 use super::places::Places;
-use crate::layout::Layout;
-use crate::setup::further::check_name;
+use cluster_config::layout::Layout;
+use cluster_config::setup::further::check_name;
 
 const HELP: &str = "\
 A clone has everything that was committed in the original, and its settings; unlogged tables are empty. Nothing is copied: on each

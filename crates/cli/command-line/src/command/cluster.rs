@@ -10,13 +10,13 @@ use compute::status::{InstanceState, Quorum};
 use units::Epoch;
 
 use super::{block_on, done, order, reader};
-use crate::asking::{caller, instance_status, instance_status_blocking};
-use crate::engine_name::EngineName;
-use crate::engines::{self, Files};
-use crate::layout::{Cluster, Layout, Stage};
-use crate::surface::order::{NewCluster, Order, Verb};
-use crate::surface::status::{ClusterState, ListedCluster};
-use crate::surface::word;
+use cluster_config::asking::{caller, instance_status, instance_status_blocking};
+use cluster_config::engine_name::EngineName;
+use cluster_config::engines::{self, Files};
+use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::surface::order::{NewCluster, Order, Verb};
+use cluster_config::surface::status::{ClusterState, ListedCluster};
+use cluster_config::surface::word;
 
 /// How long a command waits for a cluster. The agent goes on trying.
 const READY_LIMIT: Duration = Duration::from_secs(120);

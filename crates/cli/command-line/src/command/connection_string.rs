@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use serde::Serialize;
 
-use crate::layout::{Cluster, Layout};
+use cluster_config::layout::{Cluster, Layout};
 use crate::output;
 
 /// Its help.

@@ -9,11 +9,11 @@ use rustix::process::Signal;
 use supervision::Process;
 
 use crate::command::ask_agent;
-use crate::layout::{Cluster, Layout};
-use crate::setup::arrival::mark_at_rest;
-use crate::surface::daemon::Kind;
-use crate::surface::order::{Answer, Verb};
-use crate::surface::word;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::arrival::mark_at_rest;
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::{Answer, Verb};
+use cluster_config::surface::word;
 
 /// How long daemons of one kind may take to end by themselves. The writer's PostgreSQL has a limit of its own within it.
 const INSTANCE_LIMIT: Duration = Duration::from_secs(30);

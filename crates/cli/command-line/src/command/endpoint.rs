@@ -6,9 +6,9 @@ use anyhow::{Result, bail};
 use clap::Subcommand;
 
 use super::{give, order};
-use crate::layout::{Cluster, Layout, Selection};
-use crate::members;
-use crate::surface::order::{Answer, Order, Verb};
+use cluster_config::layout::{Cluster, Layout, Selection};
+use daemons::members;
+use cluster_config::surface::order::{Answer, Order, Verb};
 
 /// What `borealis endpoint` does.
 #[derive(Subcommand)]

@@ -10,8 +10,8 @@ use compute::log::LogError;
 use compute_postgresql::log_export::{ExportError, Exported, export};
 use units::Lsn;
 
-use crate::asking::caller;
-use crate::layout::Layout;
+use cluster_config::asking::caller;
+use cluster_config::layout::Layout;
 
 /// How often the command says how far the export is.
 const TELLING_PAUSE: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
     let caller = caller(layout)?;
     let control = layout.control();
     let exported = super::block_on(async {
-        let descriptor = crate::asking::descriptor(&control).await?;
+        let descriptor = cluster_config::asking::descriptor(&control).await?;
         let descriptor = descriptor.context("there is no volume yet")?;
         let mut told = Instant::now();
         let mut tell = |from: Lsn, at: Lsn, to: Lsn| {

@@ -35,8 +35,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use crate::layout::{Cluster, FORMAT_VERSION, Layout};
-use crate::surface::order::{Answer, Order, Verb};
+use cluster_config::layout::{Cluster, FORMAT_VERSION, Layout};
+use cluster_config::surface::order::{Answer, Order, Verb};
 
 /// How long the agent may take for an order: stopping everything without a quorum takes longest.
 const ANSWER_LIMIT: Duration = Duration::from_secs(90);

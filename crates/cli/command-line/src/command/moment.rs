@@ -98,7 +98,7 @@ fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<Moment, String> {
 
 /// A writer's wall clock.
 pub fn of_micros(at_us: u64) -> Timestamp {
-    crate::surface::backup::Time::of_micros(at_us).0
+    cluster_config::surface::backup::Time::of_micros(at_us).0
 }
 
 /// Says which one counts of a time that the local clock showed twice.

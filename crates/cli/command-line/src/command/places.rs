@@ -14,8 +14,8 @@ use volume::VolumeDescriptor;
 
 use super::moment::{Moment, of_micros, shown, tell_doubt, tell_if_twice};
 use super::retention;
-use crate::asking::caller;
-use crate::layout::{Cluster, Layout, Stage};
+use cluster_config::asking::caller;
+use cluster_config::layout::{Cluster, Layout, Stage};
 
 /// One of a cluster's volumes.
 pub(super) struct History {

@@ -8,10 +8,10 @@ use clap::Subcommand;
 use compute::status::{InstanceState, Role};
 
 use super::{ask_agent, give, order};
-use crate::asking::instance_status_blocking;
-use crate::layout::{Cluster, Layout, TIER_MAX};
-use crate::members;
-use crate::surface::order::{Answer, Order, Verb};
+use cluster_config::asking::instance_status_blocking;
+use cluster_config::layout::{Cluster, Layout, TIER_MAX};
+use daemons::members;
+use cluster_config::surface::order::{Answer, Order, Verb};
 
 /// How long a command waits for an instance. The instance itself goes on trying.
 const READY_LIMIT: Duration = Duration::from_secs(60);

@@ -10,14 +10,16 @@ use serde::Serialize;
 use wire_format::Request as NodeRequest;
 
 use super::{ask_agent, block_on};
-use crate::asking::{ask_node, credentials, instance_status};
-use crate::layout::{Cluster, Layout};
-use crate::maintenance::{self, Request};
-use crate::setup::configuration;
-use crate::surface::backup::Question;
-use crate::surface::daemon::{Kind, Listed};
-use crate::surface::order::{Answer, Verb};
-use crate::{backup, members, output};
+use cluster_config::asking::{ask_node, credentials, instance_status};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::maintenance::{self, Request};
+use cluster_config::setup::configuration;
+use cluster_config::surface::backup::Question;
+use cluster_config::surface::daemon::{Kind, Listed};
+use cluster_config::surface::order::{Answer, Verb};
+use backup_service;
+use daemons::members;
+use crate::output;
 
 /// The help of `restart`.
 pub const RESTART_HELP: &str = "\

@@ -15,15 +15,15 @@ use super::cluster::{self, MakingArguments};
 use super::done;
 use super::moment::{self, Moment, of_micros, shown};
 use super::stores::{self, AccessArguments, progress};
-use crate::backup::filling::Filling;
-use crate::backup::questions::ask;
-use crate::backup::{config, explain, random};
-use crate::engine_name::EngineName;
-use crate::engines::{self, Files};
-use crate::layout::{Cluster, Layout};
-use crate::setup::further::check_name;
-use crate::surface::backup::{ArchiveWay, Question, Way};
-use crate::surface::order::{Order, Verb};
+use backup_service::filling::Filling;
+use backup_service::questions::ask;
+use backup_service::{config, explain, random};
+use cluster_config::engine_name::EngineName;
+use cluster_config::engines::{self, Files};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::further::check_name;
+use cluster_config::surface::backup::{ArchiveWay, Question, Way};
+use cluster_config::surface::order::{Order, Verb};
 
 const HELP: &str = "\
 The new cluster has everything that was committed by then, and the settings of that time; unlogged tables are empty. It answers

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use compute::status::Role;
 
-use crate::asking::instance_status_blocking;
-use crate::layout::{Cluster, Layout};
+use cluster_config::asking::instance_status_blocking;
+use cluster_config::layout::{Cluster, Layout};
 
 /// How long the writer may take to keep another window: it asks the control process every second.
 const TAKEN_LIMIT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ pub fn run(layout: &Layout, seconds: Option<u64>) -> Result<ExitCode> {
 
 fn show(layout: &Layout) -> Result<()> {
     let control = layout.control();
-    let descriptor = super::block_on(crate::asking::descriptor(&control))?;
+    let descriptor = super::block_on(cluster_config::asking::descriptor(&control))?;
     let descriptor = descriptor.context("there is no volume yet")?;
     println!("{}", words(descriptor.retention_seconds));
     Ok(())

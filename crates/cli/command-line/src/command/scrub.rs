@@ -8,8 +8,8 @@ use node_link::Credentials;
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
-use crate::asking::{ask_node, credentials};
-use crate::layout::{Cluster, Layout, StorageEntry};
+use cluster_config::asking::{ask_node, credentials};
+use cluster_config::layout::{Cluster, Layout, StorageEntry};
 
 /// How often it is looked how far a pass is.
 const POLL: Duration = Duration::from_millis(200);

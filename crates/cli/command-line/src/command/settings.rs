@@ -14,8 +14,8 @@ use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles}
 use compute_postgresql::settings_that_worked::SettingsThatWorked;
 use compute_postgresql::user_settings;
 
-use crate::asking::instance_status_blocking;
-use crate::layout::{Cluster, Layout};
+use cluster_config::asking::instance_status_blocking;
+use cluster_config::layout::{Cluster, Layout};
 
 /// What `--help` teaches.
 pub const HELP: &str = "\

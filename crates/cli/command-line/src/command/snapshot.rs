@@ -14,11 +14,11 @@ use units::ByteCount;
 
 use super::moment::{of_micros, shown};
 use super::stores::{AccessArguments, progress};
-use crate::backup::questions::ask;
-use crate::backup::{config, explain, random};
-use crate::layout::{Cluster, Layout};
-use crate::setup::further::check_spelling;
-use crate::surface::backup::Question;
+use backup_service::questions::ask;
+use backup_service::{config, explain, random};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::further::check_spelling;
+use cluster_config::surface::backup::Question;
 
 /// Of `snapshot`.
 pub const HELP: &str = "\

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use supervision::{Listener, Process};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::engines;
-use crate::layout::{Cluster, Layout};
+use cluster_config::engines;
+use cluster_config::layout::{Cluster, Layout};
 
 /// Runs the client on the cluster endpoint.
 pub fn run(layout: &Layout, arguments: &[String]) -> Result<ExitCode> {

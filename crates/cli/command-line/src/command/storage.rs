@@ -13,12 +13,12 @@ use compute::status::{ChangeStatus, InstanceStatus};
 use metadata_store::Client;
 use metadata_store::message::{Roster, StorageWish};
 
-use crate::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
+use cluster_config::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
 use crate::command::{ask_agent, order, scrub};
-use crate::layout::{Cluster, Layout};
-use crate::surface::order::Verb;
-use crate::surface::storage::{ListedNode, StorageList};
-use crate::surface::word;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::surface::order::Verb;
+use cluster_config::surface::storage::{ListedNode, StorageList};
+use cluster_config::surface::word;
 
 /// How often it is looked how far something is.
 const POLL: Duration = Duration::from_millis(200);

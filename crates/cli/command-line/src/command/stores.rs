@@ -13,8 +13,8 @@ use anyhow::{Result, anyhow};
 use object_store::{Access, Account, Location, Patience, Store};
 use units::ByteCount;
 
-use crate::backup::{config, explain};
-use crate::layout::Layout;
+use backup_service::{config, explain};
+use cluster_config::layout::Layout;
 pub use arguments::AccessArguments;
 use environment::Environment;
 use resolution::Target;

@@ -23,18 +23,18 @@ use rustix::process::Signal;
 use supervision::Process;
 
 use super::reader;
-use crate::agent::config::AgentConfig;
-use crate::asking::instance_status_blocking;
+use cluster_config::agent_settings::AgentConfig;
+use cluster_config::asking::instance_status_blocking;
 use crate::command::ask_agent;
 use crate::command::values::ReplaceAfter;
-use crate::engine_name::Feature;
-use crate::engines;
-use crate::files::remove_file;
-use crate::layout::{Cluster, Layout, POSTGRESQL_BIN};
-use crate::network::Network;
-use crate::setup::arrival::{self, Arrival};
-use crate::setup::{self, ports};
-use crate::surface::order::{Answer, Verb};
+use cluster_config::engine_name::Feature;
+use cluster_config::engines;
+use cluster_config::files::remove_file;
+use cluster_config::layout::{Cluster, Layout, POSTGRESQL_BIN};
+use cluster_config::network::Network;
+use cluster_config::setup::arrival::{self, Arrival};
+use cluster_config::setup::{self, ports};
+use cluster_config::surface::order::{Answer, Verb};
 pub use arguments::UpArguments;
 
 /// How long a start may go on without a word of what it is doing now.
@@ -50,7 +50,7 @@ const LOG_LINES: usize = 8;
 const POLL: Duration = Duration::from_millis(50);
 
 /// Makes what is missing, starts everything, and returns when the server answers.
-pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
+pub fn run(layout: &Layout, arguments: UpArguments, libraries: engines::Libraries) -> Result<ExitCode> {
     layout.check_name()?;
     if let Err(error) = layout.cluster_file().try_exists()
         && error.kind() == ErrorKind::PermissionDenied
@@ -82,7 +82,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         );
     }
     let mut environment = engines::of(engine).environment()?;
-    installation::require_executable_mount(layout)?;
+    installation::require_executable_mount(layout, libraries)?;
     if rustix::process::geteuid().is_root() {
         return account::as_postgres(layout, arguments.restoring.resolved_access(layout)?);
     }
@@ -148,7 +148,7 @@ pub fn run(layout: &Layout, arguments: UpArguments) -> Result<ExitCode> {
         setup::add_reader(layout, &mut cluster, None)?;
         cluster.store(layout)?;
     }
-    installation::install(layout)?;
+    installation::install(layout, libraries)?;
     if let Some(restoring) = &restoring {
         start_agent(layout)?;
         restoring.bring_data(layout, arguments.foreground)?;

@@ -3,7 +3,7 @@
 use jiff::{Span, SpanRelativeTo};
 use volume::retention::WINDOW_MAX;
 
-use crate::layout::Ports;
+use cluster_config::layout::Ports;
 
 const SIZE_FORMS: &str = "a size such as 512MB, 1.5GiB or 10G";
 

@@ -42,8 +42,8 @@ impl Engine for MariaDb {
         programs::check().map_err(anyhow::Error::msg)
     }
 
-    fn library(&self) -> (&'static str, &'static [u8]) {
-        (LIBRARY, shipped_library::bytes!(borealis_mariadb))
+    fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
+        (LIBRARY, libraries.mariadb)
     }
 
     fn first_files(&self) -> &'static [(&'static str, &'static str)] {

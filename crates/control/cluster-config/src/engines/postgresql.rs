@@ -54,8 +54,8 @@ impl Engine for PostgreSql {
         programs::check(&Layout::postgresql_bin())
     }
 
-    fn library(&self) -> (&'static str, &'static [u8]) {
-        ("lib/borealis.so", shipped_library::bytes!(borealis_postgresql))
+    fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
+        ("lib/borealis.so", libraries.postgresql)
     }
 
     fn first_files(&self) -> &'static [(&'static str, &'static str)] {

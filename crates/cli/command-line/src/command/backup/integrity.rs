@@ -8,12 +8,12 @@ use object_store::Location;
 use units::ByteCount;
 
 use super::times;
-use crate::backup::questions::ask;
-use crate::backup::{config, explain, report};
+use backup_service::questions::ask;
+use backup_service::{config, explain, report};
 use crate::command::moment::shown;
 use crate::command::stores::{AccessArguments, progress};
-use crate::layout::Layout;
-use crate::surface::backup::{Question, Report, WentBack};
+use cluster_config::layout::Layout;
+use cluster_config::surface::backup::{Question, Report, WentBack};
 
 /// What the backup has lost, for people.
 pub(super) fn lines(report: &Report) -> String {

@@ -12,11 +12,11 @@ use clap::{Args, ValueEnum};
 use object_store::{Location, Store};
 use units::ByteCount;
 
-use crate::backup::{explain, random};
+use backup_service::{explain, random};
 use crate::command::done;
 use crate::command::stores::AccessArguments;
-use crate::layout::Layout;
-use crate::surface::order::{Order, Verb};
+use cluster_config::layout::Layout;
+use cluster_config::surface::order::{Order, Verb};
 use columns::{Column, Kind};
 
 /// A file takes no further row once it has so many bytes, before any compression.

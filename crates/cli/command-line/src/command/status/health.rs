@@ -2,11 +2,11 @@
 
 use compute::status::{Quorum, Role};
 
-use crate::members::LAG_MS_MAX;
-use crate::surface::backup::Backup;
-use crate::surface::daemon::State;
-use crate::surface::status::{Health, HealthState, Instance, Status, Storage};
-use crate::surface::word;
+use daemons::members::LAG_MS_MAX;
+use cluster_config::surface::backup::Backup;
+use cluster_config::surface::daemon::State;
+use cluster_config::surface::status::{Health, HealthState, Instance, Status, Storage};
+use cluster_config::surface::word;
 
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
@@ -148,7 +148,7 @@ fn backup_problems(backup: &Backup) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::surface::backup::{Report, Time, Trouble};
+    use cluster_config::surface::backup::{Report, Time, Trouble};
 
     fn healthy() -> Status {
         let state = State::Available;

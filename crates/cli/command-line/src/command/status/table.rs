@@ -3,9 +3,9 @@
 use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use volume::SegmentKinds;
 
-use crate::surface::daemon::State;
-use crate::surface::status::{Instance, Scrub, Status, Storage, Volume};
-use crate::surface::word;
+use cluster_config::surface::daemon::State;
+use cluster_config::surface::status::{Instance, Scrub, Status, Storage, Volume};
+use cluster_config::surface::word;
 
 fn progress(done_bytes: u64, all_bytes: u64) -> String {
     format!("{} of {} MiB", done_bytes >> 20, all_bytes.div_ceil(1 << 20))

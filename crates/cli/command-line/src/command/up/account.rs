@@ -9,8 +9,8 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result, bail, ensure};
 
 use super::installation;
-use crate::layout::Layout;
-use crate::setup;
+use cluster_config::layout::Layout;
+use cluster_config::setup;
 
 /// For every engine: it is the one that the package depends on.
 const USER: &str = "postgres";

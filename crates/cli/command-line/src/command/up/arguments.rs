@@ -8,9 +8,9 @@ use volume::SegmentKinds;
 use super::network::NetworkArguments;
 use super::restoring::RestoringArguments;
 use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
-use crate::engine_name::{EngineName, Feature};
-use crate::layout::Ports;
-use crate::setup::NewVolume;
+use cluster_config::engine_name::{EngineName, Feature};
+use cluster_config::layout::Ports;
+use cluster_config::setup::NewVolume;
 
 /// Arguments of `borealis up`.
 #[derive(Args)]

@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::{POLL, signals, start_agent, systemd, wait_until_ready};
 use crate::command::down;
-use crate::layout::Layout;
+use cluster_config::layout::Layout;
 
 /// Starts everything and stays until SIGTERM or SIGINT, at whatever moment it comes, stops everything again, or until a command
 /// else's `down` did. An agent that dies is started again.

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
-use crate::engine_name::EngineName;
-use crate::engines;
-use crate::layout::{Layout, write_atomically};
+use cluster_config::engine_name::EngineName;
+use cluster_config::engines::{self, Libraries};
+use cluster_config::layout::{Layout, write_atomically};
 
 /// In a cluster's directory.
 const PROGRAM: &str = "bin/borealis";
@@ -24,15 +24,15 @@ pub(super) fn program(layout: &Layout) -> PathBuf {
     layout.directory().join(PROGRAM)
 }
 
-fn libraries() -> impl Iterator<Item = (&'static str, &'static [u8])> {
+fn library_files(libraries: Libraries) -> impl Iterator<Item = (&'static str, &'static [u8])> {
     EngineName::value_variants()
         .iter()
-        .map(|name| engines::of(*name).library())
+        .map(move |name| engines::of(*name).library(libraries))
 }
 
 /// Refuses a directory from which the program and the libraries could not run. The directory need not exist yet.
-pub(super) fn require_executable_mount(layout: &Layout) -> Result<()> {
-    for name in libraries().map(|(name, _)| name).chain([PROGRAM]) {
+pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) -> Result<()> {
+    for name in library_files(libraries).map(|(name, _)| name).chain([PROGRAM]) {
         let path = layout.directory().join(name);
         let mount = path.ancestors().find_map(|ancestor| statvfs(ancestor).ok());
         ensure!(
@@ -47,8 +47,8 @@ pub(super) fn require_executable_mount(layout: &Layout) -> Result<()> {
 
 /// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Further clusters may
 /// have any engine.
-pub(super) fn install(layout: &Layout) -> Result<()> {
-    for (path, library) in libraries() {
+pub(super) fn install(layout: &Layout, libraries: Libraries) -> Result<()> {
+    for (path, library) in library_files(libraries) {
         let path = layout.directory().join(path);
         if !File::open(&path)
             .and_then(|file| is_same(file, library))
@@ -124,10 +124,5 @@ mod tests {
         std::os::unix::fs::symlink(&running, &copy)?;
         assert!(!has_program(&layout, &running, user), "it is a link");
         Ok(fs::remove_dir_all(layout.directory())?)
-    }
-
-    #[test]
-    fn the_program_has_shared_libraries_inside() {
-        assert!(libraries().all(|(_, library)| library.starts_with(b"\x7fELF")));
     }
 }

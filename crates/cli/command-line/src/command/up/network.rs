@@ -8,10 +8,10 @@ use ipnet::IpNet;
 use rustls_pki_types::DnsName;
 
 use crate::command::values::on_or_off;
-use crate::engines;
-use crate::layout::{Layout, write_atomically};
-use crate::network::{FILE, Network};
-use crate::setup::certificates;
+use cluster_config::engines;
+use cluster_config::layout::{Layout, write_atomically};
+use cluster_config::network::{FILE, Network};
+use cluster_config::setup::certificates;
 
 /// Each option replaces the value that an earlier `up` has stored.
 #[derive(Args)]

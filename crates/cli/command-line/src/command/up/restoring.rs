@@ -9,14 +9,14 @@ use clap::Args;
 use compute::fork::Forking;
 use units::Epoch;
 
-use crate::asking::caller;
+use cluster_config::asking::caller;
 use crate::command::restore::{Found, StateArguments};
 use crate::command::{block_on, done, down, stores};
-use crate::engine_name::EngineName;
-use crate::engines;
-use crate::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};
-use crate::setup;
-use crate::surface::order::{Order, Verb};
+use cluster_config::engine_name::EngineName;
+use cluster_config::engines;
+use cluster_config::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};
+use cluster_config::setup;
+use cluster_config::surface::order::{Order, Verb};
 
 /// How long the control process may take to start.
 const CONTROL_LIMIT: Duration = Duration::from_secs(60);

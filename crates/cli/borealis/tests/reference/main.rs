@@ -1,0 +1,4 @@
+//! Compares the generated tables of the manual with the code, or writes them.
+
+mod limits_page;
+mod metrics_page;
