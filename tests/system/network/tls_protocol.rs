@@ -9,9 +9,9 @@ use anyhow::{Context, Result};
 use bytes::BytesMut;
 use harness::wire::{self, TLS_1_2, Wire, encrypted, query};
 use harness::{Cluster, SOON};
+use pg_session::record::{APPLICATION_DATA, Content, HANDSHAKE, Number, Secrets, wanted_bytes};
 use postgres_protocol::message::frontend;
 use rustls::{ClientConnection, KeyLog};
-use slate::record::{APPLICATION_DATA, Content, HANDSHAKE, Number, Secrets, wanted_bytes};
 
 #[derive(Debug, Default)]
 struct LoggedSecrets(Mutex<HashMap<String, Vec<u8>>>);

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use harness::Cluster;
-use owned_settings::OWNED;
+use pg_settings::OWNED;
 
 /// SQLSTATE `feature_not_supported`.
 const FEATURE_NOT_SUPPORTED: &str = "0A000";

@@ -66,7 +66,9 @@ fn main() -> Result<()> {
         ["check"] => steps::check(),
         ["tidy"] => tidy::check(),
         ["test", options @ ..] => test(suite::Tier::Short, options),
-        ["test-long", options @ ..] => test(suite::Tier::Long, options),
+        ["test-long", options @ ..] => {
+            dependencies::install_for_long_tests().and_then(|()| test(suite::Tier::Long, options))
+        }
         [
             trial @ ("oracle" | "regression" | "chaos" | "soak"),
             "--engine",

@@ -12,18 +12,20 @@ mod output;
 
 mod command;
 mod help;
+mod session;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use cluster_config::engine_name::EngineFacts;
 
 use cluster_config::engine_name::Feature;
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::order::Verb;
 use cluster_config::engines::Libraries;
 use cluster_config::layout::{self, Cluster, Layout};
+use cluster_config::surface::daemon::Kind;
+use cluster_config::surface::order::Verb;
 
 /// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
@@ -293,6 +295,14 @@ pub fn main(version: &'static str, libraries: Libraries) -> ExitCode {
 fn run(arguments: Arguments, libraries: Libraries) -> Result<ExitCode> {
     let directory = arguments.dir.map_or_else(default_directory, Ok)?;
     let home = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
+    let session = session::Session {
+        service: Box::new(operations::Operations::new(home.directory().to_owned(), libraries)),
+        cluster: arguments.cluster.clone(),
+        idempotency_key: None,
+        is_json: false,
+        is_dry_run: false,
+        is_confirmed: false,
+    };
     let layout = home.named(arguments.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
     if let Some(feature) = arguments.command.feature() {
         Cluster::load(&layout)?.engine.require(feature)?;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use metadata_store::message::{Backtrack, Leaving};
+use metadata_store::message::{Abandonment, Backtrack};
 use units::{Epoch, Lsn, Position};
 use volume::VolumeDescriptor;
 
@@ -73,7 +73,7 @@ impl<D: Database> Process<'_, D> {
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| broken("a left volume", &error))?;
         volumes.push(opened.descriptor.clone());
-        let leaving = Leaving {
+        let leaving = Abandonment {
             at_us: now_us().unsigned_abs(),
             end: opened.branch.raw(),
             to: order.lsn,
@@ -89,7 +89,7 @@ impl<D: Database> Process<'_, D> {
         order: &Backtrack,
         volumes: &[VolumeDescriptor],
         present: &VolumeDescriptor,
-        leaving: Leaving,
+        leaving: Abandonment,
         identifier_counter: u32,
     ) -> Result<(), Ended> {
         let cut = Position::new(Epoch::from_raw(order.epoch), Lsn::from_raw(order.lsn));

@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use metadata_store::Client;
-use metadata_store::message::{self, BackupHold, StorageWish};
+use metadata_store::message::{self, BackupHold, DesiredNodeState};
 use node_link::{Caller, NodeLink};
 use tokio::time::{Instant, timeout};
 use units::VolumeId;
@@ -122,9 +122,9 @@ impl FleetWatch {
     /// Tells the control process what is left of an operator's order.
     pub(crate) fn wish(&self, node: String, wish: &Wish) {
         let wish = match wish {
-            Wish::Keep => StorageWish::Keep,
-            Wish::Replace(copies) => StorageWish::Replace(copies.iter().map(ToString::to_string).collect()),
-            Wish::Drain => StorageWish::Drain,
+            Wish::Keep => DesiredNodeState::Keep,
+            Wish::Replace(copies) => DesiredNodeState::Replace(copies.iter().map(ToString::to_string).collect()),
+            Wish::Drain => DesiredNodeState::Drain,
         };
         let control = self.control.clone();
         tokio::task::spawn_local(async move {
@@ -243,7 +243,7 @@ fn report(status: &SegmentStatus) -> SegmentReport {
     }
 }
 
-fn heat_limits(settings: &message::HeatSettings) -> HeatLimits {
+fn heat_limits(settings: &message::RebalancingSettings) -> HeatLimits {
     HeatLimits {
         free_percent_min: settings.free_percent_min,
         slow_factor: settings.slow_factor,
@@ -255,9 +255,11 @@ fn heat_limits(settings: &message::HeatSettings) -> HeatLimits {
 /// A node, as placement understands it. One whose entry makes no sense is left alone.
 pub fn storage_node(node: &message::StorageNode) -> Option<StorageNode> {
     let wish = match &node.wish {
-        StorageWish::Keep => Wish::Keep,
-        StorageWish::Replace(copies) => Wish::Replace(copies.iter().filter_map(|copy| copy.parse().ok()).collect()),
-        StorageWish::Drain => Wish::Drain,
+        DesiredNodeState::Keep => Wish::Keep,
+        DesiredNodeState::Replace(copies) => {
+            Wish::Replace(copies.iter().filter_map(|copy| copy.parse().ok()).collect())
+        }
+        DesiredNodeState::Drain => Wish::Drain,
     };
     Some(StorageNode {
         name: node.name.clone(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use metadata_store::message::Leaving;
+use metadata_store::message::Abandonment;
 use metadata_store::{Client, ControlError};
 use node_link::{Caller, NodeLink};
 use tokio::task::JoinSet;
@@ -98,7 +98,7 @@ impl<'a> Forking<'a> {
         source: &VolumeDescriptor,
         placed: &VolumeDescriptor,
         cut: Position,
-        leaving: Option<Leaving>,
+        leaving: Option<Abandonment>,
     ) -> Result<VolumeDescriptor, ForkingError> {
         if source
             .first_start
@@ -130,7 +130,11 @@ impl<'a> Forking<'a> {
     }
 
     /// Begins a fork that is filled, and makes it the cluster's volume. `leaving` tells of the one before it.
-    pub async fn adopt(&mut self, mut fork: Fork, leaving: Option<Leaving>) -> Result<VolumeDescriptor, ForkingError> {
+    pub async fn adopt(
+        &mut self,
+        mut fork: Fork,
+        leaving: Option<Abandonment>,
+    ) -> Result<VolumeDescriptor, ForkingError> {
         fork.is_enough(Step::Share)?;
         self.take(&mut fork, Step::Begin).await?;
         let descriptor = VolumeDescriptor {

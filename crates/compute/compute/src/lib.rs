@@ -52,7 +52,6 @@ mod log_links;
 pub mod memory;
 mod metadata;
 pub mod metrics;
-pub mod moments;
 pub mod no_standby;
 mod open;
 pub mod pages;
@@ -73,6 +72,7 @@ pub mod state;
 pub mod status;
 mod subscription;
 pub mod system;
+pub mod target_search;
 pub mod task;
 pub mod topology;
 

@@ -157,7 +157,7 @@ mod tests {
             name: name.to_owned(),
             zone: "a".to_owned(),
             address: String::new(),
-            wish: message::StorageWish::Keep,
+            wish: message::DesiredNodeState::Keep,
             is_alive,
             is_overdue: false,
             silent_ms,

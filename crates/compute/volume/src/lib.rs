@@ -9,6 +9,7 @@
 //! - The durable LSN stands at record ends only and never goes back.
 //! - Nothing of an opening counts before its compare-and-swap of the descriptor has succeeded.
 
+pub mod abandoned;
 pub mod creation;
 pub mod descriptor;
 pub mod fleet;
@@ -18,7 +19,6 @@ pub mod growth;
 pub mod heat;
 pub mod holder;
 pub mod holds;
-pub mod left;
 pub mod membership;
 mod opened;
 mod opening;

@@ -1,10 +1,10 @@
 //! Each state machine against answers written by hand. Whole histories run in `sim`.
 
+mod abandoned;
 mod gathering;
 mod groups;
 mod heat;
 mod holder;
-mod left;
 mod marks;
 mod membership;
 mod opening;

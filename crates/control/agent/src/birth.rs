@@ -6,6 +6,7 @@ use std::rc::Weak;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use cluster_config::engine_name::EngineFacts;
 use compute::pin::Pin;
 use compute::status::InstanceState;
 use supervision::Process;

@@ -14,8 +14,8 @@ use wire_format::{Request, Response};
 
 use super::clusters::finish_removal;
 use super::orders::Shared;
-use cluster_config::asking::{ask_node, ask_node_all, credentials};
 use backup_service::ways;
+use cluster_config::asking::{ask_node, ask_node_all, credentials};
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout, Stage};
 

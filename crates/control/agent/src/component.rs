@@ -12,11 +12,11 @@ use supervision::{Process, RestartRule};
 
 use cluster_config::frozen;
 use cluster_config::layout::{Cluster, Layout};
-use daemons::REPLACED;
 use cluster_config::setup::arrival::mark_storage_running;
 use cluster_config::setup::ports::is_taken;
 use cluster_config::surface::daemon::Kind;
 use cluster_config::surface::word;
+use daemons::REPLACED;
 
 /// A daemon that lived so long was sound: its death is not one of a row.
 const SOUND_AFTER: Duration = Duration::from_secs(10);

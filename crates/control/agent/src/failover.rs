@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use cluster_config::engine_name::EngineFacts;
 use compute::drain::WRITER_NAMED;
 use compute::status::{InstanceState, InstanceStatus, Role};
 use metadata_store::Client;
@@ -19,12 +20,12 @@ use super::Agent;
 use super::metrics::{PROMOTIONS, PROMOTIONS_WITHHELD};
 use super::write_quorum::{self, CONTROL_HINT, CONTROL_LIMIT, CONTROL_POLL};
 use cluster_config::asking::instance_status;
+use cluster_config::frozen;
 use cluster_config::layout::{Cluster, InstanceEntry, USUAL_TIER};
 use cluster_config::maintenance::{self, Request};
+use cluster_config::setup;
 use cluster_config::surface::daemon::Kind;
 use cluster_config::surface::order::Answer;
-use cluster_config::frozen;
-use cluster_config::setup;
 
 /// The old writer waits so long before it starts as a reader, which would take the processor from the promotion.
 const PROMOTION_FIRST: Duration = Duration::from_millis(300);

@@ -1,5 +1,6 @@
 //! The agent: keeps every daemon of a host running. Its children outlive it; the agent that follows adopts them.
 
+mod abandoned;
 mod backup;
 mod birth;
 mod clusters;
@@ -7,7 +8,6 @@ mod collection;
 mod component;
 mod detector;
 pub mod failover;
-mod left;
 pub mod metrics;
 mod orders;
 mod password;
@@ -34,7 +34,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
 use cluster_config::layout::{Cluster, Layout, Stage};
-use daemons::metrics_address;
 use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use cluster_config::setup::ports::replace_taken;
@@ -42,6 +41,7 @@ use cluster_config::surface::daemon::Kind;
 use cluster_config::surface::order::{Answer, Order};
 use cluster_config::surface::word;
 use component::{Component, End, Launcher};
+use daemons::metrics_address;
 
 /// How often the daemons are looked at. The death of its own children the agent hears at once.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -259,7 +259,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
-    tokio::task::spawn_local(left::run(agent.clone()));
+    tokio::task::spawn_local(abandoned::run(agent.clone()));
     loop {
         tokio::select! {
             never = &mut measured => match never {},

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use cluster_config::engine_name::EngineFacts;
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::time::Instant;

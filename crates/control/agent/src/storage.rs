@@ -1,7 +1,7 @@
 //! More storage nodes, and fewer.
 
 use anyhow::{Context, Result, bail};
-use metadata_store::message::StorageWish;
+use metadata_store::message::DesiredNodeState;
 
 use super::orders::{Shared, stop};
 use cluster_config::asking::{copies_count, descriptor, kept_volumes};
@@ -33,7 +33,7 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
     let known = fleet.nodes.iter().find(|node| node.name == name);
     if known.is_some() {
         control
-            .wish(name.to_owned(), StorageWish::Drain)
+            .wish(name.to_owned(), DesiredNodeState::Drain)
             .await
             .context(cannot_tell)?;
     }

@@ -13,9 +13,9 @@ use tokio::sync::oneshot;
 
 use super::Agent;
 use super::component::Component;
-use cluster_config::agent_settings::AgentConfig;
 use super::detector::{Detector, INTERVAL, Observation};
 use super::metrics::FAILURES_DETECTED;
+use cluster_config::agent_settings::AgentConfig;
 use cluster_config::asking::instance_status_without_timeout;
 use cluster_config::frozen;
 use cluster_config::layout::Layout;

@@ -56,7 +56,7 @@ impl Filling {
 
     fn engine(&self) -> Result<EngineName> {
         let engine = &self.plan.shape.engine;
-        EngineName::of(engine).with_context(|| {
+        cluster_config::engine_name::engine_of(engine).with_context(|| {
             let (name, version) = (engine.name(), engine.major_version());
             format!("the backup is one of {name} {version}\nhint:  use the build that wrote it")
         })

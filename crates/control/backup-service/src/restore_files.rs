@@ -1,13 +1,10 @@
-//! The files that a restore has among the directory's secrets while it reads from its store. Each holds a [`Way`].
+//! The files that a restore has among the directory's secrets while it reads from its store. Each holds a `Way`.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
-use archive::ArchiveError;
-use object_store::{Patience, Route, Store};
 
 use cluster_config::layout::Layout;
-use cluster_config::surface::backup::Way;
 
 /// Each is named by the number by which layers know the archive.
 #[derive(Clone, Copy)]
@@ -49,33 +46,5 @@ impl RestoreFile {
             u64::from_str_radix(name.strip_prefix(self.prefix())?, 16).ok()
         };
         Ok(self.paths(home)?.iter().filter_map(number).collect())
-    }
-}
-
-impl Way {
-    /// The store that it leads to. A link is followed at once.
-    pub fn open(&self) -> Result<Box<dyn Store>, ArchiveError> {
-        match self {
-            Way::Store { location, access } => Ok(location.open(access)?),
-            Way::Link {
-                link,
-                authorities,
-                proxy,
-            } => {
-                let route = Route {
-                    authorities: authorities.as_deref(),
-                    proxy: proxy.as_ref(),
-                };
-                Ok(archive::open_share(link, route, Patience::DAEMON)?.1)
-            }
-        }
-    }
-
-    /// Without any secret.
-    pub(super) fn name(&self) -> String {
-        match self {
-            Way::Store { location, .. } => location.to_string(),
-            Way::Link { .. } => "the store of a shared snapshot".to_owned(),
-        }
     }
 }

@@ -1,23 +1,11 @@
 //! The database engines by name, and what is simply so of each. What they do differently stands in `engines`.
 
 use anyhow::{Result, bail};
-use clap::ValueEnum;
+pub use control_api::engine::EngineName;
 use rustix::process::Signal;
-use serde::{Deserialize, Serialize};
 use units::EngineId;
 
 use crate::network::Network;
-
-/// A cluster keeps its engine for good.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum EngineName {
-    #[default]
-    #[value(alias = "postgres")]
-    Postgresql,
-    #[value(alias = "mysql")]
-    Mariadb,
-}
 
 /// What not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,29 +98,32 @@ static MARIADB: Facts = Facts {
     ],
 };
 
-impl EngineName {
-    pub fn facts(self) -> &'static Facts {
+/// The engine of a volume, or `None` if this build does not have it.
+pub fn engine_of(id: &EngineId) -> Option<EngineName> {
+    EngineName::ALL.into_iter().find(|name| name.facts().id == *id)
+}
+
+/// What follows from an engine's name.
+pub trait EngineFacts {
+    /// Its constant properties.
+    fn facts(self) -> &'static Facts;
+
+    /// Fails with a hint if the engine lacks the feature.
+    fn require(self, feature: Feature) -> Result<()>;
+
+    /// The URL of an endpoint, for the account that every new cluster has.
+    fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String>;
+}
+
+impl EngineFacts for EngineName {
+    fn facts(self) -> &'static Facts {
         match self {
             EngineName::Postgresql => &POSTGRESQL,
             EngineName::Mariadb => &MARIADB,
         }
     }
 
-    /// That of a volume; `None` if this build has none such.
-    pub fn of(id: &EngineId) -> Option<EngineName> {
-        EngineName::value_variants()
-            .iter()
-            .copied()
-            .find(|name| name.facts().id == *id)
-    }
-
-    /// Files of clusters that have it do not name it: earlier builds read them.
-    pub fn is_usual(&self) -> bool {
-        *self == EngineName::default()
-    }
-
-    /// Fails with a hint if the engine lacks it.
-    pub fn require(self, feature: Feature) -> Result<()> {
+    fn require(self, feature: Feature) -> Result<()> {
         let Facts { title, lacks, .. } = self.facts();
         match lacks.iter().find(|(lacking, _)| *lacking == feature) {
             Some((_, what)) => bail!("the cluster runs {title}, {what}"),
@@ -140,8 +131,7 @@ impl EngineName {
         }
     }
 
-    /// Of an endpoint, for the account that every new cluster has.
-    pub fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String> {
+    fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String> {
         let Facts {
             url: [start, end],
             verified_tls,

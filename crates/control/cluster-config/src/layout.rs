@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result, bail};
 use compute::config::Readers;
 use node_link::Addresses;
@@ -268,12 +269,9 @@ impl Layout {
     }
 
     /// What to say of a directory that this user may not read.
-    pub fn of_somebody_else(&self) -> String {
-        format!(
-            "{} belongs to another user\nhint:  run borealis as the user who made the cluster, or as root; --dir names another \
-             directory",
-            self.directory.display()
-        )
+    pub fn of_somebody_else(&self) -> control_api::Error {
+        control_api::error!(PermissionDenied, "{} belongs to another user", self.directory.display();
+            "run borealis as the user who made the cluster, or as root; --dir names another directory")
     }
 
     /// Refuses a directory that PostgreSQL cannot work in because of its name: where sockets would have longer names than the

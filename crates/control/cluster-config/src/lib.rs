@@ -1,5 +1,6 @@
 //! A cluster's directory: its layout, its configuration, and how its daemons are reached.
 
+pub mod agent_protocol;
 pub mod agent_settings;
 pub mod asking;
 pub mod engine_name;

@@ -11,6 +11,7 @@ use std::fs;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result, bail};
 use compute::config::READERS_MAX;
 use compute_postgresql::config::InstanceConfig;

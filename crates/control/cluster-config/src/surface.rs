@@ -6,11 +6,4 @@ pub mod order;
 pub mod status;
 pub mod storage;
 
-/// The word that stands for a value in JSON, or a dash for none.
-pub fn word(value: &impl serde::Serialize) -> String {
-    match serde_json::to_value(value).expect("words and numbers are JSON") {
-        serde_json::Value::Null => "-".to_owned(),
-        serde_json::Value::String(word) => word,
-        number => number.to_string(),
-    }
-}
+pub use control_api::word;

@@ -13,13 +13,11 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use backup_service::ways::NodeArchives;
+use cluster_config::engines;
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::maintenance;
 use cluster_config::setup::configuration;
 use cluster_config::surface::daemon::Kind;
-use cluster_config::engines;
-use crate::heartbeat;
-use cluster_config::maintenance;
-use crate::members;
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;

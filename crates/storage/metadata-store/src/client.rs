@@ -7,8 +7,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use crate::message::{
-    Backtrack, BackupHold, ControlAnswer, ControlRequest, Discarded, Heartbeat, Histories, Instance, Leaving, Roster,
-    StorageWish, StoredVolume,
+    Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
+    Histories, Instance, Roster, StoredVolume,
 };
 
 /// How long one answer may take.
@@ -190,7 +190,7 @@ impl Client {
     }
 
     /// Wants something of a storage node.
-    pub async fn wish(&self, name: String, wish: StorageWish) -> Result<(), ControlError> {
+    pub async fn wish(&self, name: String, wish: DesiredNodeState) -> Result<(), ControlError> {
         self.ask(&ControlRequest::Wish { name, wish }).await.map(|_| ())
     }
 
@@ -224,7 +224,7 @@ impl Client {
         &self,
         epoch: u64,
         descriptor: String,
-        leaving: Option<Leaving>,
+        leaving: Option<Abandonment>,
     ) -> Result<(), ControlError> {
         self.ask(&ControlRequest::AdoptFork {
             epoch,

@@ -6,7 +6,7 @@
 //!   discarded ones are ever removed: what the store has never heard of may be somebody's only copy.
 
 use crate::message::{
-    Backtrack, BackupHold, Discarded, Histories, Instance, Leaving, LeftVolume, StorageWish, StoredVolume,
+    AbandonedVolume, Abandonment, Backtrack, BackupHold, DesiredNodeState, Discarded, Histories, Instance, StoredVolume,
 };
 use crate::store::{Change, Store, StoreError, json, parsed};
 
@@ -215,7 +215,7 @@ impl Cluster<'_> {
         &self,
         epoch: u64,
         descriptor: &str,
-        leaving: Option<Leaving>,
+        leaving: Option<Abandonment>,
     ) -> Result<bool, StoreError> {
         let left = self.left()?;
         self.change_as_holder(epoch, |change| {
@@ -226,7 +226,7 @@ impl Cluster<'_> {
             change.take_text(&self.key(BACKTRACK))?;
             if let Some((descriptor, leaving)) = self.set_descriptor(change, descriptor)?.zip(leaving) {
                 let number = change.count(NUMBERS_GIVEN)?;
-                let volume = LeftVolume {
+                let volume = AbandonedVolume {
                     number,
                     descriptor,
                     leaving,
@@ -270,7 +270,7 @@ impl Cluster<'_> {
         text.map(|text| parsed(BACKTRACK, &text)).transpose()
     }
 
-    fn left(&self) -> Result<Vec<LeftVolume>, StoreError> {
+    fn left(&self) -> Result<Vec<AbandonedVolume>, StoreError> {
         let entries = self.store.texts_under(&self.key(LEFT))?;
         entries.iter().map(|text| parsed(LEFT, text)).collect()
     }
@@ -285,13 +285,13 @@ impl Cluster<'_> {
 
     /// `false`: it is discarded or not as `before`, or a backtrack is under way, which may need the copies that it has read of.
     pub(crate) fn change_left(&self, number: u64, before: &str, descriptor: String) -> Result<bool, StoreError> {
-        let is_meant = |left: &LeftVolume| left.number == number && left.descriptor == before;
+        let is_meant = |left: &AbandonedVolume| left.number == number && left.descriptor == before;
         let Some(left) = self.left()?.into_iter().find(is_meant) else {
             return Ok(false);
         };
         let (name, changed) = (
             numbered(&self.key(LEFT), number),
-            json(&LeftVolume { descriptor, ..left }),
+            json(&AbandonedVolume { descriptor, ..left }),
         );
         self.store
             .change(|change| match change.has_text(&self.key(BACKTRACK))? {
@@ -311,7 +311,7 @@ impl Cluster<'_> {
 
     fn discard_left_within(&self, change: &mut Change<'_>, number: u64) -> Result<(), StoreError> {
         let text = change.take_text(&numbered(&self.key(LEFT), number))?;
-        let left: Option<LeftVolume> = text.map(|text| parsed(LEFT, &text)).transpose()?;
+        let left: Option<AbandonedVolume> = text.map(|text| parsed(LEFT, &text)).transpose()?;
         discard(change, left.map(|left| left.descriptor))
     }
 
@@ -365,12 +365,12 @@ impl Cluster<'_> {
     }
 
     /// What an operator wants of a further cluster's copies on a node. The registry has the first cluster's wishes.
-    pub(crate) fn wish(&self, node: &str) -> Result<StorageWish, StoreError> {
+    pub(crate) fn wish(&self, node: &str) -> Result<DesiredNodeState, StoreError> {
         let text = self.store.text(&(self.key(WISH) + node))?;
-        text.map_or(Ok(StorageWish::Keep), |text| parsed(WISH, &text))
+        text.map_or(Ok(DesiredNodeState::Keep), |text| parsed(WISH, &text))
     }
 
-    pub(crate) fn set_wish(&self, node: &str, wish: &StorageWish) -> Result<(), StoreError> {
+    pub(crate) fn set_wish(&self, node: &str, wish: &DesiredNodeState) -> Result<(), StoreError> {
         self.store
             .change(|change| change.replace_text(&(self.key(WISH) + node), &json(wish)).map(drop))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::message::HeatSettings;
+use crate::message::RebalancingSettings;
 
 /// Settings of the control process, read from `DIR/config/control.json`, which may be absent. Unknown keys are refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub struct ControlConfig {
     /// default that a restart of its host, which costs nothing but some catching up, is no reason to copy everything.
     pub replace_after_seconds: Option<u64>,
     /// When copies move away from full and slow disks by themselves; null: never.
-    pub heat: Option<HeatSettings>,
+    pub heat: Option<RebalancingSettings>,
     /// Where each instance's PostgreSQL listens now. Not a setting: the address of the writer in the store may be one that
     /// another program has by now, or the original of a copied directory.
     #[serde(skip)]
@@ -26,7 +26,7 @@ impl Default for ControlConfig {
     fn default() -> ControlConfig {
         ControlConfig {
             replace_after_seconds: Some(600),
-            heat: Some(HeatSettings::default()),
+            heat: Some(RebalancingSettings::default()),
             instances: BTreeMap::new(),
         }
     }

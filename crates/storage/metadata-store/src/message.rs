@@ -67,7 +67,7 @@ pub enum ControlRequest {
         /// The node.
         name: String,
         /// What.
-        wish: StorageWish,
+        wish: DesiredNodeState,
     },
     /// A storage node is no more.
     ForgetStorage {
@@ -104,7 +104,7 @@ pub enum ControlRequest {
         /// Its descriptor.
         descriptor: String,
         /// Of the volume before it, if there is one.
-        leaving: Option<Leaving>,
+        leaving: Option<Abandonment>,
     },
     /// Discard the planned fork, if there is one. That refuses an order for a backtrack.
     AbandonFork {
@@ -119,7 +119,7 @@ pub enum ControlRequest {
     Histories,
     /// Replace the descriptor of a volume that the cluster has left, if it is still as it was read.
     ChangeLeft {
-        /// [`LeftVolume::number`].
+        /// [`AbandonedVolume::number`].
         number: u64,
         /// What the change is based on.
         before: String,
@@ -128,7 +128,7 @@ pub enum ControlRequest {
     },
     /// Discard a volume that the cluster has left.
     DiscardLeft {
-        /// [`LeftVolume::number`].
+        /// [`AbandonedVolume::number`].
         number: u64,
     },
     /// Which volumes are discarded?
@@ -168,7 +168,7 @@ pub struct Backtrack {
 
 /// When and where a backtrack left a volume.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Leaving {
+pub struct Abandonment {
     /// The writer's wall clock, in microseconds since 1970.
     pub at_us: u64,
     /// The recovered end of its log.
@@ -179,13 +179,13 @@ pub struct Leaving {
 
 /// A volume that was the cluster's until a backtrack. Nobody writes to it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LeftVolume {
+pub struct AbandonedVolume {
     /// Later ones have higher numbers.
     pub number: u64,
     /// Its last descriptor.
     pub descriptor: String,
     /// When and where.
-    pub leaving: Leaving,
+    pub leaving: Abandonment,
 }
 
 /// All volumes of a cluster.
@@ -194,7 +194,7 @@ pub struct Histories {
     /// The one that it has now.
     pub present: StoredVolume,
     /// Those that it has left, oldest first.
-    pub left: Vec<LeftVolume>,
+    pub left: Vec<AbandonedVolume>,
     /// Why the last order for a backtrack was not carried out.
     pub refusal: Option<String>,
 }
@@ -232,7 +232,7 @@ pub struct Heartbeat {
 /// What an operator wants of a storage node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum StorageWish {
+pub enum DesiredNodeState {
     /// It keeps what it has, and may get more.
     Keep,
     /// These of its copies, by their segments' identities, are replaced by new ones; then it is as good as any other again.
@@ -251,7 +251,7 @@ pub struct StorageNode {
     /// Where it listens.
     pub address: String,
     /// What an operator wants of it.
-    pub wish: StorageWish,
+    pub wish: DesiredNodeState,
     /// It was heard of just now.
     pub is_alive: bool,
     /// It was silent for so long that its copies are replaced without anybody's asking.
@@ -279,7 +279,7 @@ pub struct Roster {
     pub replace_after_ms: Option<u64>,
     /// When copies move away from full and slow disks by themselves; `None`: never.
     #[serde(default)]
-    pub heat: Option<HeatSettings>,
+    pub heat: Option<RebalancingSettings>,
     /// For how long old versions are to be kept; `None`: nobody has asked for anything else than what the descriptor says.
     #[serde(default)]
     pub retention_seconds: Option<u64>,
@@ -294,7 +294,7 @@ pub struct Roster {
 /// When copies move away from full and slow disks by themselves: one at a time, and only where another disk is clearly better.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct HeatSettings {
+pub struct RebalancingSettings {
     /// A disk with less free, in percent of its size, is full. Low enough that merging layers, which needs room for a while,
     /// is no reason to move; so is one with less than 2 GiB.
     pub free_percent_min: u8,
@@ -306,9 +306,9 @@ pub struct HeatSettings {
     pub pause_seconds: u64,
 }
 
-impl Default for HeatSettings {
-    fn default() -> HeatSettings {
-        HeatSettings {
+impl Default for RebalancingSettings {
+    fn default() -> RebalancingSettings {
+        RebalancingSettings {
             free_percent_min: 10,
             slow_factor: 5,
             slow_seconds: 180,

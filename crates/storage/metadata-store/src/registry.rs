@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Cluster;
 use crate::config::ControlConfig;
-use crate::message::{Heartbeat, Roster, StorageNode, StorageWish};
+use crate::message::{DesiredNodeState, Heartbeat, Roster, StorageNode};
 use crate::store::{Store, StoreError, json, parsed};
 
 /// A node that was heard of so lately is there. Heartbeats come every second.
@@ -26,7 +26,7 @@ pub(crate) const PASSED_MAX: Duration = Duration::from_secs(1);
 struct Kept {
     zone: String,
     address: String,
-    wish: StorageWish,
+    wish: DesiredNodeState,
 }
 
 struct Node {
@@ -85,7 +85,7 @@ impl Registry {
         let kept = Kept {
             zone: heartbeat.zone,
             address: heartbeat.address,
-            wish: known.map_or(StorageWish::Keep, |known| known.wish.clone()),
+            wish: known.map_or(DesiredNodeState::Keep, |known| known.wish.clone()),
         };
         if known != Some(&kept) {
             keep(store, &heartbeat.name, &kept)?;
@@ -100,7 +100,7 @@ impl Registry {
     }
 
     /// An operator wants something of a node. `false`: there is no such node.
-    pub(crate) fn wish(&mut self, store: &Store, name: &str, wish: StorageWish) -> Result<bool, StoreError> {
+    pub(crate) fn wish(&mut self, store: &Store, name: &str, wish: DesiredNodeState) -> Result<bool, StoreError> {
         let Some(node) = self.nodes.get_mut(name) else {
             return Ok(false);
         };
@@ -125,7 +125,7 @@ impl Registry {
     /// How all of them are, and what is wanted of one cluster. A node that is drained is so for all clusters.
     pub(crate) fn roster_of(&self, cluster: &Cluster<'_>) -> Result<Roster, StoreError> {
         let mut roster = self.fleet();
-        let is_own = |node: &&mut StorageNode| !cluster.is_first() && node.wish != StorageWish::Drain;
+        let is_own = |node: &&mut StorageNode| !cluster.is_first() && node.wish != DesiredNodeState::Drain;
         for node in roster.nodes.iter_mut().filter(is_own) {
             node.wish = cluster.wish(&node.name)?;
         }

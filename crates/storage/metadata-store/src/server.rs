@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::cluster::{Claim, Cluster};
 use crate::config::ControlConfig;
-use crate::message::{ControlAnswer, ControlRequest, StorageWish, StoredVolume};
+use crate::message::{ControlAnswer, ControlRequest, DesiredNodeState, StoredVolume};
 use crate::metrics::{self, CONFLICTS, CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
 use crate::sampling;
@@ -216,7 +216,7 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
             tracing::info!(seconds, "retention.set");
             Ok(ControlAnswer::Done)
         }
-        ControlRequest::Wish { name, wish } if !cluster.is_first() && wish != StorageWish::Drain => {
+        ControlRequest::Wish { name, wish } if !cluster.is_first() && wish != DesiredNodeState::Drain => {
             cluster.set_wish(&name, &wish).map(|()| ControlAnswer::Done)
         }
         ControlRequest::Wish { name, wish } => {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use crate::message::{Heartbeat, StorageWish};
+use crate::message::{DesiredNodeState, Heartbeat};
 use crate::registry::Registry;
 use crate::server::{Limits, serve};
 use crate::{Client, ControlConfig, ControlError};
@@ -239,10 +239,10 @@ async fn storage_nodes_and_what_is_wanted_of_them_outlive_the_process() {
         client.heartbeat(heartbeat(1)).await.expect("taken");
         client.heartbeat(heartbeat(2)).await.expect("taken");
         client
-            .wish("storage-1".to_owned(), StorageWish::Drain)
+            .wish("storage-1".to_owned(), DesiredNodeState::Drain)
             .await
             .expect("known");
-        let unknown = client.wish("storage-9".to_owned(), StorageWish::Drain).await;
+        let unknown = client.wish("storage-9".to_owned(), DesiredNodeState::Drain).await;
         assert!(matches!(unknown, Err(ControlError::Failed(what)) if what.contains("no storage node storage-9")));
         client.heartbeat(heartbeat(1)).await.expect("taken");
         let fleet = client.storage().await.expect("an answer");
@@ -254,8 +254,8 @@ async fn storage_nodes_and_what_is_wanted_of_them_outlive_the_process() {
     .await;
     with_server(&folder, async |client: Client| {
         let fleet = client.storage().await.expect("an answer");
-        let wishes: Vec<StorageWish> = fleet.nodes.iter().map(|node| node.wish.clone()).collect();
-        assert_eq!(wishes, [StorageWish::Drain, StorageWish::Keep]);
+        let wishes: Vec<DesiredNodeState> = fleet.nodes.iter().map(|node| node.wish.clone()).collect();
+        assert_eq!(wishes, [DesiredNodeState::Drain, DesiredNodeState::Keep]);
         assert!(
             fleet.nodes.iter().all(|node| !node.is_alive),
             "not heard of since the start"

@@ -368,11 +368,7 @@ fn fixed() -> String {
         ),
         (
             "orders to the agent at once",
-            format!(
-                "{}, of {}",
-                agent::ORDERS_MAX,
-                size(agent::ORDER_BYTES_MAX)
-            ),
+            format!("{}, of {}", agent::ORDERS_MAX, size(agent::ORDER_BYTES_MAX)),
             "refused",
         ),
         (

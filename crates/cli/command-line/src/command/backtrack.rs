@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use compute::moments::Flush;
 use compute::status::{InstanceState, InstanceStatus};
+use compute::target_search::Flush;
 use jiff::Timestamp;
 use metadata_store::ControlError;
 use metadata_store::message::Backtrack;

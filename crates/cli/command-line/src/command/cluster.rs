@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
+use cluster_config::engine_name::EngineFacts;
 use compute::fork::Forking;
 use compute::status::{InstanceState, Quorum};
 use units::Epoch;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use serde::Serialize;
 
-use cluster_config::layout::{Cluster, Layout};
 use crate::output;
+use cluster_config::layout::{Cluster, Layout};
 
 /// Its help.
 pub const HELP: &str = "\

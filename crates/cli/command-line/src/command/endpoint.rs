@@ -7,8 +7,8 @@ use clap::Subcommand;
 
 use super::{give, order};
 use cluster_config::layout::{Cluster, Layout, Selection};
-use daemons::members;
 use cluster_config::surface::order::{Answer, Order, Verb};
+use daemons::members;
 
 /// What `borealis endpoint` does.
 #[derive(Subcommand)]

@@ -8,10 +8,10 @@ use clap::Subcommand;
 
 use super::connection_string::ConnectionString;
 use super::done;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::surface::order::{Order, Password, Verb};
 use crate::output;
+use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup;
+use cluster_config::surface::order::{Order, Password, Verb};
 
 const PASSWORD_BYTES_MAX: usize = 256;
 

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
-use compute::moments::{Flush, MomentError, Moments};
 use compute::pin::Pin;
+use compute::target_search::{Flush, TargetError, TargetSearch};
 use jiff::{SignedDuration, Timestamp};
-use metadata_store::message::Leaving;
+use metadata_store::message::Abandonment;
 use node_link::Caller;
 use tokio::task::spawn_local;
 use units::Lsn;
@@ -23,7 +23,7 @@ pub(super) struct History {
     /// Where its durable log ends. Without a running writer, the present one may go further.
     pub(super) end: Lsn,
     /// `None` for the present one.
-    pub(super) leaving: Option<Leaving>,
+    pub(super) leaving: Option<Abandonment>,
 }
 
 /// A cluster's volumes. Nothing of the present one is folded while this lives.
@@ -71,7 +71,7 @@ impl Places {
         let caller = caller(layout)?;
         let end = match &pin {
             Ok(pin) => pin.durable,
-            Err(_) => Moments::known_end(&descriptor, &caller).await.map_err(explain)?,
+            Err(_) => TargetSearch::known_end(&descriptor, &caller).await.map_err(explain)?,
         };
         Ok(Places {
             left: left.collect::<Result<_>>()?,
@@ -104,8 +104,8 @@ impl Places {
         SignedDuration::from_secs(self.present.descriptor.retention_seconds.cast_signed())
     }
 
-    pub(super) async fn moments(&self, history: &History) -> Result<Moments> {
-        Moments::of(&history.descriptor, history.end, &self.caller)
+    pub(super) async fn moments(&self, history: &History) -> Result<TargetSearch> {
+        TargetSearch::of(&history.descriptor, history.end, &self.caller)
             .await
             .map_err(explain)
     }
@@ -127,7 +127,7 @@ impl Places {
             let (descriptor, end, caller) = (history.descriptor.clone(), history.end, self.caller.clone());
             let born = Lsn::from_raw(birth.to);
             let has_written = spawn_local(async move {
-                let moments = Moments::of(&descriptor, end, &caller).await?;
+                let moments = TargetSearch::of(&descriptor, end, &caller).await?;
                 Ok(born < moments.since(born).last_by(at_us).await?.end.lsn)
             });
             (birth, has_written)
@@ -136,7 +136,7 @@ impl Places {
         for ((birth, has_written), before) in asked.into_iter().zip(self.left.iter().rev()) {
             match has_written.await.expect("it does not panic") {
                 Ok(true) => break,
-                Ok(false) | Err(MomentError::TooEarly(_)) => {}
+                Ok(false) | Err(TargetError::TooEarly(_)) => {}
                 Err(error) => {
                     let since = shown(of_micros(birth.at_us));
                     eprintln!("warning: the history that began at {since} is not searched: {error}");
@@ -181,13 +181,13 @@ impl Places {
 
 const LONGER: &str = "`borealis backtrack --list` shows what is kept; `borealis retention` keeps more from now on";
 
-pub(super) fn explain(error: MomentError) -> anyhow::Error {
+pub(super) fn explain(error: TargetError) -> anyhow::Error {
     match &error {
-        MomentError::TooEarly(first) => {
+        TargetError::TooEarly(first) => {
             let (at, lsn) = (shown(of_micros(first.written_at_us)), first.end.lsn);
             anyhow!("{error}: what is kept begins at {at} ({lsn})\nhint:  {LONGER}")
         }
-        MomentError::TooLate(_) => {
+        TargetError::TooLate(_) => {
             anyhow!("{error}\nhint:  `borealis backtrack --undo` returns to a history that was left")
         }
         _ => anyhow!("{error}\nhint:  `borealis status` shows which storage nodes answer"),

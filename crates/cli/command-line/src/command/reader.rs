@@ -10,8 +10,8 @@ use compute::status::{InstanceState, Role};
 use super::{ask_agent, give, order};
 use cluster_config::asking::instance_status_blocking;
 use cluster_config::layout::{Cluster, Layout, TIER_MAX};
-use daemons::members;
 use cluster_config::surface::order::{Answer, Order, Verb};
+use daemons::members;
 
 /// How long a command waits for an instance. The instance itself goes on trying.
 const READY_LIMIT: Duration = Duration::from_secs(60);

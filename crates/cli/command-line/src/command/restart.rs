@@ -10,6 +10,7 @@ use serde::Serialize;
 use wire_format::Request as NodeRequest;
 
 use super::{ask_agent, block_on};
+use crate::output;
 use cluster_config::asking::{ask_node, credentials, instance_status};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
@@ -17,9 +18,7 @@ use cluster_config::setup::configuration;
 use cluster_config::surface::backup::Question;
 use cluster_config::surface::daemon::{Kind, Listed};
 use cluster_config::surface::order::{Answer, Verb};
-use backup_service;
 use daemons::members;
-use crate::output;
 
 /// The help of `restart`.
 pub const RESTART_HELP: &str = "\
@@ -189,7 +188,7 @@ fn kind_of(cluster: &Cluster, name: &str) -> Kind {
     match name {
         "control" => Kind::Control,
         "proxy" => Kind::Proxy,
-        backup::NAME => Kind::Backup,
+        backup_service::NAME => Kind::Backup,
         _ if cluster.instances.iter().any(|instance| instance.name == name) => Kind::Instance,
         _ => Kind::Storage,
     }
@@ -212,7 +211,7 @@ async fn check(layout: &Layout, cluster: &Cluster, kind: Kind, names: &[String])
                     .map_err(anyhow::Error::msg)?,
             ),
             Kind::Proxy => drop(configuration::of_proxy(layout, cluster)?),
-            Kind::Backup => drop(backup::config::require(layout)?),
+            Kind::Backup => drop(backup_service::config::require(layout)?),
             Kind::Storage => drop(configuration::of_storage(&home, &Cluster::load(&home)?, name)?),
             Kind::Control => drop(configuration::of_control(&home, &Cluster::load(&home)?)?),
         }
@@ -268,6 +267,6 @@ async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
         }
         Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
         Kind::Control => layout.control().read().await.is_ok(),
-        Kind::Backup => backup::questions::ask(layout, &Question::Report).is_ok(),
+        Kind::Backup => backup_service::questions::ask(layout, &Question::Report).is_ok(),
     })
 }

@@ -17,18 +17,18 @@ use volume::descriptor::GroupDescriptor;
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
-use cluster_config::asking::{ask_node, credentials, descriptor, instance_status};
 use crate::command::ask_agent;
+use crate::output;
+use cluster_config::asking::{ask_node, credentials, descriptor, instance_status};
 use cluster_config::frozen;
 use cluster_config::layout::{Cluster, Layout, USUAL_TIER};
+use cluster_config::maintenance;
 use cluster_config::surface::backup::Unfetched;
 use cluster_config::surface::daemon::{Listed, State};
 use cluster_config::surface::order::{Answer, Verb};
 use cluster_config::surface::status::{
     Agent, Control, Endpoints, Health, Instance, Proxy, Quorums, Scrub, Status, Storage, Volume,
 };
-use cluster_config::maintenance;
-use crate::output;
 
 /// How long an instance may take to list the settings that wait for a restart.
 const PENDING_RESTART_TIMEOUT: Duration = Duration::from_secs(3);

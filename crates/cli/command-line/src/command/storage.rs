@@ -11,10 +11,10 @@ use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 use compute::status::{ChangeStatus, InstanceStatus};
 use metadata_store::Client;
-use metadata_store::message::{Roster, StorageWish};
+use metadata_store::message::{DesiredNodeState, Roster};
 
-use cluster_config::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
 use crate::command::{ask_agent, order, scrub};
+use cluster_config::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::surface::order::Verb;
 use cluster_config::surface::storage::{ListedNode, StorageList};
@@ -110,9 +110,9 @@ pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
         StorageCommand::Keep { name } => {
             check_name(&cluster, &name)?;
             super::block_on(async {
-                wish(&control, &name, StorageWish::Keep).await?;
+                wish(&control, &name, DesiredNodeState::Keep).await?;
                 for (further, _) in volumes(layout).await?.iter().skip(1) {
-                    wish(&further.control(), &name, StorageWish::Keep).await?;
+                    wish(&further.control(), &name, DesiredNodeState::Keep).await?;
                 }
                 anyhow::Ok(())
             })?;
@@ -146,7 +146,7 @@ async fn fleet(control: &Client) -> Result<Roster> {
         .map_err(|error| anyhow::anyhow!("{error}\n{hint}"))
 }
 
-async fn wish(control: &Client, name: &str, wish: StorageWish) -> Result<()> {
+async fn wish(control: &Client, name: &str, wish: DesiredNodeState) -> Result<()> {
     let told = control.wish(name.to_owned(), wish).await;
     told.map_err(|error| {
         anyhow::anyhow!("{error}\nhint:  a storage node is known once it was started: `borealis start {name}`")
@@ -251,7 +251,7 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
         wish(
             &layout.control(),
             name,
-            StorageWish::Replace(copies.iter().cloned().collect()),
+            DesiredNodeState::Replace(copies.iter().cloned().collect()),
         )
         .await?;
     }
@@ -268,7 +268,7 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
                 if !fleet
                     .nodes
                     .iter()
-                    .any(|node| node.name == name && node.wish == StorageWish::Keep)
+                    .any(|node| node.name == name && node.wish == DesiredNodeState::Keep)
                 {
                     return Ok(None);
                 }
@@ -285,7 +285,7 @@ async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> 
 }
 
 async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
-    wish(control, name, StorageWish::Drain).await?;
+    wish(control, name, DesiredNodeState::Drain).await?;
     if !waits {
         println!("{name} is being drained; `borealis status` shows how far it is");
         return Ok(ExitCode::SUCCESS);

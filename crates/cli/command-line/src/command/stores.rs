@@ -13,9 +13,9 @@ use anyhow::{Result, anyhow};
 use object_store::{Access, Account, Location, Patience, Store};
 use units::ByteCount;
 
+pub use arguments::AccessArguments;
 use backup_service::{config, explain};
 use cluster_config::layout::Layout;
-pub use arguments::AccessArguments;
 use environment::Environment;
 use resolution::Target;
 

@@ -18,15 +18,17 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use cluster_config::engine_name::EngineFacts;
 use compute::status::InstanceState;
 use rustix::process::Signal;
 use supervision::Process;
 
 use super::reader;
-use cluster_config::agent_settings::AgentConfig;
-use cluster_config::asking::instance_status_blocking;
 use crate::command::ask_agent;
 use crate::command::values::ReplaceAfter;
+pub use arguments::UpArguments;
+use cluster_config::agent_settings::AgentConfig;
+use cluster_config::asking::instance_status_blocking;
 use cluster_config::engine_name::Feature;
 use cluster_config::engines;
 use cluster_config::files::remove_file;
@@ -35,7 +37,6 @@ use cluster_config::network::Network;
 use cluster_config::setup::arrival::{self, Arrival};
 use cluster_config::setup::{self, ports};
 use cluster_config::surface::order::{Answer, Verb};
-pub use arguments::UpArguments;
 
 /// How long a start may go on without a word of what it is doing now.
 const READY_LIMIT: Duration = Duration::from_secs(120);

@@ -9,6 +9,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result};
 use compute::config::StorageAddress;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 
-use jiff::Timestamp;
-use object_store::{Access, Location, Proxy};
+use archive::ArchiveError;
+pub use control_api::time::Time;
+use object_store::{Access, Location, Patience, Proxy, Route, Store};
 use serde::{Deserialize, Serialize};
 
 /// What `backup to` says.
@@ -126,11 +127,6 @@ pub struct Trouble {
     pub hint: String,
 }
 
-/// As RFC 3339 writes it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Time(pub Timestamp);
-
 /// What the backup process is asked, in one line of JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -150,34 +146,12 @@ pub enum Question {
 /// Its answer: how things are afterwards, or an error with its hint.
 pub type Reply = Result<Report, String>;
 
-impl Time {
-    /// So many microseconds after 1970 began.
-    pub fn of_micros(at_us: u64) -> Time {
-        let at = Timestamp::from_microsecond(i64::try_from(at_us).unwrap_or(i64::MAX));
-        Time(at.unwrap_or(Timestamp::MAX))
-    }
-}
-
 impl From<archive::Span> for Span {
     fn from(span: archive::Span) -> Span {
         Span {
             from: Time::of_micros(span.from_us),
             until: Time::of_micros(span.until_us),
         }
-    }
-}
-
-impl TryFrom<String> for Time {
-    type Error = jiff::Error;
-
-    fn try_from(text: String) -> Result<Time, jiff::Error> {
-        text.parse().map(Time)
-    }
-}
-
-impl From<Time> for String {
-    fn from(time: Time) -> String {
-        time.0.to_string()
     }
 }
 
@@ -196,6 +170,34 @@ pub enum Way {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         proxy: Option<Proxy>,
     },
+}
+
+impl Way {
+    /// The store that it leads to. A link is followed at once.
+    pub fn open(&self) -> Result<Box<dyn Store>, ArchiveError> {
+        match self {
+            Way::Store { location, access } => Ok(location.open(access)?),
+            Way::Link {
+                link,
+                authorities,
+                proxy,
+            } => {
+                let route = Route {
+                    authorities: authorities.as_deref(),
+                    proxy: proxy.as_ref(),
+                };
+                Ok(archive::open_share(link, route, Patience::DAEMON)?.1)
+            }
+        }
+    }
+
+    /// Without any secret.
+    pub fn name(&self) -> String {
+        match self {
+            Way::Store { location, .. } => location.to_string(),
+            Way::Link { .. } => "the store of a shared snapshot".to_owned(),
+        }
+    }
 }
 
 impl fmt::Debug for Way {

@@ -1,6 +1,6 @@
 //! What `borealis storage list --json` prints. Scripts rely on it: fields are added, never renamed.
 
-use metadata_store::message::{HeatSettings, StorageWish};
+use metadata_store::message::{DesiredNodeState, RebalancingSettings};
 use serde::Serialize;
 
 /// All storage nodes, and when copies leave one by themselves.
@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct StorageList {
     pub storage: Vec<ListedNode>,
     pub replace_after_ms: Option<u64>,
-    pub heat: Option<HeatSettings>,
+    pub heat: Option<RebalancingSettings>,
 }
 
 /// One storage node. What the node reports itself is null until the control process has heard of it.
@@ -36,12 +36,12 @@ pub enum Wish {
     Drain,
 }
 
-impl From<&StorageWish> for Wish {
-    fn from(wish: &StorageWish) -> Wish {
+impl From<&DesiredNodeState> for Wish {
+    fn from(wish: &DesiredNodeState) -> Wish {
         match wish {
-            StorageWish::Keep => Wish::Keep,
-            StorageWish::Replace(_) => Wish::Replace,
-            StorageWish::Drain => Wish::Drain,
+            DesiredNodeState::Keep => Wish::Keep,
+            DesiredNodeState::Replace(_) => Wish::Replace,
+            DesiredNodeState::Drain => Wish::Drain,
         }
     }
 }

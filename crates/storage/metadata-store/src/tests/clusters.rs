@@ -1,10 +1,10 @@
 //! Several clusters in one store, and the volumes of each.
 
 use super::{folder, make_volume, with_server};
-use crate::message::{Backtrack, Leaving};
+use crate::message::{Abandonment, Backtrack};
 use crate::{Client, ControlError, LEFT_VOLUMES_MAX};
 
-const LEAVING: Option<Leaving> = Some(Leaving {
+const LEAVING: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
     end: 2,
     to: 3,

@@ -205,7 +205,7 @@ async fn whatever_happens_to_a_layer_is_found_told_and_mended() {
         assert!(!path.exists(), "{name}: the damaged file is still there");
         // As of any time.
         for flush in [2, 3, 41, 270, FLUSHES] {
-            let byte = first_byte_after_repair(&mut caller, STEP * flush).await;
+            let byte = first_byte_after_repair(caller, STEP * flush).await;
             assert_eq!(byte, (STEP * flush % 251) as u8, "{name}");
         }
         let Response::Standing(standing) = caller.ask(Request::TellStanding { segment: segment(1) }).await else {

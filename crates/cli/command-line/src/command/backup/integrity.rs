@@ -8,10 +8,10 @@ use object_store::Location;
 use units::ByteCount;
 
 use super::times;
-use backup_service::questions::ask;
-use backup_service::{config, explain, report};
 use crate::command::moment::shown;
 use crate::command::stores::{AccessArguments, progress};
+use backup_service::questions::ask;
+use backup_service::{config, explain, report};
 use cluster_config::layout::Layout;
 use cluster_config::surface::backup::{Question, Report, WentBack};
 

@@ -12,9 +12,9 @@ use clap::{Args, ValueEnum};
 use object_store::{Location, Store};
 use units::ByteCount;
 
-use backup_service::{explain, random};
 use crate::command::done;
 use crate::command::stores::AccessArguments;
+use backup_service::{explain, random};
 use cluster_config::layout::Layout;
 use cluster_config::surface::order::{Order, Verb};
 use columns::{Column, Kind};

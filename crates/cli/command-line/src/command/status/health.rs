@@ -2,11 +2,11 @@
 
 use compute::status::{Quorum, Role};
 
-use daemons::members::LAG_MS_MAX;
 use cluster_config::surface::backup::Backup;
 use cluster_config::surface::daemon::State;
 use cluster_config::surface::status::{Health, HealthState, Instance, Status, Storage};
 use cluster_config::surface::word;
+use daemons::members::LAG_MS_MAX;
 
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {

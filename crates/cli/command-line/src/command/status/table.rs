@@ -3,6 +3,7 @@
 use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
 use volume::SegmentKinds;
 
+use cluster_config::engine_name::EngineFacts;
 use cluster_config::surface::daemon::State;
 use cluster_config::surface::status::{Instance, Scrub, Status, Storage, Volume};
 use cluster_config::surface::word;

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Args;
+use cluster_config::engine_name::EngineFacts;
 use compute::config::READERS_MAX;
 use volume::SegmentKinds;
 

@@ -7,7 +7,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use clap::ValueEnum;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
 use cluster_config::engine_name::EngineName;
@@ -25,7 +24,7 @@ pub(super) fn program(layout: &Layout) -> PathBuf {
 }
 
 fn library_files(libraries: Libraries) -> impl Iterator<Item = (&'static str, &'static [u8])> {
-    EngineName::value_variants()
+    EngineName::ALL
         .iter()
         .map(move |name| engines::of(*name).library(libraries))
 }

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use cluster_config::engine_name::EngineFacts;
 use compute::fork::Forking;
 use units::Epoch;
 
-use cluster_config::asking::caller;
 use crate::command::restore::{Found, StateArguments};
 use crate::command::{block_on, done, down, stores};
+use cluster_config::asking::caller;
 use cluster_config::engine_name::EngineName;
 use cluster_config::engines;
 use cluster_config::layout::{Cluster, FIRST_NAME, Further, Layout, Stage};

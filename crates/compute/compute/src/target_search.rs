@@ -27,7 +27,7 @@ const PROBES_AT_ONCE: usize = 32;
 
 /// Why a place was not found.
 #[derive(Debug, thiserror::Error)]
-pub enum MomentError {
+pub enum TargetError {
     /// It lies before all that is kept, of which this is the first.
     #[error("it is not kept any more")]
     TooEarly(Flush),
@@ -53,7 +53,7 @@ pub struct Flush {
 
 /// The part of a volume's history that is kept.
 #[derive(Clone)]
-pub struct Moments {
+pub struct TargetSearch {
     /// Asks the full copies of group 0.
     lead: Rc<StateReader>,
     floor: Lsn,
@@ -62,16 +62,16 @@ pub struct Moments {
     step: u64,
 }
 
-impl Moments {
+impl TargetSearch {
     /// Of a volume that is durable up to `end`.
-    pub async fn of(descriptor: &VolumeDescriptor, end: Lsn, caller: &Caller) -> Result<Moments, MomentError> {
+    pub async fn of(descriptor: &VolumeDescriptor, end: Lsn, caller: &Caller) -> Result<TargetSearch, TargetError> {
         let path = descriptor.path()?;
         // Below the second timeline the volume is being made.
         let made = path.branches().get(1).map_or(end, |second| second.parent.lsn);
         let mut log = LogReader::new(descriptor, path, caller, QUESTION_LIMIT);
         let standings = log.standings(GroupId::LEAD, STANDINGS_LIMIT).await?;
         let floor = standings.iter().map(|standing| standing.floor.lsn).fold(made, Lsn::max);
-        Ok(Moments {
+        Ok(TargetSearch {
             lead: Rc::new(log.group(GroupId::LEAD)?.clone()),
             floor: floor.min(end),
             end,
@@ -80,7 +80,7 @@ impl Moments {
     }
 
     /// How far the storage nodes know a volume to be durable. Its last writer may have acknowledged more.
-    pub async fn known_end(descriptor: &VolumeDescriptor, caller: &Caller) -> Result<Lsn, MomentError> {
+    pub async fn known_end(descriptor: &VolumeDescriptor, caller: &Caller) -> Result<Lsn, TargetError> {
         let path = descriptor.path()?;
         let mut log = LogReader::new(descriptor, path.clone(), caller, QUESTION_LIMIT);
         let standings = log.standings(GroupId::LEAD, STANDINGS_LIMIT).await?;
@@ -91,18 +91,18 @@ impl Moments {
     }
 
     /// Without what lies below this LSN.
-    pub fn since(mut self, lsn: Lsn) -> Moments {
+    pub fn since(mut self, lsn: Lsn) -> TargetSearch {
         self.floor = lsn.clamp(self.floor, self.end);
         self
     }
 
     /// The last flush.
-    pub async fn last(&self) -> Result<Flush, MomentError> {
+    pub async fn last(&self) -> Result<Flush, TargetError> {
         self.at_or_below(self.end).await
     }
 
     /// The first flush that is kept.
-    pub async fn first(&self) -> Result<Flush, MomentError> {
+    pub async fn first(&self) -> Result<Flush, TargetError> {
         let floor = self.floor;
         let below = |flush: &Flush| flush.end.lsn < floor;
         let first = self.at_or_below(floor).await?;
@@ -114,19 +114,19 @@ impl Moments {
     }
 
     /// The last flush that ends at or below an LSN.
-    pub async fn of_lsn(&self, lsn: Lsn) -> Result<Flush, MomentError> {
+    pub async fn of_lsn(&self, lsn: Lsn) -> Result<Flush, TargetError> {
         if self.end < lsn {
-            return Err(MomentError::TooLate(self.end));
+            return Err(TargetError::TooLate(self.end));
         }
         let first = self.first().await?;
         match lsn < first.end.lsn {
-            true => Err(MomentError::TooEarly(first)),
+            true => Err(TargetError::TooEarly(first)),
             false => self.at_or_below(lsn).await,
         }
     }
 
     /// The flush that a time means, when it is `now_us`: see [`Passage`].
-    pub async fn of_time(&self, at_us: u64, now_us: u64) -> Result<(Flush, Option<Doubt>), MomentError> {
+    pub async fn of_time(&self, at_us: u64, now_us: u64) -> Result<(Flush, Option<Doubt>), TargetError> {
         let (flush, later) = self.last_passage(at_us, self.end, now_us).await?;
         let set_back = match later.may_be_jump() {
             true => self.last_set_back(at_us, flush).await?,
@@ -136,7 +136,7 @@ impl Moments {
             return Ok((flush, None));
         };
         let (earlier_flush, earlier) = match self.last_passage(at_us, before.end.lsn, now_us).await {
-            Err(MomentError::TooEarly(_)) => return Ok((flush, None)),
+            Err(TargetError::TooEarly(_)) => return Ok((flush, None)),
             found => found?,
         };
         let doubt = later.doubt(earlier, before.written_at_us - after.written_at_us);
@@ -145,12 +145,12 @@ impl Moments {
     }
 
     /// The last flush that was written at or before a time.
-    pub async fn last_by(&self, at_us: u64) -> Result<Flush, MomentError> {
+    pub async fn last_by(&self, at_us: u64) -> Result<Flush, TargetError> {
         Ok(self.last_passage(at_us, self.end, at_us).await?.0)
     }
 
     /// The same at or below `end`, with its passage.
-    async fn last_passage(&self, at_us: u64, end: Lsn, now_us: u64) -> Result<(Flush, Passage), MomentError> {
+    async fn last_passage(&self, at_us: u64, end: Lsn, now_us: u64) -> Result<(Flush, Passage), TargetError> {
         let is_early = |flush: &Flush| flush.written_at_us <= at_us;
         let passage = |early: Flush, until_us: u64| Passage {
             end: early.end.lsn,
@@ -176,11 +176,11 @@ impl Moments {
                 late = flush;
             }
         }
-        Err(MomentError::TooEarly(first))
+        Err(TargetError::TooEarly(first))
     }
 
     /// The last two flushes up to this one between which the clock was set back from beyond a time.
-    async fn last_set_back(&self, at_us: u64, mut late: Flush) -> Result<Option<(Flush, Flush)>, MomentError> {
+    async fn last_set_back(&self, at_us: u64, mut late: Flush) -> Result<Option<(Flush, Flush)>, TargetError> {
         let first = self.first().await?;
         while first.end.lsn < late.end.lsn {
             for flush in self.probes(first, late).await? {
@@ -197,7 +197,7 @@ impl Moments {
     }
 
     /// The flushes at the next places below a `late` one, highest first, down to the `first` one that is kept at most.
-    async fn probes(&self, first: Flush, late: Flush) -> Result<Vec<Flush>, MomentError> {
+    async fn probes(&self, first: Flush, late: Flush) -> Result<Vec<Flush>, TargetError> {
         let (lowest, step) = (first.end.lsn, self.step);
         let below = |at: &Lsn| (lowest < *at).then(|| Lsn::from_raw(at.raw().saturating_sub(step)).max(lowest));
         let mut asking = JoinSet::new();
@@ -212,7 +212,7 @@ impl Moments {
     }
 
     /// The two flushes between which the clock was set back, between one that is `ahead` of a `late` one and that.
-    async fn set_back_between(&self, ahead: Flush, late: Flush) -> Result<(Flush, Flush), MomentError> {
+    async fn set_back_between(&self, ahead: Flush, late: Flush) -> Result<(Flush, Flush), TargetError> {
         let is_ahead = |flush: &Flush| late.written_at_us < flush.written_at_us;
         let (before, after) = self.narrow((ahead, ahead.end.lsn), late.end.lsn, is_ahead).await?;
         Ok((before, self.at_or_below(after).await?))
@@ -224,7 +224,7 @@ impl Moments {
         (mut early, mut low): (Flush, Lsn),
         mut high: Lsn,
         is_early: impl Fn(&Flush) -> bool,
-    ) -> Result<(Flush, Lsn), MomentError> {
+    ) -> Result<(Flush, Lsn), TargetError> {
         while low.advanced_by(1) < high {
             let middle = Lsn::from_raw(low.raw().midpoint(high.raw()));
             match self.at_or_below(middle).await? {
@@ -236,7 +236,7 @@ impl Moments {
     }
 
     /// Flushes in the middle of a long record are passed over.
-    async fn at_or_below(&self, mut at: Lsn) -> Result<Flush, MomentError> {
+    async fn at_or_below(&self, mut at: Lsn) -> Result<Flush, TargetError> {
         let (group, epoch) = (GroupId::LEAD, self.lead.epoch);
         loop {
             let told = self.lead.ask(

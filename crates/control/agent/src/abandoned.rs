@@ -1,4 +1,4 @@
-//! The upkeep of volumes that backtracks have left ([`volume::left`]), carried out. No instance holds them, so the agent does it.
+//! The upkeep of volumes that backtracks have left ([`volume::abandoned`]), carried out. No instance holds them, so the agent does it.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use anyhow::{Result, anyhow};
 use compute::system::random_bytes;
 use node_link::Credentials;
 use volume::VolumeDescriptor;
+use volume::abandoned::{self, Holdings};
 use volume::fleet::Identities;
-use volume::left::{self, Holdings};
 use wire_format::{Request, Response};
 
 use super::orders::Shared;
@@ -51,7 +51,7 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
     let mut identities = Identities::from_seed(random_bytes().map_err(|why| anyhow!("{why:?}"))?);
     for kept in histories.left.into_iter().rev() {
         let descriptor = VolumeDescriptor::parse(&kept.descriptor)?;
-        let upkeep = left::look(&descriptor, &present, &holdings, &mut identities)?;
+        let upkeep = abandoned::look(&descriptor, &present, &holdings, &mut identities)?;
         if let Some(next) = &upkeep.next {
             control
                 .change_left(kept.number, kept.descriptor, next.to_text())
@@ -69,7 +69,7 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
                 }
             }
         }
-        if upkeep != left::Upkeep::default() {
+        if upkeep != abandoned::Upkeep::default() {
             return Ok(true);
         }
     }

@@ -5,9 +5,9 @@ use wire_format::message::{Request, SegmentStatus};
 
 use super::opening::{descriptor, id, lsn, position};
 use crate::VolumeDescriptor;
+use crate::abandoned::{Holdings, Upkeep, look};
 use crate::descriptor::MemberDescriptor;
 use crate::fleet::Identities;
-use crate::left::{Holdings, Upkeep, look};
 
 /// Copies 1 to 6 of a volume that was left at 30, and copies 11 to 16 of the present one on the same nodes.
 struct Directory {

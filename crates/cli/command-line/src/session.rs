@@ -1,0 +1,126 @@
+//! Runs operations as the global options ask: dry runs, confirmation, and text or JSON.
+
+use std::io::IsTerminal;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use control_api::{Call, Effect, Notice, Observer, Operation, Plan, Request, Service, require};
+use serde::de::DeserializeOwned;
+
+use crate::output;
+
+/// The control plane, and the global options of this command.
+pub struct Session {
+    pub service: Box<dyn Service>,
+    pub cluster: Option<String>,
+    pub idempotency_key: Option<String>,
+    pub is_json: bool,
+    pub is_dry_run: bool,
+    /// The user has passed `--yes`.
+    pub is_confirmed: bool,
+}
+
+impl Session {
+    /// Runs the command's main operation, and prints its result as JSON or with `print`.
+    pub fn run<O>(&self, operation: O, print: impl FnOnce(&O::Output)) -> Result<ExitCode>
+    where
+        O: Operation<Area: Into<Request>>,
+    {
+        self.run_with_code(operation, print, |_| ExitCode::SUCCESS)
+    }
+
+    /// The same, for a command whose exit code depends on its result.
+    pub fn run_with_code<O>(
+        &self,
+        operation: O,
+        print: impl FnOnce(&O::Output),
+        code: impl FnOnce(&O::Output) -> ExitCode,
+    ) -> Result<ExitCode>
+    where
+        O: Operation<Area: Into<Request>>,
+    {
+        let request = Request::of(operation);
+        let is_change = request.describe().1 != Effect::Query;
+        if is_change && self.is_dry_run {
+            let plan: Plan = self.call(request, true, &self.printer())?;
+            self.show(&plan, print_plan)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        if is_change && !self.is_confirmed && std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
+            confirm(&self.call(request.clone(), true, &Silent)?)?;
+        }
+        let result = self.call(request, false, &self.printer())?;
+        self.show(&result, print)?;
+        Ok(code(&result))
+    }
+
+    /// Runs a query whose result the command needs for itself.
+    pub fn query<O: Operation<Area: Into<Request>>>(&self, query: O) -> Result<O::Output> {
+        self.call(Request::of(query), false, &self.printer())
+    }
+
+    /// Prints a value as JSON or with `print`.
+    pub fn show<T: serde::Serialize>(&self, value: &T, print: impl FnOnce(&T)) -> Result<()> {
+        if self.is_json {
+            return output::json(value);
+        }
+        print(value);
+        Ok(())
+    }
+
+    fn printer(&self) -> Printer {
+        Printer { is_json: self.is_json }
+    }
+
+    fn call<T: DeserializeOwned>(&self, request: Request, is_dry_run: bool, observer: &dyn Observer) -> Result<T> {
+        let call = Call {
+            cluster: self.cluster.clone(),
+            idempotency_key: self.idempotency_key.clone(),
+            is_dry_run,
+            request,
+        };
+        Ok(serde_json::from_value(self.service.call(call, observer)?)?)
+    }
+}
+
+fn print_plan(plan: &Plan) {
+    println!("dry run: this would {}", plan.action);
+    plan.consequence
+        .iter()
+        .for_each(|consequence| println!("{consequence}"));
+}
+
+fn confirm(plan: &Plan) -> Result<()> {
+    let Some(consequence) = &plan.consequence else {
+        return Ok(());
+    };
+    output::remark(&format!("This will {}.\n{consequence}\nContinue? [y/N] ", plan.action));
+    let answer = std::io::stdin().lines().next().transpose()?.unwrap_or_default();
+    let is_yes = ["y", "yes"].contains(&answer.trim().to_lowercase().as_str());
+    require!(is_yes, Cancelled, "nothing was changed"; "--yes skips this question");
+    Ok(())
+}
+
+/// Drops the notices of the dry run before a prompt, because the real run repeats them.
+struct Silent;
+
+impl Observer for Silent {
+    fn notify(&self, _: Notice) {}
+}
+
+/// Prints notices. With `--json`, standard output has only the result.
+struct Printer {
+    is_json: bool,
+}
+
+impl Observer for Printer {
+    fn notify(&self, notice: Notice) {
+        match notice {
+            Notice::Step(text) if self.is_json => eprintln!("{text}"),
+            Notice::Step(text) => println!("{text}"),
+            Notice::Note(text) => eprintln!("note: {text}"),
+            Notice::Warning(text) => eprintln!("warning: {text}"),
+            Notice::Progress { .. } => {}
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The agent's socket: one line of JSON for a request, and one for its reply.
+//!
+//! Invariant: agents of earlier releases understand `list` and `down`, so a new program can stop an old cluster.
+
+use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use control_api::{Error, ErrorCode, error, fail, require};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::layout::{Layout, Selection};
+use crate::surface::backup::{ArchiveWay, BackupSettings};
+use crate::surface::order::NewCluster;
+
+/// Stopping everything without a quorum takes longest.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// What the agent can be asked. Each variant names the type of its result.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(tag = "order", rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum AgentRequest {
+    /// Lists the daemons: `Vec<Listed>`.
+    List,
+    /// Sends SIGKILL to a daemon, or to the writer's server: [`Killed`].
+    Kill { name: String },
+    /// Stops a daemon until it is started by name: its name.
+    Stop { name: String },
+    /// Starts or resumes a daemon: [`Started`].
+    Start { name: String },
+    /// Restarts a daemon gracefully: its name.
+    Restart { name: String },
+    /// Freezes a daemon: its name.
+    Pause { name: String },
+    /// Kills the storage nodes of a zone and keeps them down: their names.
+    AzFail { zone: String },
+    /// Starts them again: their names.
+    AzRestore { zone: String },
+    /// Makes this reader, the best one, or else a new instance the writer: [`FailedOver`].
+    Failover { to: Option<String> },
+    /// Adds a storage node: its `StorageEntry`.
+    StorageAdd { zone: Option<String> },
+    /// Removes a storage node that has no segments: `()`.
+    StorageRemove { name: String },
+    /// Adds a reader: its name.
+    ReaderAdd { tier: Option<u8> },
+    /// Removes a reader: `()`.
+    ReaderRemove { name: String },
+    /// Adds a custom endpoint: its port.
+    EndpointAdd { name: String, members: Selection },
+    /// Removes a custom endpoint: `()`.
+    EndpointRemove { name: String },
+    /// Creates the folder of a cluster that has no volume yet: the warnings about its settings.
+    ClusterAdd { name: String, new: NewCluster },
+    /// Starts a cluster: `()`.
+    ClusterStart { name: String },
+    /// Stops a cluster: `()`.
+    ClusterStop { name: String },
+    /// Removes a stopped cluster: `()`.
+    ClusterRemove { name: String },
+    /// Begins or changes the continuous backup: an optional warning.
+    BackupTo { settings: Box<BackupSettings> },
+    /// Ends the continuous backup: `()`.
+    BackupOff,
+    /// Lets the storage nodes read from a backup: `()`.
+    Restore { way: Box<ArchiveWay> },
+    /// Resets the administrator's password: `()`.
+    PasswordReset { password: String },
+    /// Stops everything. The result is to be ignored, because it differs between releases.
+    Down,
+}
+
+/// A request, and the cluster that it is for.
+#[derive(Serialize, Deserialize)]
+pub struct Envelope {
+    /// `None` stands for the cluster in the top directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
+    /// What is asked.
+    #[serde(flatten)]
+    pub request: AgentRequest,
+}
+
+/// The agent's reply.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reply {
+    /// The request's result.
+    #[serde(alias = "list")]
+    Done(Value),
+    /// The request failed.
+    Error(Error),
+    /// An agent of an earlier release failed or did not understand the request.
+    Failed(String),
+}
+
+/// The result of [`AgentRequest::Kill`].
+#[derive(Serialize, Deserialize)]
+pub struct Killed {
+    /// The daemon.
+    pub name: String,
+    /// The process that got the signal.
+    pub pid: u32,
+    /// What that process is called, if it is the daemon's database server.
+    pub server: Option<String>,
+}
+
+/// The result of [`AgentRequest::Start`].
+#[derive(Serialize, Deserialize)]
+pub struct Started {
+    /// The daemon.
+    pub name: String,
+    /// It had a process already, which may have been paused.
+    pub was_alive: bool,
+}
+
+/// The result of [`AgentRequest::Failover`].
+#[derive(Serialize, Deserialize)]
+pub struct FailedOver {
+    /// The instance that is named the writer now.
+    pub writer: String,
+    /// The writer before it.
+    pub previous: String,
+    /// If a reader was promoted: for how long writes have been held so far.
+    pub held: Option<Duration>,
+}
+
+/// Sends a request for the cluster of `layout`. `T` is the type that the request's variant names.
+pub fn ask<T: DeserializeOwned>(layout: &Layout, request: AgentRequest) -> Result<T> {
+    let mut stream = connect(layout)?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    let cluster = (!layout.is_home()).then(|| layout.name().to_owned());
+    let mut envelope = serde_json::to_value(Envelope { cluster, request })?;
+    if envelope.get("name").is_none() {
+        // Earlier agents require the field.
+        envelope["name"] = "".into();
+    }
+    let silent = || error!(Unavailable, "the agent does not answer"; "`borealis logs agent` shows what it does");
+    stream
+        .write_all(format!("{envelope}\n").as_bytes())
+        .with_context(silent)?;
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).with_context(silent)?;
+    require!(!line.is_empty(), Unavailable, "the agent ended before it answered"; "`borealis up` starts it again");
+    let other_release = || {
+        error!(Unsupported, "the agent belongs to another release";
+            "run `borealis down`, then `borealis up`")
+    };
+    match serde_json::from_str(&line).with_context(other_release)? {
+        Reply::Done(result) => serde_json::from_value(result).with_context(other_release),
+        Reply::Error(error) => Err(error.into()),
+        Reply::Failed(text) => Err(Error::from_text(ErrorCode::Internal, &text).into()),
+    }
+}
+
+fn connect(layout: &Layout) -> Result<UnixStream> {
+    let socket = layout.agent_socket();
+    match UnixStream::connect(&socket) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+            let home = layout.home();
+            fail!(NotRunning, "the cluster in {} is not running", home.directory().display(); "`borealis up` starts it")
+        }
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(layout.of_somebody_else().into()),
+        connected => connected.with_context(|| format!("connect to the agent on {}", socket.display())),
+    }
+}

@@ -1,0 +1,6 @@
+//! Operations on backups, snapshots and exports.
+
+operations! {
+    /// An operation on backups, snapshots and exports.
+    BackupRequest {}
+}

@@ -1,0 +1,6 @@
+//! Operations on instances, endpoints, clients and daemons.
+
+operations! {
+    /// An operation on instances, endpoints, clients and daemons.
+    InstanceRequest {}
+}

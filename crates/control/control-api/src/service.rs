@@ -1,0 +1,76 @@
+//! The one request enum, and the interface that carries it out.
+
+use serde::{Deserialize, Serialize};
+
+use crate::backups::BackupRequest;
+use crate::clusters::ClusterRequest;
+use crate::error::Error;
+use crate::hosts::HostRequest;
+use crate::instances::InstanceRequest;
+use crate::notice::Observer;
+use crate::operation::{Effect, Operation};
+use crate::storage::StorageRequest;
+
+macro_rules! areas {
+    ($($(#[$doc:meta])* $name:ident($area:ty),)*) => {
+        /// Everything that the control plane can be asked. It is not `Debug`, because some requests hold credentials.
+        #[derive(Clone, Serialize, Deserialize)]
+        pub enum Request {
+            $($(#[$doc])* $name($area),)*
+        }
+
+        impl Request {
+            /// The operation's name and its effect.
+            pub fn describe(&self) -> (&'static str, Effect) {
+                match self {
+                    $(Request::$name(request) => request.describe(),)*
+                }
+            }
+        }
+
+        $(impl From<$area> for Request {
+            fn from(request: $area) -> Request {
+                Request::$name(request)
+            }
+        })*
+    };
+}
+
+areas! {
+    /// An operation on clusters, their jobs and the event log.
+    Cluster(ClusterRequest),
+    /// An operation on instances, endpoints, clients and daemons.
+    Instance(InstanceRequest),
+    /// An operation on storage nodes and volumes.
+    Storage(StorageRequest),
+    /// An operation on backups, snapshots and exports.
+    Backup(BackupRequest),
+    /// An operation on a host's directory and its configuration.
+    Host(HostRequest),
+}
+
+impl Request {
+    /// The request for an operation.
+    pub fn of<O: Operation<Area: Into<Request>>>(operation: O) -> Request {
+        O::Area::from(operation).into()
+    }
+}
+
+/// A request, with the options that every operation takes.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Call {
+    /// The cluster that it is for; `main` if none is named.
+    pub cluster: Option<String>,
+    /// A change with a key that was used before is not carried out again. It returns the first result.
+    pub idempotency_key: Option<String>,
+    /// A change is only checked, and its [`Plan`](crate::Plan) is returned in place of its result.
+    pub is_dry_run: bool,
+    /// What is asked.
+    pub request: Request,
+}
+
+/// Carries out operations.
+pub trait Service {
+    /// Returns the operation's [`Operation::Output`] as JSON.
+    fn call(&self, call: Call, observer: &dyn Observer) -> Result<serde_json::Value, Error>;
+}

@@ -1,0 +1,6 @@
+//! Operations on storage nodes and volumes.
+
+operations! {
+    /// An operation on storage nodes and volumes.
+    StorageRequest {}
+}

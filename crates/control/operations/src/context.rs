@@ -1,0 +1,80 @@
+//! What an operation runs with, and the two kinds of operations.
+
+use anyhow::Result;
+use cluster_config::engines::Libraries;
+use cluster_config::layout::{FIRST_NAME, Layout};
+use control_api::{Notice, Observer, Operation, Plan};
+use serde_json::Value;
+
+/// The surroundings of one call.
+pub struct Context<'a> {
+    /// The host's directory.
+    pub home: &'a Layout,
+    /// The engines' libraries, which `up` installs.
+    pub libraries: Libraries,
+    pub(crate) cluster: Option<&'a str>,
+    pub(crate) is_dry_run: bool,
+    pub(crate) observer: &'a dyn Observer,
+}
+
+/// An operation that only reads.
+pub(crate) trait Query: Operation {
+    fn run(self, context: &Context<'_>) -> Result<Self::Output>;
+}
+
+/// An operation that changes something.
+pub(crate) trait Change: Operation {
+    /// Checks the request as far as that is possible without a change, and describes it.
+    fn plan(&self, context: &Context<'_>) -> Result<Plan>;
+
+    /// Checks the request and carries it out. A request that is refused changes nothing.
+    fn apply(self, context: &Context<'_>) -> Result<Self::Output>;
+}
+
+impl Context<'_> {
+    /// The cluster that the call is for.
+    pub fn layout(&self) -> Result<Layout> {
+        self.home.named(self.cluster.unwrap_or(FIRST_NAME))
+    }
+
+    /// Reports a step.
+    pub fn step(&self, text: impl Into<String>) {
+        self.observer.notify(Notice::Step(text.into()));
+    }
+
+    /// Reports something that needs no action.
+    pub fn note(&self, text: impl Into<String>) {
+        self.observer.notify(Notice::Note(text.into()));
+    }
+
+    /// Reports something that the user should look at.
+    pub fn warn(&self, text: impl Into<String>) {
+        self.observer.notify(Notice::Warning(text.into()));
+    }
+
+    /// Reports how far a step has come.
+    pub fn progress(&self, label: &str, done_bytes: u64, total_bytes: u64) {
+        self.observer.notify(Notice::Progress {
+            label: label.to_owned(),
+            done_bytes,
+            total_bytes,
+        });
+    }
+
+    pub(crate) fn query(&self, query: impl Query) -> Result<Value> {
+        Ok(serde_json::to_value(query.run(self)?)?)
+    }
+
+    pub(crate) fn change(&self, change: impl Change) -> Result<Value> {
+        Ok(match self.is_dry_run {
+            true => serde_json::to_value(change.plan(self)?)?,
+            false => serde_json::to_value(change.apply(self)?)?,
+        })
+    }
+}
+
+/// Runs asynchronous work, and the local tasks that it spawns, on this thread.
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    tokio::task::LocalSet::new().block_on(&runtime, work)
+}

@@ -1,0 +1,52 @@
+//! Carries out the typed operations of the control plane, in the process of the front end that calls them.
+//!
+//! Invariant: nothing here prints, prompts or reads standard input. Progress goes to the caller's observer.
+
+mod backups;
+mod clusters;
+mod context;
+mod hosts;
+mod instances;
+mod storage;
+
+use std::path::PathBuf;
+
+use cluster_config::engines::Libraries;
+use cluster_config::layout::Layout;
+use control_api::{Call, Error, Observer, Request, Service};
+use serde_json::Value;
+
+use context::Context;
+
+/// The control plane of one directory.
+pub struct Operations {
+    home: Layout,
+    libraries: Libraries,
+}
+
+impl Operations {
+    /// The operations on this directory, which need not exist yet.
+    pub fn new(directory: PathBuf, libraries: Libraries) -> Operations {
+        let home = Layout::new(directory);
+        Operations { home, libraries }
+    }
+}
+
+impl Service for Operations {
+    fn call(&self, call: Call, observer: &dyn Observer) -> Result<Value, Error> {
+        let context = Context {
+            home: &self.home,
+            libraries: self.libraries,
+            cluster: call.cluster.as_deref(),
+            is_dry_run: call.is_dry_run,
+            observer,
+        };
+        Ok(match call.request {
+            Request::Cluster(request) => clusters::dispatch(&context, request),
+            Request::Instance(request) => instances::dispatch(&context, request),
+            Request::Storage(request) => storage::dispatch(&context, request),
+            Request::Backup(request) => backups::dispatch(&context, request),
+            Request::Host(request) => hosts::dispatch(&context, request),
+        }?)
+    }
+}

@@ -1,0 +1,1 @@
+//! Decides where daemons run and which instance is the writer.
