@@ -61,7 +61,7 @@ impl Zone {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Files {
     /// Below an offset that a later entry calls synced: what lies behind cannot be told from a torn tail, see
-    /// docs/formats/journal.md.
+    /// docs/internals/formats/journal.md.
     Journal,
     /// Anywhere.
     Layer,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use crate::fault::{Files, Rot};
 
-/// Layout of a journal's entry: docs/formats/journal.md.
+/// Layout of a journal's entry: docs/internals/formats/journal.md.
 const ENTRY_MAGIC: [u8; 4] = [0x17, 0xA1, 0x4E, 0xB0];
 const ENTRY_LENGTH_AT: usize = 4;
 const ENTRY_OFFSET_AT: usize = 12;

@@ -1,6 +1,6 @@
 //! A storage node's files: the store is opened on a disk that holds any bytes, and asked for pages.
 //!
-//! The files are put together here after `docs/formats/journal.md` and `layers.md`, with the right checksums, so that a
+//! The files are put together here after `docs/internals/formats/journal.md` and `layers.md`, with the right checksums, so that a
 //! mismatch between those pages and the code shows as targets that reach nothing (`tests/replay.rs` insists on it).
 
 use std::sync::Arc;

@@ -66,7 +66,7 @@ fn main() -> Result<()> {
                 );
                 different_count += different.len();
             }
-            println!("{different_count} tests differ; docs/testing.md has the reasons that are known");
+            println!("{different_count} tests differ; docs/internals/testing.md has the reasons that are known");
         }
         Trial::Chaos { kills } => {
             tell("a cluster", kills::run(&mut up("chaos", &[], &[])?, kills)?);

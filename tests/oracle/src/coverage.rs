@@ -117,7 +117,7 @@ pub fn table(tallies: &BTreeMap<Kind, Tally>) -> String {
 }
 
 /// Where the table is committed, seen from this crate's folder.
-pub const COMMITTED: &str = "../../docs/redo-coverage.md";
+pub const COMMITTED: &str = "../../docs/internals/redo-coverage.md";
 
 const INTRODUCTION: &str = "\
 # What is proven of redo

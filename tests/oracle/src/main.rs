@@ -20,7 +20,7 @@ use oracle::{complete, coverage};
 struct Arguments {
     /// Scenarios to run on one server, such as `core` or `gin`. Without any, everything runs that `make oracle` stands
     /// for: all of them with after-images, what happens to whole servers, a run across the wrap of transactions and
-    /// multixacts, all of them as a real server logs; then docs/redo-coverage.md is written.
+    /// multixacts, all of them as a real server logs; then docs/internals/redo-coverage.md is written.
     scenarios: Vec<String>,
     /// Log as on a real server: full page images after checkpoints, and no after-images. Only files are compared then.
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! What must stay true (`docs/protocol.md`), checked at every step.
+//! What must stay true (`docs/internals/protocol.md`), checked at every step.
 //!
 //! The checker sees what nobody in the system can: every flush that was ever made, every acknowledgement, every opened
 //! timeline, and the disks.

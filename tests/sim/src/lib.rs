@@ -3,7 +3,7 @@
 //! The real [`volume::Opening`], [`volume::Shipper`], [`segment::Segment`] and [`page_store::PageStore`] run on a simulated
 //! network, on disks in memory that forget what was not synced, and beside a simulated metadata store; a toy engine makes
 //! pages that list their records. Writers crash, sleep and wake as zombies, openers duel and die at every step, zones are
-//! lost, disks fill up, fail to sync, rot or come back empty. What `docs/protocol.md` promises is checked at every step and
+//! lost, disks fill up, fail to sync, rot or come back empty. What `docs/internals/protocol.md` promises is checked at every step and
 //! with every page that is read, healing once faults have stopped. Histories of another kind run the real [`archive::Archiver`] on a
 //! simulated object store.
 //!
@@ -46,7 +46,7 @@ pub const OF_ARCHIVE: u64 = 1 << 42;
 /// In the history of a seed with this bit the volume has a retention window, and is forked anywhere.
 pub const WITH_WINDOW: u64 = 1 << 43;
 
-/// A promise of `docs/protocol.md` that did not hold.
+/// A promise of `docs/internals/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Failure {
     /// The seed of the history.

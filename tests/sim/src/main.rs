@@ -266,7 +266,7 @@ fn kept_of(file: &str) -> String {
 fn coverage(total: &Total) -> String {
     format!(
         "# Which faults hit which states of the protocol\n\n\
-         Made by `make sim SEEDS={} ARGUMENTS=\"--coverage docs/simulation-coverage.md\"`: {} events, {} violations.\n\
+         Made by `make sim SEEDS={} ARGUMENTS=\"--coverage docs/internals/simulation-coverage.md\"`: {} events, {} violations.\n\
          A fault that hits the volume is counted by what its newest writer or opener was doing, one that hits a copy also by\n\
          how that copy stood: *asleep* does not know the last opened timeline yet, *fenced* promised an epoch that is not\n\
          opened, *behind* lacks log that it knows to be durable, *stranded* lacks log that its peers no longer have, *damaged*\n\

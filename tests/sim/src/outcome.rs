@@ -2,7 +2,7 @@
 
 use crate::tally::Tally;
 
-/// What `docs/protocol.md` promises of the log.
+/// What `docs/internals/protocol.md` promises of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Promise {
     /// What was acknowledged is in the history of every later timeline; two writers never acknowledge one LSN.

@@ -1,4 +1,4 @@
-//! What a page must show: exactly the visible records up to some LSN that was good enough for its reader (`docs/protocol.md`).
+//! What a page must show: exactly the visible records up to some LSN that was good enough for its reader (`docs/internals/protocol.md`).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The promises of `docs/protocol.md` under seeded histories; and proof that a broken rule is found.
+//! The promises of `docs/internals/protocol.md` under seeded histories; and proof that a broken rule is found.
 
 use std::time::Instant;
 

@@ -26,7 +26,7 @@ impl Membership {
         self.current.union(self.joining.unwrap_or_default())
     }
 
-    /// Whether this is true of **each** list (`docs/protocol.md`).
+    /// Whether this is true of **each** list (`docs/internals/protocol.md`).
     pub fn each(self, is_enough: impl Fn(Seats) -> bool) -> bool {
         is_enough(self.current) && self.joining.is_none_or(is_enough)
     }
@@ -100,7 +100,7 @@ impl Descriptor {
         last.expect("the first timeline is open from the beginning").0
     }
 
-    /// The flush that ends at `lsn` in the history of a timeline (`docs/protocol.md`), whether it was ever written or not.
+    /// The flush that ends at `lsn` in the history of a timeline (`docs/internals/protocol.md`), whether it was ever written or not.
     pub fn flush_at(&self, timeline: Epoch, lsn: Lsn) -> Flush {
         let mut epoch = timeline;
         loop {
@@ -135,7 +135,7 @@ mod tests {
         })
     }
 
-    /// `docs/protocol.md`, timelines: a flush is visible if its epoch lies on the path to the root, up to the branch of the
+    /// `docs/internals/protocol.md`, timelines: a flush is visible if its epoch lies on the path to the root, up to the branch of the
     /// next timeline on it.
     #[test]
     fn a_history_follows_the_path_to_the_root() {

@@ -1,10 +1,10 @@
 //! Opening, fencing, membership change and fork of a volume, as a specification that a machine checks.
 //!
-//! Small state machines follow the opening and the change of a membership in `docs/protocol.md` step by step: segments,
+//! Small state machines follow the opening and the change of a membership in `docs/internals/protocol.md` step by step: segments,
 //! openers, writers, the volume's descriptor, a network that loses, delays, reorders and repeats. They are abstract on purpose
 //! and share no code with what ships: a rule that is wrong in both would hold in both. [`explore`] visits **every** state of
 //! a small configuration and asks eight sentences of each; [`Mistake`]s break one rule each, and have to be found. What it
-//! takes for granted and what it leaves out stands in `docs/specification.md`.
+//! takes for granted and what it leaves out stands in `docs/internals/specification.md`.
 //!
 //! Read [`names`], [`descriptor`], [`segment`], [`opener`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
 //!

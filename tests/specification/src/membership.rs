@@ -1,4 +1,4 @@
-//! Replacing one member of group 0 while the volume is open (`docs/protocol.md`).
+//! Replacing one member of group 0 while the volume is open (`docs/internals/protocol.md`).
 //!
 //! Only the holder of the epoch changes the membership. It counts by both lists **before** the descriptor says so, and until
 //! **after** the descriptor has stopped saying so. The last step waits until the new member was found complete up to the durable

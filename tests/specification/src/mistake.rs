@@ -1,6 +1,6 @@
 //! The rules that can be broken on purpose.
 
-/// One broken rule. The numbers are those of the holes in `docs/protocol.md`.
+/// One broken rule. The numbers are those of the holes in `docs/internals/protocol.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
     /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).

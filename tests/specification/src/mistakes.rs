@@ -1,4 +1,4 @@
-//! Rules of `docs/protocol.md` that a model breaks on purpose, to show that the properties notice.
+//! Rules of `docs/internals/protocol.md` that a model breaks on purpose, to show that the properties notice.
 
 use crate::configuration::{Configuration, PLAIN};
 use crate::mistake::Mistake;

@@ -5,7 +5,7 @@ use std::io::Write;
 use specification::{Configuration, EVERYDAY, Limits, Model, PLAIN, explore};
 
 /// The document with the measured table: it names what is explored here, so that neither can go astray unseen.
-const DOCUMENT: &str = include_str!("../../../docs/specification.md");
+const DOCUMENT: &str = include_str!("../../../docs/internals/specification.md");
 
 fn check(configuration: Configuration) {
     let found = explore(&Model::correct(configuration), Limits::default());
@@ -30,7 +30,10 @@ fn check(configuration: Configuration) {
         configuration.name,
         found.unseen
     );
-    assert!(DOCUMENT.contains(&row), "docs/specification.md lacks the row {row}");
+    assert!(
+        DOCUMENT.contains(&row),
+        "docs/internals/specification.md lacks the row {row}"
+    );
 }
 
 #[test]

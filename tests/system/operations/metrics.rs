@@ -1,4 +1,4 @@
-//! Every daemon tells its metrics, under the names that docs/metrics.md promises, and they tell what happens.
+//! Every daemon tells its metrics, under the names that docs/reference/metrics.md promises, and they tell what happens.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use harness::{Cluster, SOON};
 use serde_json::Value;
 
 /// The operator's page, which a test of the program holds to the declarations.
-const PAGE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
 /// Kind of each metric in the page's chapter.
 fn promised(chapter: &str) -> BTreeMap<String, String> {

@@ -22,7 +22,7 @@ const JOURNAL_FILE_BYTES: usize = 16 << 20;
 /// The room that the file has left when the trace begins, at most.
 const ROOM_BYTES: usize = 512 << 10;
 
-/// Layout of an entry: docs/formats/journal.md.
+/// Layout of an entry: docs/internals/formats/journal.md.
 const ENTRY_MAGIC: u32 = 0xB04E_A117;
 const ENTRY_HEADER_BYTES: usize = 45;
 const ENTRY_OFFSET_AT: usize = 12;

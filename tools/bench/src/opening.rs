@@ -1,7 +1,7 @@
 //! How long a volume of many groups takes to open when every process was killed under load.
 //!
 //! The cost of an opening follows what was in flight, not the size of the volume nor the number of its groups
-//! (`docs/protocol.md`). The time counts from the moment the last storage node is up, by the times that the processes
+//! (`docs/internals/protocol.md`). The time counts from the moment the last storage node is up, by the times that the processes
 //! themselves write into their logs, to the moment the volume is open; beside it stands what a user waits for, `borealis up`
 //! as a whole.
 

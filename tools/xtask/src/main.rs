@@ -28,8 +28,8 @@ usage: cargo xtask COMMAND
   oracle         redo of every kind of record against stock PostgreSQL, page by page; the table of what is covered
                  (SCENARIO…: only these; --help tells more)
   instructions   build, then count what decoding and redo take, and compare with the committed numbers (--renew: write them)
-  metrics        write docs/metrics.md, the operator's page, from the declarations of the metrics
-  limits         write the tables of docs/limits.md and docs/settings.md from the types that hold limits and settings
+  metrics        write docs/reference/metrics.md, the operator's page, from the declarations of the metrics
+  limits         write the tables of docs/reference/limits.md and docs/reference/settings.md from the types that hold limits and settings
   bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
                  (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
                  in memory; --help tells the parts, and more)

@@ -141,7 +141,7 @@ fn headings(text: &str) -> BTreeSet<String> {
     titles.map(name).collect()
 }
 
-/// Whether it is the path of one file of the repository, such as `docs/limits.md`. `DIR/…` is in a cluster.
+/// Whether it is the path of one file of the repository, such as `docs/reference/limits.md`. `DIR/…` is in a cluster.
 fn is_file_name(name: &str) -> bool {
     let is_plain = name
         .bytes()
@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn links_headings_and_files_are_told_from_prose() {
-        let line = "See [limits](docs/limits.md#settings), [PostgreSQL](https://postgresql.org) and `SELECT a/b`.";
-        assert_eq!(links(line).collect::<Vec<_>>(), ["docs/limits.md#settings"]);
+        let line = "See [limits](docs/reference/limits.md#settings), [PostgreSQL](https://postgresql.org) and `SELECT a/b`.";
+        assert_eq!(links(line).collect::<Vec<_>>(), ["docs/reference/limits.md#settings"]);
         let page = "# Limits\n```sh\n# no heading\n```\n## A commit's way, step by step\n";
         let names: Vec<String> = headings(page).into_iter().collect();
         assert_eq!(names, ["a-commits-way-step-by-step", "limits"]);

@@ -1,4 +1,4 @@
-//! A volume's history in an object store (`docs/formats/archive.md`).
+//! A volume's history in an object store (`docs/internals/formats/backup-repository.md`).
 //!
 //! An [`Archiver`] adds one [`Round`] after the other: the versions that lead from one cut to a later one. A [`Catalog`] knows the
 //! rounds, and a [`Plan`] names the objects that make a volume as of one cut.

@@ -1,6 +1,6 @@
 //! Metrics: declared once, statically, and told in Prometheus' text format.
 //!
-//! A binary declares its metrics in one table, with [`crate::metrics!`]; the operator's page `docs/metrics.md` is made from the
+//! A binary declares its metrics in one table, with [`crate::metrics!`]; the operator's page `docs/reference/metrics.md` is made from the
 //! same tables. What happens is counted where it happens, by [`Counter`], [`CounterBy`], [`Gauge`] and [`Histogram`]: one
 //! relaxed atomic addition, no lock, no allocation. What merely stands somewhere (a queue's length, a copy's lag) is a
 //! [`Sampled`] one, and costs nothing until a collector asks.

@@ -1,6 +1,6 @@
 //! Batches as bytes: encoded once by the writer, then only passed on: to six segments, to their journals, to peers.
 //!
-//! The layout is in `docs/formats/wire.md`. Positions of records are written as distances, so that a record costs three to
+//! The layout is in `docs/internals/formats/wire.md`. Positions of records are written as distances, so that a record costs three to
 //! five bytes of framing.
 
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //!
 //! A frame is a head with its own checksum, and an attachment: the bytes of a batch, or of blocks of layers, which carry
 //! theirs, or pages. So one encoded batch is shared by six sends, its checksum is computed once, and what comes from a layer is
-//! sent as it was read. The layout is in `docs/formats/wire.md`.
+//! sent as it was read. The layout is in `docs/internals/formats/wire.md`.
 
 use bytes::{Buf, Bytes, BytesMut};
 

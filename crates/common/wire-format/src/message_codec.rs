@@ -1,4 +1,4 @@
-//! Greetings, requests and answers as bytes. `docs/formats/wire.md` says the same in tables.
+//! Greetings, requests and answers as bytes. `docs/internals/formats/wire.md` says the same in tables.
 
 use units::{Lsn, Position};
 

@@ -1,6 +1,6 @@
 //! The instance process, for a database of any engine: one server, its log shipper and its page broker.
 //!
-//! It lives in reigns (`docs/protocol.md`): each takes an epoch, opens the volume, has the engine start a server at the end of the
+//! It lives in reigns (`docs/internals/protocol.md`): each takes an epoch, opens the volume, has the engine start a server at the end of the
 //! log, and ships that server's log until something breaks. Then it kills the server to the last process, and the next reign begins.
 //! A reign that finds a later one in its place ends the process. A reader has no reigns: it follows those of the writer.
 //!

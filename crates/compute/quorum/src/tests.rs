@@ -187,7 +187,7 @@ fn meet(writing: &Membership, fencing: &Membership) -> bool {
 }
 
 /// The record may be one step ahead of the writer or behind it, so an opener fences by a neighbour of the membership that
-/// counts (`docs/protocol.md`). All 128 x 128 pairs of sets, for each pair of neighbours.
+/// counts (`docs/internals/protocol.md`). All 128 x 128 pairs of sets, for each pair of neighbours.
 #[test]
 fn every_fence_meets_every_write_of_the_same_step_and_of_its_neighbours() {
     let old = Membership::new(ids("ABCDEF"));

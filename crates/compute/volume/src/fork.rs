@@ -1,4 +1,4 @@
-//! A fork: a new volume whose history leaves another's at a cut. Clones, backtracks and restores are forks (`docs/protocol.md`).
+//! A fork: a new volume whose history leaves another's at a cut. Clones, backtracks and restores are forks (`docs/internals/protocol.md`).
 //!
 //! [`Fork`] is a state machine without I/O. Its shell asks what [`Fork::questions`] names, passes the answers on, and goes to the next
 //! [`Step`] once [`Fork::is_enough`]. Every question may be asked again. The source is only read: it does not know of its forks.

@@ -1,4 +1,4 @@
-//! One more group for a volume that fills up (`docs/protocol.md`).
+//! One more group for a volume that fills up (`docs/internals/protocol.md`).
 //!
 //! The order: six segments are made, born with the reign's epoch as their promise; then the descriptor names the group; then its
 //! first stripe is assigned. An opener that reads the descriptor knows every group that anybody could have written.

@@ -1,5 +1,5 @@
 //! What the holder of the epoch does beside writing: it replaces copies, adds groups, and alone changes the volume's descriptor
-//! (`docs/protocol.md`).
+//! (`docs/internals/protocol.md`).
 //!
 //! [`Holder`] is a state machine without I/O. The instance process and the simulator carry out its effects.
 //!

@@ -1,7 +1,7 @@
 //! The writer's view of the volume: what it sends, what is durable, and how the volume is opened.
 //!
-//! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/protocol.md`); [`Opening`] makes a new
-//! reign out of whatever the last one left (`docs/protocol.md`); [`holder`] replaces copies and adds groups; [`descriptor`] is the
+//! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/internals/protocol.md`); [`Opening`] makes a new
+//! reign out of whatever the last one left (`docs/internals/protocol.md`); [`holder`] replaces copies and adds groups; [`descriptor`] is the
 //! one entry that a volume has in the metadata store.
 //!
 //! Invariants:

@@ -1,4 +1,4 @@
-//! One copy of a group is replaced by another, while the log goes on (`docs/protocol.md`).
+//! One copy of a group is replaced by another, while the log goes on (`docs/internals/protocol.md`).
 //!
 //! Only the holder of the epoch changes a membership. The steps, each of which can be undone, and none of which stops a write:
 //!
@@ -15,7 +15,7 @@
 //! either nothing but a segment that nobody knows, or a record with two lists, which the next reign goes on with
 //! ([`Change::resume`]).
 //!
-//! Invariants (`docs/protocol.md`, holes 7 and 9):
+//! Invariants (`docs/internals/protocol.md`, holes 7 and 9):
 //! - Both lists count before the descriptor is changed to the joint list, and until after it is changed back to one.
 //! - The new list counts alone only once the new segment is complete up to what was held when the joint list was recorded.
 //!   Everything after that was counted jointly.

@@ -1,4 +1,4 @@
-//! Opening the volume: from whatever the last reign left to a new one (`docs/protocol.md`).
+//! Opening the volume: from whatever the last reign left to a new one (`docs/internals/protocol.md`).
 //!
 //! The epoch was taken before, so nobody else can change the descriptor. The steps: fence group 0 and hear what it holds;
 //! follow the chain of flushes from the highest durable position to its end; bring a write quorum up to it; record the new

@@ -1,4 +1,4 @@
-//! Which lost copies an opening replaces outright, since their group has no write quorum any more (`docs/protocol.md`,
+//! Which lost copies an opening replaces outright, since their group has no write quorum any more (`docs/internals/protocol.md`,
 //! opening, step 4).
 //!
 //! Invariants are those of [`crate::placement`]. And: what is neither asked for nor overdue is never replaced, so that nodes

@@ -1,4 +1,4 @@
-//! Groups that have lost their write quorum for good get new copies while the volume is opened (`docs/protocol.md`, opening,
+//! Groups that have lost their write quorum for good get new copies while the volume is opened (`docs/internals/protocol.md`, opening,
 //! step 4).
 //!
 //! The [`Holder`](crate::holder::Holder) notices such a group and ends its reign. [`Rescue`] has the next opening look at the group,

@@ -1,4 +1,4 @@
-//! A cluster's continuous backup: the daemon that keeps its archive, and the way back from one (`docs/backup.md`).
+//! A cluster's continuous backup: the daemon that keeps its archive, and the way back from one (`docs/operate/backup-and-pitr.md`).
 
 pub mod config;
 pub mod daemon;

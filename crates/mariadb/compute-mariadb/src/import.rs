@@ -29,7 +29,7 @@ use crate::settings::UNDO_TABLESPACES;
 const FIRST_LSN: u64 = 1 << 20;
 
 /// MariaDB's own statements for a new directory, in their order. The tables stay Aria's: see
-/// `docs/decisions/0009-mariadb-behind-its-system-calls.md`.
+/// `docs/internals/decisions/0009-mariadb-behind-its-system-calls.md`.
 const SYSTEM_TABLES: [&str; 6] = [
     "mysql_system_tables.sql",
     "mysql_performance_tables.sql",

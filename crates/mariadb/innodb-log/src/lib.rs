@@ -1,4 +1,4 @@
-//! The bytes of InnoDB's redo log, as MariaDB 10.11 writes them (`docs/formats/mariadb.md`).
+//! The bytes of InnoDB's redo log, as MariaDB 10.11 writes them (`docs/internals/formats/mariadb.md`).
 //!
 //! | module | job |
 //! |---|---|

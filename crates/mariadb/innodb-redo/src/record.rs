@@ -1,4 +1,4 @@
-//! The records of a MariaDB volume (`docs/formats/mariadb.md`). The volume counts their bytes as its LSN: changes of files have
+//! The records of a MariaDB volume (`docs/internals/formats/mariadb.md`). The volume counts their bytes as its LSN: changes of files have
 //! no place in InnoDB's count.
 
 use engine::Touch;

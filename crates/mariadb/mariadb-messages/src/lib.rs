@@ -1,4 +1,4 @@
-//! What the library inside MariaDB and the instance process say to each other (`docs/formats/mariadb.md`).
+//! What the library inside MariaDB and the instance process say to each other (`docs/internals/formats/mariadb.md`).
 //!
 //! One connection carries every [`Change`] of the data directory, in the order in which they happened; the instance answers with how
 //! many of them are durable. Further connections carry one [`Question`] at a time. Paths are relative to the data directory.

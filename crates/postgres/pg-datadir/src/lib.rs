@@ -1,7 +1,7 @@
 //! The bytes of a PostgreSQL data directory: how one is made from the volume, and how the first volume is made from one.
 //!
 //! A writer never recovers. It starts on a *skeleton*: a data directory in the state "shut down", made as of the volume's
-//! recovered end, with a true shutdown-checkpoint record as its last log (`docs/volume.md`). [`build`] makes it, [`import`]
+//! recovered end, with a true shutdown-checkpoint record as its last log (`docs/internals/volume.md`). [`build`] makes it, [`import`]
 //! takes an `initdb` directory apart, [`control_file`] is `pg_control`, [`blob`] names what the volume's catalog keeps,
 //! [`fate`] says what one data directory leaves to the next.
 //!

@@ -5,7 +5,7 @@
 //! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`), or have several
 //! at once (`party`), which take `turns`.
 //!
-//! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `ties`). docs/pooling.md lists it.
+//! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `ties`). docs/operate/connection-pooling.md lists it.
 //!
 //! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
 

@@ -4,7 +4,7 @@
 //! journals and syncs what the turn holds, and only then sends its answers and questions. Reads wait for no turn: [`reads`] says what
 //! a segment permits, and carries it out.
 //!
-//! Invariants (`docs/protocol.md`):
+//! Invariants (`docs/internals/protocol.md`):
 //! - A turn that the journal does not take leaves no trace in any segment, and all of its answers are refusals.
 //! - A segment that is to be removed decides nothing more.
 

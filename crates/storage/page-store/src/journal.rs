@@ -4,7 +4,7 @@
 //! needed, overwritten in place, and used again: see [`Reserve`]. Every entry says up to which offset the journal was synced
 //! before it was written, so that recovery tells rot (below a synced offset) from a torn tail. A file begins with where the
 //! one before it ends, and with the newest state of every segment, so that files before it can go. Layout:
-//! `docs/formats/journal.md`.
+//! `docs/internals/formats/journal.md`.
 //!
 //! Invariants:
 //! - No offset is ever given to two entries of which one was refused or torn: an entry that could not be written ends its

@@ -1,4 +1,4 @@
-//! One entry of the journal as bytes. Layout: `docs/formats/journal.md`.
+//! One entry of the journal as bytes. Layout: `docs/internals/formats/journal.md`.
 
 use bytes::Bytes;
 use units::SegmentId;

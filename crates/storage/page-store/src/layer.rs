@@ -1,4 +1,4 @@
-//! A layer: an immutable file of versions, sorted by key and position. Layout: `docs/formats/layers.md`.
+//! A layer: an immutable file of versions, sorted by key and position. Layout: `docs/internals/formats/layers.md`.
 
 mod blocks;
 mod check;

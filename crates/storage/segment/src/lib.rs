@@ -4,7 +4,7 @@
 //! keeps one rule: nothing that a step answers with [`Effect::Answer`] leaves before everything that this and earlier
 //! steps journaled is synced. The bytes of the log live in the page store; here is only how batches hang together.
 //!
-//! Invariants (`docs/protocol.md`):
+//! Invariants (`docs/internals/protocol.md`):
 //! - A promise is journaled in the same step that answers it, and everything of an older epoch is refused from then on.
 //! - Links, completeness and durable positions are (epoch, LSN): batches of two reigns at one LSN never stand for each
 //!   other.

@@ -247,7 +247,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Only the installed reign appends and announces; a promise alone is not enough (`docs/protocol.md`, opening, step 6).
+    /// Only the installed reign appends and announces; a promise alone is not enough (`docs/internals/protocol.md`, opening, step 6).
     fn require_reign(&self, epoch: Epoch) -> Result<(), Refusal> {
         self.refuse_older(epoch)?;
         if self.state.path.epoch() != epoch {

@@ -200,7 +200,7 @@ fn tick(node: &Node, turn: &mut Turn, forgets: Option<Forgets>) {
     }
 }
 
-/// Journals, syncs, and only then lets anything out (`docs/protocol.md`: a segment never acknowledges, and never promises,
+/// Journals, syncs, and only then lets anything out (`docs/internals/protocol.md`: a segment never acknowledges, and never promises,
 /// what a power cut can take away).
 fn finish(node: &Node, mut turn: Turn, questions: &mpsc::Sender<Question>) -> Result<(), AppendError> {
     let journaled = journal(node, &turn);

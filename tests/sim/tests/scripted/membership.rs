@@ -1,4 +1,4 @@
-//! A copy is replaced: the traces of `docs/protocol.md` about memberships, with the segments, the shipper and the openings that
+//! A copy is replaced: the traces of `docs/internals/protocol.md` about memberships, with the segments, the shipper and the openings that
 //! ship. F leaves, G comes.
 
 use crate::cast::{ALL, EVERYBODY, Opener, Six, Store, Writer, begin, id, lsn, member};

@@ -1,6 +1,6 @@
-//! The traces of `docs/protocol.md`, one by one: each was a way to lose something, and is one no more.
+//! The traces of `docs/internals/protocol.md`, one by one: each was a way to lose something, and is one no more.
 //!
-//! Tests are named after the holes; `docs/simulation-coverage.md` says which test, here or elsewhere, is whose.
+//! Tests are named after the holes; `docs/internals/simulation-coverage.md` says which test, here or elsewhere, is whose.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Opening the volume as in `docs/protocol.md`, step by step. Every epoch but the first has one opener; any number of them
+//! Opening the volume as in `docs/internals/protocol.md`, step by step. Every epoch but the first has one opener; any number of them
 //! are at work at once, and none ever learns in time that it was overtaken: it only fails at its compare-and-swap.
 
 use crate::action::Action;

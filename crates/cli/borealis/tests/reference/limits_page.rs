@@ -1,4 +1,4 @@
-//! The tables of `docs/limits.md` and `docs/settings.md`: made from the types that hold limits and settings, and held to them
+//! The tables of `docs/reference/limits.md` and `docs/reference/settings.md`: made from the types that hold limits and settings, and held to them
 //! by a test.
 //!
 //! A page is written by hand but for what stands between two marks, `<!-- made from the types: NAME -->` and
@@ -458,13 +458,18 @@ fn the_pages_tell_every_limit_and_every_owned_setting() {
     ];
     let settings = [("owned settings", owned())];
     for (name, parts) in [("limits.md", &limits[..]), ("settings.md", &settings[..])] {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../../../docs/reference")
+            .join(name);
         let written = std::fs::read_to_string(&path).expect("the page is there");
         let page = renewed(&written, parts);
         if std::env::var_os(RENEW).is_some() {
             std::fs::write(&path, page).expect("the page can be written");
         } else {
-            assert!(page == written, "docs/{name} is stale: `cargo xtask limits` writes it");
+            assert!(
+                page == written,
+                "docs/reference/{name} is stale: `cargo xtask limits` writes it"
+            );
         }
     }
 }

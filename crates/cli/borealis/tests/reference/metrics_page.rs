@@ -1,4 +1,4 @@
-//! `docs/metrics.md`, the operator's page: made from the declarations of the metrics, and held to them by a test.
+//! `docs/reference/metrics.md`, the operator's page: made from the declarations of the metrics, and held to them by a test.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -83,7 +83,7 @@ fn page() -> String {
 }
 
 fn path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/metrics.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/metrics.md")
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn the_operators_page_tells_every_metric() {
     let written = std::fs::read_to_string(path()).unwrap_or_default();
     assert!(
         page == written,
-        "docs/metrics.md is stale: `cargo xtask metrics` writes it"
+        "docs/reference/metrics.md is stale: `cargo xtask metrics` writes it"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Step 4 where a group has lost its write quorum for good: lost copies are replaced outright (`docs/protocol.md`, opening and
+//! Step 4 where a group has lost its write quorum for good: lost copies are replaced outright (`docs/internals/protocol.md`, opening and
 //! hole 8).
 //!
 //! A change of the membership needs a write quorum of the old list, which is not there any more. But the old list is fenced: a

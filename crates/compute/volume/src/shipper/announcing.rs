@@ -16,7 +16,7 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_millis(20);
 const BUSY_PAUSE: Duration = Duration::from_millis(250);
 const FEW_GROUPS: usize = 4;
 /// How often it is announced although nothing is new: a writer that sleeps through a failover and has nothing to write must
-/// hear soon after it wakes that it is over (`docs/protocol.md`, hole 27). To group 0 alone: an opener that fences the volume, fences
+/// hear soon after it wakes that it is over (`docs/internals/protocol.md`, hole 27). To group 0 alone: an opener that fences the volume, fences
 /// that.
 const HEARTBEAT: Duration = Duration::from_millis(500);
 /// How often other groups hear how far the floor has come, while nothing else is new. Where versions are kept for days, every

@@ -1,4 +1,4 @@
-//! A group whose copies change while it is written (`docs/protocol.md`).
+//! A group whose copies change while it is written (`docs/internals/protocol.md`).
 
 use quorum::Membership;
 use units::GroupId;

@@ -200,7 +200,7 @@ fn two_promises_open_nothing() {
     assert_eq!(opener.opening.missing(), ["storage-4", "storage-5", "storage-6"]);
 }
 
-/// `docs/protocol.md`, opening, step 4: three copies have the end, the fourth gets it before anything is recorded.
+/// `docs/internals/protocol.md`, opening, step 4: three copies have the end, the fourth gets it before anything is recorded.
 #[test]
 fn a_fourth_copy_is_made_before_the_descriptor_changes() {
     let mut opener = Opener::new(4);

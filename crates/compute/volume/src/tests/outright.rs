@@ -1,4 +1,4 @@
-//! Lost copies that an opening replaces outright: `docs/protocol.md`, hole 8.
+//! Lost copies that an opening replaces outright: `docs/internals/protocol.md`, hole 8.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -278,7 +278,7 @@ impl Walk {
 mod tests {
     use super::*;
 
-    /// `docs/limits.md` reckons with it.
+    /// `docs/reference/limits.md` reckons with it.
     #[test]
     fn what_names_a_block_or_a_part_takes_64_bytes_at_most() {
         assert!(size_of::<BlockEntry>() <= 64, "{}", size_of::<BlockEntry>());

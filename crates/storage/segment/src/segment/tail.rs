@@ -1,6 +1,6 @@
 //! A tail: a segment that keeps log and makes no pages, until every full segment of its group has that log.
 //!
-//! Invariants (`docs/protocol.md`, hole 29):
+//! Invariants (`docs/internals/protocol.md`, hole 29):
 //! - It discards only log that is durable and, as the holder of the epoch said, on every full copy of every list that counts.
 //!   Otherwise what three tails and one full copy acknowledged would live on one copy.
 //! - Its shell drops log only once a synced state says that it is discarded.

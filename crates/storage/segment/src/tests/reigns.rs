@@ -73,7 +73,7 @@ fn a_promise_alone_lets_nobody_write() {
     );
 }
 
-/// `docs/protocol.md`, opening, step 4: copies keep the epoch they were first written in.
+/// `docs/internals/protocol.md`, opening, step 4: copies keep the epoch they were first written in.
 #[test]
 fn the_promised_opener_brings_copies_of_the_old_reign() {
     let mut copy = Copy::new();
