@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::engine_name::EngineName;
 use crate::network::Network;
 use crate::place::Place;
-#[cfg(test)]
 pub use further::CLUSTERS_MAX;
 pub use further::{FIRST_NAME, Further, Stage};
 
