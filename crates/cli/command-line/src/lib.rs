@@ -11,13 +11,15 @@
 mod output;
 
 mod command;
+mod failure;
 mod help;
+mod options;
+mod progress;
 mod session;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use cluster_config::engine_name::EngineFacts;
 
@@ -25,18 +27,16 @@ use cluster_config::engine_name::Feature;
 use cluster_config::engines::Libraries;
 use cluster_config::layout::{self, Cluster, Layout};
 use cluster_config::surface::daemon::Kind;
+use options::GlobalOptions;
+use session::Session;
 use cluster_config::surface::order::Verb;
 
 /// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
 #[command(version, after_help = help::ALL)]
 struct Arguments {
-    /// The cluster's directory [default: /var/lib/borealis as root, otherwise ~/.local/share/borealis].
-    #[arg(long, global = true, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// Which cluster of the directory [default: main]
-    #[arg(long, global = true, value_name = "NAME")]
-    cluster: Option<String>,
+    #[command(flatten)]
+    options: GlobalOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -259,21 +259,6 @@ enum ZoneCommand {
     },
 }
 
-fn default_directory() -> Result<PathBuf> {
-    if rustix::process::geteuid().is_root() {
-        return Ok(PathBuf::from("/var/lib/borealis"));
-    }
-    let named = |variable| {
-        std::env::var_os(variable)
-            .filter(|value| !value.is_empty())
-            .map(PathBuf::from)
-    };
-    let data = named("XDG_DATA_HOME").or_else(|| Some(named("HOME")?.join(".local/share")));
-    let data =
-        data.context("there is no home directory (HOME is not set)\nhint:  name the cluster's directory with --dir")?;
-    Ok(data.join("borealis"))
-}
-
 /// The definition of the command line, for whatever is made from it: completions of shells, manual pages.
 pub fn definition() -> clap::Command {
     Arguments::command()
@@ -281,29 +266,22 @@ pub fn definition() -> clap::Command {
 
 /// The whole program: does what its command line asks for. `version` is an argument so that a commit does not rebuild this crate.
 pub fn main(version: &'static str, libraries: Libraries) -> ExitCode {
-    let matches = definition().version(version).get_matches();
-    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    match run(arguments, libraries).and_then(|code| output::finish().map(|()| code)) {
-        Ok(code) => code,
-        Err(error) => {
-            eprintln!("error: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let matches = definition().version(version).try_get_matches();
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+        Ok(arguments) => arguments,
+        Err(error) => return failure::report_usage(&error),
+    };
+    let is_json = arguments.options.json;
+    run(arguments, libraries)
+        .and_then(|code| output::finish().map(|()| code))
+        .unwrap_or_else(|error| failure::report(error.into(), is_json))
 }
 
 fn run(arguments: Arguments, libraries: Libraries) -> Result<ExitCode> {
-    let directory = arguments.dir.map_or_else(default_directory, Ok)?;
-    let home = Layout::new(std::path::absolute(&directory).unwrap_or(directory));
-    let session = session::Session {
-        service: Box::new(operations::Operations::new(home.directory().to_owned(), libraries)),
-        cluster: arguments.cluster.clone(),
-        idempotency_key: None,
-        is_json: false,
-        is_dry_run: false,
-        is_confirmed: false,
-    };
-    let layout = home.named(arguments.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
+    let home = Layout::new(arguments.options.directory()?);
+    let service = Box::new(operations::Operations::new(home.directory().to_owned(), libraries));
+    let session = Session::new(service, arguments.options);
+    let layout = home.named(session.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
     if let Some(feature) = arguments.command.feature() {
         Cluster::load(&layout)?.engine.require(feature)?;
     }

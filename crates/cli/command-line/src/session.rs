@@ -2,12 +2,16 @@
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
 use anyhow::Result;
 use control_api::{Call, Effect, Notice, Observer, Operation, Plan, Request, Service, require};
 use serde::de::DeserializeOwned;
 
+use crate::options::GlobalOptions;
 use crate::output;
+use crate::progress::Progress;
 
 /// The control plane, and the global options of this command.
 pub struct Session {
@@ -21,6 +25,17 @@ pub struct Session {
 }
 
 impl Session {
+    pub fn new(service: Box<dyn Service>, options: GlobalOptions) -> Session {
+        Session {
+            service,
+            cluster: options.cluster,
+            idempotency_key: options.idempotency_key,
+            is_json: options.json,
+            is_dry_run: options.dry_run,
+            is_confirmed: options.yes,
+        }
+    }
+
     /// Runs the command's main operation, and prints its result as JSON or with `print`.
     pub fn run<O>(&self, operation: O, print: impl FnOnce(&O::Output)) -> Result<ExitCode>
     where
@@ -59,6 +74,14 @@ impl Session {
         self.call(Request::of(query), false, &self.printer())
     }
 
+    /// Refuses `--dry-run` and `--idempotency-key`, for a command whose effects are not those of an operation.
+    pub fn refuse_change_options(&self, command: &str) -> Result<()> {
+        require!(!self.is_dry_run, InvalidArgument, "`borealis {command}` has no dry run"; "leave out --dry-run");
+        require!(self.idempotency_key.is_none(), InvalidArgument, "`borealis {command}` takes no idempotency key";
+            "leave out --idempotency-key");
+        Ok(())
+    }
+
     /// Prints a value as JSON or with `print`.
     pub fn show<T: serde::Serialize>(&self, value: &T, print: impl FnOnce(&T)) -> Result<()> {
         if self.is_json {
@@ -69,7 +92,10 @@ impl Session {
     }
 
     fn printer(&self) -> Printer {
-        Printer { is_json: self.is_json }
+        Printer {
+            is_json: self.is_json,
+            progress: Mutex::new(Progress::new(std::io::stderr().is_terminal())),
+        }
     }
 
     fn call<T: DeserializeOwned>(&self, request: Request, is_dry_run: bool, observer: &dyn Observer) -> Result<T> {
@@ -111,16 +137,31 @@ impl Observer for Silent {
 /// Prints notices. With `--json`, standard output has only the result.
 struct Printer {
     is_json: bool,
+    progress: Mutex<Progress>,
 }
 
 impl Observer for Printer {
     fn notify(&self, notice: Notice) {
+        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        if !matches!(notice, Notice::Progress { .. }) {
+            output::remark(progress.clear());
+        }
         match notice {
             Notice::Step(text) if self.is_json => eprintln!("{text}"),
             Notice::Step(text) => println!("{text}"),
             Notice::Note(text) => eprintln!("note: {text}"),
             Notice::Warning(text) => eprintln!("warning: {text}"),
-            Notice::Progress { .. } => {}
+            Notice::Progress {
+                label,
+                done_bytes,
+                total_bytes,
+            } => output::remark(&progress.advance(Instant::now(), &label, done_bytes, total_bytes)),
         }
+    }
+}
+
+impl Drop for Printer {
+    fn drop(&mut self) {
+        output::remark(self.progress.get_mut().unwrap_or_else(PoisonError::into_inner).clear());
     }
 }
