@@ -10,7 +10,7 @@ use compute::fork::Forking;
 use object_store::Store;
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId, VolumeId};
-use volume::descriptor::{OpenedTimeline, Seal};
+use volume::descriptor::{TimelineDescriptor, Seal};
 use volume::placement::StorageNode;
 use volume::retention::WINDOW_USUAL;
 use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
@@ -135,7 +135,7 @@ impl Filling {
     /// A volume like the archived one, on this directory's nodes. Its identities are those of nothing: the fork draws its own.
     async fn place(&self, layout: &Layout) -> Result<VolumeDescriptor> {
         let (shape, branches) = (&self.plan.shape, self.plan.path.branches());
-        let timeline = |at: usize| OpenedTimeline {
+        let timeline = |at: usize| TimelineDescriptor {
             epoch: branches[at].epoch,
             parent: branches[at].parent.epoch,
             branch: branches[at].parent.lsn,
