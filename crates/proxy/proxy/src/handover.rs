@@ -19,7 +19,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use wire_format::handover::{
-    Call, CancelKey, Ends, FULL, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, Order, PARTED, Parting,
+    Call, CancelKey, Ends, FULL, GUEST_LEFT, Handover, LINE_BYTES_MAX, NO, OFFERS_LOGIN, PARTED, Parting, PoolRequest,
     RETURNED, YES,
 };
 
@@ -111,7 +111,7 @@ impl Borrower {
             .as_ref()
             .filter(|login| startup.can_reuse_backend() && login.startup == *startup.message());
         let is_superuser = login?.is_superuser;
-        self.given.say(Order::Login.encode(), &[]).await;
+        self.given.say(PoolRequest::Login.encode(), &[]).await;
         Some((self.given.number_after(OFFERS_LOGIN).await?, is_superuser))
     }
 }
@@ -135,7 +135,7 @@ impl Given {
     }
 
     /// The same for an order, without a wait. After an error the backend has not got it.
-    pub(crate) fn try_say(&self, order: Order, files: &[BorrowedFd<'_>]) -> io::Result<()> {
+    pub(crate) fn try_say(&self, order: PoolRequest, files: &[BorrowedFd<'_>]) -> io::Result<()> {
         Ok(file_passing::send(&self.stream, &[order.encode()], files).map(drop)?)
     }
 

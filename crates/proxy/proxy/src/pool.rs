@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use metadata_store::message::Instance;
 use pg_session::Parcel;
 use tokio::sync::{mpsc, oneshot, watch};
-use wire_format::handover::{Handover, Server, Turn};
+use wire_format::handover::{Handover, Server, TimeSlice};
 
 use crate::handover::Borrower;
 use crate::loan::Loan;
@@ -102,7 +102,7 @@ pub(crate) struct Pool {
     seats_max: usize,
     seats: Mutex<AllSeats>,
     /// After which turn backends are to give their clients back, if they are.
-    recall: watch::Sender<Option<Turn>>,
+    recall: watch::Sender<Option<TimeSlice>>,
 }
 
 type AllSeats = Seats<oneshot::Sender<Granted>, Borrower, Door>;
@@ -236,12 +236,12 @@ impl Seat {
     }
 
     /// After which turn its backend is wanted for other clients, if it is.
-    pub(crate) fn recall(&self) -> Option<Turn> {
+    pub(crate) fn recall(&self) -> Option<TimeSlice> {
         *self.pool.recall.borrow()
     }
 
     /// Returns when it is.
-    pub(crate) async fn wanted(&self) -> Turn {
+    pub(crate) async fn wanted(&self) -> TimeSlice {
         let mut recall = self.pool.recall.subscribe();
         let turn = recall.wait_for(Option::is_some).await.ok().and_then(|turn| *turn);
         turn.expect("the seat keeps its pool")

@@ -9,7 +9,7 @@ use std::time::Instant;
 use pg_session::{Completion, Outlook, Resumption, Slate};
 use rustix::fs::{Mode, OFlags};
 use units::VolumeId;
-use wire_format::reign::{REIGN_FILE, Reign};
+use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
 use super::board::SharedBoard;
 use super::sequences::Known;
@@ -141,10 +141,10 @@ pub(super) fn volume() -> [u8; 16] {
 }
 
 /// That of this server, if it is a writer.
-pub(super) fn reign() -> Option<Reign> {
-    static REIGN: OnceLock<Reign> = OnceLock::new();
+pub(super) fn reign() -> Option<WriterEpoch> {
+    static REIGN: OnceLock<WriterEpoch> = OnceLock::new();
     REIGN.get().copied().or_else(|| {
-        let read = Reign::parse(&std::fs::read_to_string(REIGN_FILE).ok()?)?;
+        let read = WriterEpoch::parse(&std::fs::read_to_string(WRITER_EPOCH_FILE).ok()?)?;
         Some(*REIGN.get_or_init(|| read))
     })
 }

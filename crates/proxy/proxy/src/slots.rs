@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use wire_format::handover::Turn;
+use wire_format::handover::TimeSlice;
 
 use parties::Parties;
 
@@ -201,10 +201,10 @@ impl<W, B, D> Seats<W, B, D> {
     }
 
     /// After which turn backends are to give their clients back, if they are.
-    pub(crate) fn recall(&self) -> Option<Turn> {
+    pub(crate) fn recall(&self) -> Option<TimeSlice> {
         match self.limits.moves_always {
-            true => Some(Turn::Shortest),
-            false => (!self.queues.is_empty()).then_some(Turn::Usual),
+            true => Some(TimeSlice::Shortest),
+            false => (!self.queues.is_empty()).then_some(TimeSlice::Usual),
         }
     }
 

@@ -18,7 +18,7 @@ use std::{io, ptr};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
 use units::Lsn;
-use wire_format::reign::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
+use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
 use crate::errors;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use pg_session::{Change, Outlook, Session, Slate, Tie, Topic};
 use pgrx::pg_sys;
 use rustix::rand::{GetRandomFlags, getrandom};
-use wire_format::handover::{Turn, cancel_key};
+use wire_format::handover::{TimeSlice, cancel_key};
 
 use super::board::SharedBoard;
 use super::{caches, libraries, loan, login, random, reply, resumption, sequences, session, settings, ties, watch};
@@ -92,10 +92,10 @@ pub(super) fn keeps_kin() -> bool {
 }
 
 /// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
-pub(super) fn is_turn_over(turn: Turn) -> bool {
+pub(super) fn is_turn_over(turn: TimeSlice) -> bool {
     let transactions_max = match turn {
-        Turn::Usual => TURN_TRANSACTIONS_MAX,
-        Turn::Shortest => 1,
+        TimeSlice::Usual => TURN_TRANSACTIONS_MAX,
+        TimeSlice::Shortest => 1,
     };
     let is_over = loan::with(|loan| {
         let outlook = loan.slate.conversation().outlook();

@@ -13,7 +13,7 @@ use metadata_store::message::Instance;
 use pg_session::{Outlook, Parcel};
 use rustix::process::Signal;
 use tokio::net::TcpStream;
-use wire_format::handover::Order;
+use wire_format::handover::PoolRequest;
 
 use super::Endpoint;
 use super::detached::Detached;
@@ -67,7 +67,9 @@ impl Lent {
     /// Gives the client to a backend that has none, and on whose slate it stands.
     pub(super) async fn to_free(client: std::net::TcpStream, seat: Seat, free: Borrower) -> Lent {
         let recall = seat.recall();
-        free.given.say(Order::Next(recall).encode(), &[client.as_fd()]).await;
+        free.given
+            .say(PoolRequest::Next(recall).encode(), &[client.as_fd()])
+            .await;
         Lent {
             is_recalled: recall.is_some(),
             ..Lent::new(client, seat, free)
@@ -100,7 +102,7 @@ impl Lent {
             tokio::select! {
                 biased;
                 back = self.backend.given.returned() => return back,
-                turn = self.seat.wanted() => self.backend.given.say(Order::Recall(turn).encode(), &[]).await,
+                turn = self.seat.wanted() => self.backend.given.say(PoolRequest::Recall(turn).encode(), &[]).await,
             }
             self.is_recalled = true;
         }

@@ -5,7 +5,7 @@ use std::io;
 
 use pg_session::{Outlook, Session};
 use pgrx::pg_sys;
-use wire_format::handover::Turn;
+use wire_format::handover::TimeSlice;
 
 use super::party::{self, Party};
 use super::{loan, sharing, watch};
@@ -41,7 +41,7 @@ fn is_over() -> bool {
     if count == TRANSACTIONS_BEFORE.replace(count) {
         return false;
     }
-    !WAS_COSTLY.get() || party::with(Party::begin_turn).is_some() && sharing::is_turn_over(Turn::Usual)
+    !WAS_COSTLY.get() || party::with(Party::begin_turn).is_some() && sharing::is_turn_over(TimeSlice::Usual)
 }
 
 /// Waits until a guest has spoken, and makes it the one at hand; or until the party ends. `has_more`: the one at hand needs no word for

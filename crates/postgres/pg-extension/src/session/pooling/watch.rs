@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use pgrx::pg_sys;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
-use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, Order, RETURNED, Turn};
+use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, PoolRequest, RETURNED, TimeSlice};
 
 use super::board::Place;
 use super::loan::{self, IS_WATCHED};
@@ -91,11 +91,11 @@ fn hear() -> Result<(u8, Vec<OwnedFd>), Errno> {
 }
 
 /// After which turn the endpoint wants the client back, if it does.
-pub(super) fn recall() -> Option<Turn> {
-    match Order::decode(ORDER.load(Ordering::Relaxed))? {
-        Order::Recall(turn) => Some(turn),
-        Order::Next(turn) => turn,
-        Order::Login | Order::Gather | Order::Join => None,
+pub(super) fn recall() -> Option<TimeSlice> {
+    match PoolRequest::decode(ORDER.load(Ordering::Relaxed))? {
+        PoolRequest::Recall(turn) => Some(turn),
+        PoolRequest::Next(turn) => turn,
+        PoolRequest::Login | PoolRequest::Gather | PoolRequest::Join => None,
     }
 }
 
@@ -122,15 +122,20 @@ pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) ->
     loop {
         wait();
         match hear().map(|(word, files)| (word, <[OwnedFd; 1]>::try_from(files))) {
-            Ok((word, Ok([client]))) if matches!(Order::decode(word), Some(Order::Next(_) | Order::Gather)) => {
+            Ok((word, Ok([client])))
+                if matches!(
+                    PoolRequest::decode(word),
+                    Some(PoolRequest::Next(_) | PoolRequest::Gather)
+                ) =>
+            {
                 ORDER.store(word, Ordering::Relaxed);
                 ask_for_signals(true);
                 return client;
             }
             Ok((word, _))
-                if word == Order::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
+                if word == PoolRequest::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
             // It was on its way when a party ended.
-            Ok((word, _)) if word == Order::Join.encode() => {}
+            Ok((word, _)) if word == PoolRequest::Join.encode() => {}
             Err(Errno::AGAIN) => {}
             // SAFETY: as PostgreSQL ends without a client.
             Ok(_) | Err(_) => unsafe {
@@ -152,7 +157,7 @@ fn wait() {
 
 /// Begins a party, if the client that has just come with this socket and slate is its first guest.
 pub(super) fn gather(client: OwnedFd, slate: Place) {
-    if ORDER.load(Ordering::Relaxed) == Order::Gather.encode() {
+    if ORDER.load(Ordering::Relaxed) == PoolRequest::Gather.encode() {
         party::begin(client, slate, socket());
     }
 }
@@ -171,7 +176,7 @@ pub(super) fn look() {
     IS_DUE.store(false, Ordering::SeqCst);
     let mut heard = hear();
     while let Ok((word, files)) = &mut heard
-        && *word == Order::Join.encode()
+        && *word == PoolRequest::Join.encode()
     {
         party::with(|party| party.add(files.pop()));
         heard = hear();
@@ -181,7 +186,7 @@ pub(super) fn look() {
     }
     party::with(Party::end);
     match heard {
-        Ok((word, _)) if matches!(Order::decode(word), Some(Order::Recall(_))) => {
+        Ok((word, _)) if matches!(PoolRequest::decode(word), Some(PoolRequest::Recall(_))) => {
             ORDER.store(word, Ordering::Relaxed);
             // Its end may follow.
             return IS_DUE.store(true, Ordering::Relaxed);

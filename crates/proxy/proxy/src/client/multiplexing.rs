@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use pg_session::Parcel;
 use tokio::sync::{mpsc, oneshot};
-use wire_format::handover::{Order, Parting, Turn};
+use wire_format::handover::{Parting, PoolRequest, TimeSlice};
 
 use crate::handover::Borrower;
 use crate::loan::Loan;
@@ -140,7 +140,11 @@ impl Party {
         guests.first()?;
         self.shut(arrivals);
         // A backend that has not read its orders may have no room for this one. It is amid a long turn then, which ends the party, too.
-        self.is_recalled = self.backend.given.try_say(Order::Recall(Turn::Usual), &[]).is_ok();
+        self.is_recalled = self
+            .backend
+            .given
+            .try_say(PoolRequest::Recall(TimeSlice::Usual), &[])
+            .is_ok();
         self.backend.given.parted(|left| self.guests[left] = None).await
     }
 
@@ -187,6 +191,10 @@ impl Party {
 /// Puts a guest on the slate of this place in the party, and gives the backend its socket.
 fn lend(backend: &Borrower, place: usize, guest: &Guest, parcel: &Parcel) -> io::Result<()> {
     guest.loan.unpack(parcel, &backend.slate.behind(place))?;
-    let order = if place == 0 { Order::Gather } else { Order::Join };
+    let order = if place == 0 {
+        PoolRequest::Gather
+    } else {
+        PoolRequest::Join
+    };
     backend.given.try_say(order, &[guest.client.as_fd()])
 }
