@@ -7,7 +7,7 @@ use metadata_store::message::Instance;
 use proxy::Members;
 use tokio::sync::watch;
 
-use cluster_config::asking::instance_status;
+use cluster_config::probe::instance_status;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 
 /// Between two looks at the cluster.
@@ -46,7 +46,7 @@ async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members
         .collect();
     let mut answers = Vec::new();
     for (entry, answer) in asked {
-        if let Ok(Some(status)) = answer.await {
+        if let Ok(Ok(status)) = answer.await {
             answers.push((entry, status));
         }
     }
@@ -96,6 +96,7 @@ mod tests {
     #[test]
     fn a_stale_reader_gets_clients_only_if_it_has_no_writer_and_no_instance_is_fresher() {
         let entry = |port, reader| InstanceEntry {
+            identity: Default::default(),
             name: String::new(),
             port,
             reader,

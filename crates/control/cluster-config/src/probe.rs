@@ -1,0 +1,238 @@
+//! Queries the daemons of a cluster for their state, and reports why one does not answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use bytes::BytesMut;
+use compute::status::InstanceStatus;
+use metadata_store::Client;
+use node_link::{Caller, Credentials, Secret, handshake};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use volume::VolumeDescriptor;
+use wire_format::frame::call_number;
+use wire_format::message::NodeStatus;
+use wire_format::{Request, Response};
+
+use crate::layout::{Cluster, Layout, Stage};
+
+/// How long one daemon may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a daemon gave no usable answer.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ProbeError {
+    /// Nothing listens at its address, or it ended before it answered.
+    #[error("it is not running")]
+    NotRunning,
+    /// It did not answer in time.
+    #[error("the request timed out")]
+    Timeout,
+    /// Authentication failed, or this user may not open its socket.
+    #[error("access was denied: {0}")]
+    Denied(String),
+    /// The answer cannot be decoded, or belongs to another request.
+    #[error("its answer is invalid: {0}")]
+    InvalidAnswer(String),
+    /// The connection failed for another reason, such as a lack of file descriptors.
+    #[error("the connection failed: {0}")]
+    Connection(String),
+}
+
+impl From<io::Error> for ProbeError {
+    fn from(error: io::Error) -> ProbeError {
+        match error.kind() {
+            ErrorKind::NotFound
+            | ErrorKind::ConnectionRefused
+            | ErrorKind::ConnectionReset
+            | ErrorKind::BrokenPipe
+            | ErrorKind::UnexpectedEof => ProbeError::NotRunning,
+            // A blocking socket reports its read timeout as `WouldBlock`.
+            ErrorKind::TimedOut | ErrorKind::WouldBlock => ProbeError::Timeout,
+            ErrorKind::PermissionDenied => ProbeError::Denied(error.to_string()),
+            ErrorKind::InvalidData => ProbeError::InvalidAnswer(error.to_string()),
+            _ => ProbeError::Connection(error.to_string()),
+        }
+    }
+}
+
+/// The status that an instance reports.
+pub fn instance_status_blocking(layout: &Layout, name: &str) -> Result<InstanceStatus, ProbeError> {
+    let mut stream = UnixStream::connect(layout.status_socket(name))?;
+    stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer)?;
+    decode_status(&answer)
+}
+
+/// The same, without blocking.
+pub async fn instance_status(layout: &Layout, name: &str) -> Result<InstanceStatus, ProbeError> {
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, instance_status_without_timeout(layout, name)).await;
+    answer.unwrap_or(Err(ProbeError::Timeout))
+}
+
+/// The same, waiting for as long as the instance takes.
+pub async fn instance_status_without_timeout(layout: &Layout, name: &str) -> Result<InstanceStatus, ProbeError> {
+    let mut stream = tokio::net::UnixStream::connect(layout.status_socket(name)).await?;
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).await?;
+    decode_status(&answer)
+}
+
+fn decode_status(answer: &[u8]) -> Result<InstanceStatus, ProbeError> {
+    serde_json::from_slice(answer).map_err(|error| match error.is_eof() {
+        true => ProbeError::NotRunning,
+        false => ProbeError::InvalidAnswer(error.to_string()),
+    })
+}
+
+/// The credentials with which this process authenticates to storage nodes.
+pub fn credentials(layout: &Layout, cluster: &Cluster) -> Result<Credentials> {
+    Ok(Credentials {
+        cluster: cluster.cluster.parse().map_err(|error| anyhow::anyhow!("{error}"))?,
+        secret: Secret::read(&layout.cluster_secret_file()).map_err(anyhow::Error::msg)?,
+        name: "command line".to_owned(),
+    })
+}
+
+/// The same, with the addresses of the storage nodes.
+pub fn caller(layout: &Layout) -> Result<Caller> {
+    Ok(Caller {
+        credentials: credentials(layout, &Cluster::load(layout)?)?,
+        addresses: layout.addresses(),
+    })
+}
+
+/// Sends a request that a storage node answers with its status.
+pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -> Result<NodeStatus, ProbeError> {
+    let mut responses = ask_node_all(credentials, port, std::slice::from_ref(request)).await?;
+    match responses.pop() {
+        Some(Response::Status(status)) => Ok(status),
+        Some(Response::Refused(refusal)) => Err(ProbeError::InvalidAnswer(refusal.to_string())),
+        _ => Err(ProbeError::InvalidAnswer("it is not a status".to_owned())),
+    }
+}
+
+/// Sends several requests to a storage node at once. The responses have the order of the requests.
+pub async fn ask_node_all(
+    credentials: &Credentials,
+    port: u16,
+    requests: &[Request],
+) -> Result<Vec<Response>, ProbeError> {
+    ask_node_within(ANSWER_TIMEOUT, credentials, port, requests).await
+}
+
+/// The same, for requests that may take longer.
+pub async fn ask_node_within(
+    timeout: Duration,
+    credentials: &Credentials,
+    port: u16,
+    requests: &[Request],
+) -> Result<Vec<Response>, ProbeError> {
+    let exchange = async {
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+        handshake::greet(&mut stream, credentials).await?;
+        let frames = (0..)
+            .zip(requests)
+            .flat_map(|(calls, request)| handshake::request_frame(call_number(calls), request));
+        stream.write_all(&frames.collect::<Vec<_>>().concat()).await?;
+        let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
+        while responses.len() < requests.len() {
+            if let Some((number, response)) = handshake::take_response(&mut buffer)? {
+                responses.insert(number, response);
+            } else if stream.read_buf(&mut buffer).await? == 0 {
+                return Err(ProbeError::NotRunning);
+            }
+        }
+        Ok(responses.into_values().collect())
+    };
+    let responses = tokio::time::timeout(timeout, exchange).await;
+    responses.unwrap_or(Err(ProbeError::Timeout))
+}
+
+/// The volume's descriptor; `None` before there is a volume.
+pub async fn descriptor(control: &Client) -> Result<Option<VolumeDescriptor>> {
+    let stored = control.read().await.context("read the volume's descriptor")?;
+    let text = stored.descriptor.as_deref();
+    let descriptor = text.map(VolumeDescriptor::parse).transpose();
+    descriptor.context("the volume's descriptor")
+}
+
+/// The clusters that have a volume, each with it.
+pub async fn volumes(layout: &Layout) -> Result<Vec<(Layout, VolumeDescriptor)>> {
+    let mut volumes = Vec::new();
+    for (layout, cluster) in layout.clusters()? {
+        let descriptor = match descriptor(&layout.control()).await {
+            // The control process may not know it yet, or not any more.
+            Err(_) if matches!(cluster.stage(), Stage::Unfinished | Stage::Removed) => None,
+            read => read?,
+        };
+        volumes.extend(descriptor.map(|descriptor| (layout, descriptor)));
+    }
+    Ok(volumes)
+}
+
+/// The copies on a node that each of those volumes has.
+pub async fn copies_of_clusters(layout: &Layout, node: &str) -> Result<Vec<(Layout, BTreeSet<String>)>> {
+    let volumes = volumes(layout).await?.into_iter();
+    Ok(volumes
+        .map(|(layout, descriptor)| (layout, copies_on(&descriptor, node)))
+        .collect())
+}
+
+/// The copies on a node, of every list, by their identities.
+fn copies_on(descriptor: &VolumeDescriptor, name: &str) -> BTreeSet<String> {
+    let members = descriptor.groups.iter().flat_map(|group| group.all_members());
+    let on_node = members.filter(|member| member.node == name);
+    on_node.map(|member| member.segment.to_string()).collect()
+}
+
+/// Every volume that is kept: those of the clusters, and those that their backtracks have left.
+pub async fn kept_volumes(layout: &Layout) -> Result<Vec<VolumeDescriptor>> {
+    let mut kept = Vec::new();
+    for (layout, present) in volumes(layout).await? {
+        kept.push(present);
+        for left in layout.control().histories().await?.left {
+            kept.push(VolumeDescriptor::parse(&left.descriptor)?);
+        }
+    }
+    Ok(kept)
+}
+
+/// How many copies of these volumes a node has.
+pub fn copies_count<'a>(volumes: impl IntoIterator<Item = &'a VolumeDescriptor>, node: &str) -> usize {
+    let counts = volumes.into_iter().map(|descriptor| copies_on(descriptor, node).len());
+    counts.sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn an_absent_a_silent_and_a_garbled_instance_are_told_apart() {
+        let directory = std::env::temp_dir().join(format!("borealis-probe-{}", std::process::id()));
+        std::fs::create_dir_all(directory.join("run")).unwrap();
+        let layout = Layout::new(directory.clone());
+        let listen = |name| UnixListener::bind(layout.status_socket(name)).unwrap();
+        let probe = |name| instance_status_blocking(&layout, name).unwrap_err();
+
+        assert_eq!(probe("absent"), ProbeError::NotRunning);
+        drop(listen("dead"));
+        assert_eq!(probe("dead"), ProbeError::NotRunning);
+        let _silent = listen("silent");
+        assert_eq!(probe("silent"), ProbeError::Timeout);
+        let garbled = listen("garbled");
+        let server = std::thread::spawn(move || garbled.accept()?.0.write_all(b"ready\n"));
+        assert!(matches!(probe("garbled"), ProbeError::InvalidAnswer(_)));
+
+        server.join().unwrap().unwrap();
+        std::fs::remove_dir_all(directory).unwrap();
+    }
+}
