@@ -11,7 +11,7 @@ use crate::message::{
 use crate::store::{Change, Store, StoreError, json, parsed};
 
 /// Volumes that a cluster keeps after it has left them; beyond it the oldest is discarded.
-pub const LEFT_VOLUMES_MAX: usize = 32;
+pub const ABANDONED_VOLUMES_MAX: usize = 32;
 
 // Of all clusters.
 const EPOCHS_GIVEN: &str = "epochs_given";
@@ -232,7 +232,7 @@ impl Cluster<'_> {
                     leaving,
                 };
                 change.replace_text(&numbered(&self.key(LEFT), number), &json(&volume))?;
-                for oldest in left.iter().rev().skip(LEFT_VOLUMES_MAX - 1) {
+                for oldest in left.iter().rev().skip(ABANDONED_VOLUMES_MAX - 1) {
                     self.discard_left_within(change, oldest.number)?;
                 }
             }

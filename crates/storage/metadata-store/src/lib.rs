@@ -14,9 +14,15 @@
 //! | [`metrics`] | what it tells in numbers |
 //! | [`client`] | for everybody else |
 
+mod changes;
 pub mod client;
 mod cluster;
 pub mod config;
+mod connection;
+mod error;
+mod file;
+pub mod kv;
+mod memory;
 pub mod message;
 pub mod metrics;
 mod registry;
@@ -25,10 +31,14 @@ mod server;
 mod store;
 
 pub use client::{Client, ControlError};
-pub use cluster::LEFT_VOLUMES_MAX;
+pub use cluster::ABANDONED_VOLUMES_MAX;
 pub use config::ControlConfig;
+pub use connection::Connection;
+pub use error::{FORMAT_VERSION, StoreError};
+pub use file::RedbStore;
+pub use kv::{Entry, Outcome, Snapshot, Store, Transaction};
+pub use memory::MemoryStore;
 pub use server::{CONNECTIONS_MAX, SILENCE_MAX, run};
-pub use store::{FORMAT_VERSION, StoreError};
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,13 @@
 //! What the control process is asked, and what it answers: one line of JSON each.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
+
+use crate::kv::{Outcome, Snapshot, Transaction};
+
+/// The longest that one [`ControlRequest::Wait`] occupies a connection.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A question or an order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -140,6 +147,22 @@ pub enum ControlRequest {
     },
     /// Where the writer's floor is to wait for the cluster's backup; `None`: nowhere.
     SetBackupHold(Option<BackupHold>),
+    /// [`crate::Store::read`].
+    ReadPrefix {
+        /// The beginning of the keys.
+        prefix: String,
+    },
+    /// [`crate::Store::commit`].
+    Commit(Transaction),
+    /// [`crate::Store::wait`].
+    Wait {
+        /// The beginning of the keys.
+        prefix: String,
+        /// The revision that the caller has read.
+        after: u64,
+        /// How long to wait; the control process answers after a few seconds at the latest.
+        timeout: Duration,
+    },
 }
 
 /// What a backup still has to fetch.
@@ -362,6 +385,12 @@ pub enum ControlAnswer {
     Histories(Box<Histories>),
     /// The discarded volumes of all clusters.
     Discarded(Vec<Discarded>),
+    /// The entries under a prefix.
+    Snapshot(Snapshot),
+    /// The outcome of a commit.
+    Outcome(Outcome),
+    /// Whether a key under the prefix has changed.
+    Changed(bool),
     /// Done.
     Done,
     /// It could not be done.

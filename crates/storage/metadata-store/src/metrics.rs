@@ -7,28 +7,27 @@ use crate::message::ControlRequest;
 telemetry::metrics! {
     /// The metadata store.
     pub CONTROL;
-    /// Requests that were understood, by what they ask.
-    pub(crate) REQUESTS: CounterBy<15> = CounterBy::new("control_requests_total", &["request"], [
+    /// Valid requests, by kind.
+    pub(crate) REQUESTS: CounterBy<16> = CounterBy::new("control_requests_total", &["request"], [
         "read", "plan", "create", "take_epoch", "compare_and_swap", "set_writer", "writer", "heartbeat", "storage",
-        "wish", "forget_storage", "set_retention", "cluster", "fork", "histories"
+        "wish", "forget_storage", "set_retention", "cluster", "fork", "histories", "key_value"
     ]);
-    /// Changes that were not made, since the descriptor was changed meanwhile or another epoch is taken: plans, creations,
-    /// compare-and-swaps, and requests for an epoch or the writer's role that came too late.
+    /// Changes rejected because of a concurrent change to the volume descriptor or a newer writer epoch.
     pub(crate) CONFLICTS: Counter = Counter::new("control_conflicts_total");
-    /// Requests that failed, since the store cannot be read or written, or since they could not be understood.
+    /// Requests that were malformed, or that failed because the metadata store could not be read or written.
     pub(crate) FAILURES: Counter = Counter::new("control_requests_failed_total");
-    /// How long a change takes until it is on disk: written and synced.
+    /// Time to write and sync a change.
     pub(crate) SYNC_SECONDS: Histogram<16> = Histogram::seconds("control_store_sync_seconds");
-    /// Connections that are open.
+    /// Open connections.
     pub(crate) CONNECTIONS: Gauge = Gauge::new("control_connections");
-    /// Bytes of the volume's descriptor; 0 before there is a volume.
+    /// Size of the volume descriptor, or zero if there is no volume yet.
     pub(crate) RECORD_BYTES: Sampled = Sampled::gauge("control_record_bytes", &[]);
-    /// Changes of the volume's descriptor and epoch so far, also those before the process was started.
+    /// Revision of the volume descriptor. It increases with every change and persists across restarts.
     pub(crate) REVISION: Sampled = Sampled::gauge("control_record_revision", &[]);
-    /// The epoch that is taken: the number of the reign.
+    /// The current writer epoch.
     pub(crate) EPOCH: Sampled = Sampled::gauge("control_epoch", &[]);
-    /// Storage nodes by how lately they were heard of: `alive`, `silent`, or `overdue`, whose copies are replaced without
-    /// anybody's asking.
+    /// Storage nodes by heartbeat state: `alive`, `silent` or `overdue`. The segments of an overdue node are rebuilt
+    /// automatically.
     pub(crate) STORAGE_NODES: Sampled = Sampled::gauge("control_storage_nodes", &["state"]);
 }
 
@@ -58,6 +57,7 @@ pub(crate) fn count(request: &ControlRequest) {
         | ControlRequest::DiscardLeft { .. }
         | ControlRequest::Discarded
         | ControlRequest::ForgetDiscarded { .. } => 14,
+        ControlRequest::ReadPrefix { .. } | ControlRequest::Commit(_) | ControlRequest::Wait { .. } => 15,
         // What it holds is counted.
         ControlRequest::Of { .. } => return,
     };

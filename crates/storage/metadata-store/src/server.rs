@@ -249,6 +249,13 @@ fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Resu
             descriptor,
         } => outcome(cluster.change_left(number, &before, descriptor)?),
         ControlRequest::DiscardLeft { number } => outcome(cluster.discard_left(number)?),
+        ControlRequest::ReadPrefix { prefix } => crate::Store::read(&store.kv, &prefix).map(ControlAnswer::Snapshot),
+        ControlRequest::Commit(transaction) => {
+            crate::Store::commit(&store.kv, &transaction).map(ControlAnswer::Outcome)
+        }
+        ControlRequest::Wait { prefix, after, .. } => {
+            crate::Store::wait(&store.kv, &prefix, after, Duration::ZERO).map(ControlAnswer::Changed)
+        }
         ControlRequest::Discarded => Ok(ControlAnswer::Discarded(store.discarded()?)),
         ControlRequest::ForgetDiscarded { number } => store.forget_discarded(number).map(|()| ControlAnswer::Done),
     }

@@ -1,88 +1,22 @@
 //! The one file of the metadata store.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
-use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::metrics::SYNC_SECONDS;
 
-/// Version of what is in the file.
-pub const FORMAT_VERSION: u64 = 1;
+pub(crate) use crate::error::StoreError;
 const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
 const TEXTS: TableDefinition<'_, &str, &str> = TableDefinition::new("texts");
 /// The storage nodes: name and entry.
 const STORAGE: TableDefinition<'_, &str, &str> = TableDefinition::new("storage");
-const VERSION: &str = "format_version";
-
-/// Why the store cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The file cannot be opened, read or written.
-    #[error("metadata store: {0}")]
-    Database(#[from] redb::Error),
-    /// The file or its folder cannot be made, synced or named.
-    #[error("metadata store, {path}: {error}")]
-    Io {
-        /// What it was about.
-        path: PathBuf,
-        /// What the operating system says.
-        error: std::io::Error,
-    },
-    /// It was written by another build.
-    #[error(
-        "the metadata store has format version {0}, this build reads version {FORMAT_VERSION}; pg_dump with the other build moves the data"
-    )]
-    Version(u64),
-    /// What it keeps of a storage node, or of a cluster, is not what this program writes.
-    #[error("metadata store: its entry of {name} cannot be understood: {error}")]
-    Entry {
-        /// Of what.
-        name: String,
-        /// Why.
-        error: String,
-    },
-}
 
 fn database(error: impl Into<redb::Error>) -> StoreError {
     StoreError::Database(error.into())
-}
-
-fn io(path: &Path) -> impl FnOnce(std::io::Error) -> StoreError + '_ {
-    move |error| StoreError::Io {
-        path: path.to_owned(),
-        error,
-    }
-}
-
-/// Makes an empty store.
-fn make(file: &Path) -> Result<(), StoreError> {
-    let new = file.with_extension("new");
-    match std::fs::remove_file(&new) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(io(&new)(error)),
-        _ => {}
-    }
-    let store = Store {
-        database: Database::create(&new).map_err(database)?,
-    };
-    store.change(|change| change.set_number(VERSION, FORMAT_VERSION))?;
-    drop(store);
-    File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
-    std::fs::rename(&new, file).map_err(io(file))
-}
-
-/// Syncs the names of the file and of the folder that it is in.
-fn sync_name(file: &Path) -> Result<(), StoreError> {
-    let folders = file.ancestors().skip(1).take(2);
-    for folder in folders.filter(|folder| !folder.as_os_str().is_empty()) {
-        File::open(folder)
-            .and_then(|folder| folder.sync_all())
-            .map_err(io(folder))?;
-    }
-    Ok(())
 }
 
 /// The value of an entry in JSON.
@@ -158,26 +92,16 @@ impl Change<'_> {
 
 /// The store. Every change is synced before it returns.
 pub(crate) struct Store {
-    database: Database,
+    pub(crate) kv: crate::RedbStore,
 }
 
 impl Store {
     /// Opens the file, or makes it. It is made under another name first: a crash leaves a whole file or none. When this
     /// returns, the file and its name are durable.
     pub(crate) fn open(file: &Path) -> Result<Store, StoreError> {
-        // An error is not an absence: no empty store takes the place of one that cannot be looked at just now.
-        if !file.try_exists().map_err(io(file))? {
-            make(file)?;
-        }
-        // Again for one that was there: the process that made it may not have come so far.
-        sync_name(file)?;
-        let store = Store {
-            database: Database::open(file).map_err(database)?,
-        };
-        match store.number(VERSION)? {
-            Some(FORMAT_VERSION) => Ok(store),
-            other => Err(StoreError::Version(other.unwrap_or(0))),
-        }
+        Ok(Store {
+            kv: crate::RedbStore::open(file)?,
+        })
     }
 
     /// Makes all of a change, or none of it.
@@ -185,7 +109,7 @@ impl Store {
         &self,
         change: impl FnOnce(&mut Change<'_>) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let mut transaction = self.database.begin_write().map_err(database)?;
+        let mut transaction = self.kv.database.begin_write().map_err(database)?;
         transaction.set_durability(Durability::Immediate).map_err(database)?;
         let outcome = change(&mut Change {
             numbers: transaction.open_table(NUMBERS).map_err(database)?,
@@ -198,7 +122,7 @@ impl Store {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, StoreError> {
-        let transaction = self.database.begin_read().map_err(database)?;
+        let transaction = self.kv.database.begin_read().map_err(database)?;
         match transaction.open_table(NUMBERS) {
             Ok(table) => Ok(table.get(name).map_err(database)?.map(|value| value.value())),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
@@ -207,7 +131,7 @@ impl Store {
     }
 
     pub(crate) fn text(&self, name: &str) -> Result<Option<String>, StoreError> {
-        let transaction = self.database.begin_read().map_err(database)?;
+        let transaction = self.kv.database.begin_read().map_err(database)?;
         match transaction.open_table(TEXTS) {
             Ok(table) => Ok(table.get(name).map_err(database)?.map(|value| value.value().to_owned())),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
@@ -217,7 +141,7 @@ impl Store {
 
     /// The texts whose names begin so, in the order of their names.
     pub(crate) fn texts_under(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
-        let transaction = self.database.begin_read().map_err(database)?;
+        let transaction = self.kv.database.begin_read().map_err(database)?;
         let mut found = Vec::new();
         for entry in transaction
             .open_table(TEXTS)
@@ -236,7 +160,7 @@ impl Store {
 
     /// Every storage node's name and entry.
     pub(crate) fn storage(&self) -> Result<Vec<(String, String)>, StoreError> {
-        let transaction = self.database.begin_read().map_err(database)?;
+        let transaction = self.kv.database.begin_read().map_err(database)?;
         let table = match transaction.open_table(STORAGE) {
             Ok(table) => table,
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
@@ -264,7 +188,7 @@ impl Store {
         &self,
         change: impl FnOnce(&mut redb::Table<'_, &'static str, &'static str>) -> Result<(), redb::StorageError>,
     ) -> Result<(), StoreError> {
-        let mut transaction = self.database.begin_write().map_err(database)?;
+        let mut transaction = self.kv.database.begin_write().map_err(database)?;
         transaction.set_durability(Durability::Immediate).map_err(database)?;
         change(&mut transaction.open_table(STORAGE).map_err(database)?).map_err(database)?;
         transaction.commit().map_err(database)

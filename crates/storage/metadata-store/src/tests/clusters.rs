@@ -2,7 +2,7 @@
 
 use super::{folder, make_volume, with_server};
 use crate::message::{Abandonment, Backtrack};
-use crate::{Client, ControlError, LEFT_VOLUMES_MAX};
+use crate::{ABANDONED_VOLUMES_MAX, Client, ControlError};
 
 const LEAVING: Option<Abandonment> = Some(Abandonment {
     at_us: 1,
@@ -126,7 +126,7 @@ async fn an_order_outlives_the_process_and_is_fulfilled_once_by_the_holder() {
             client.histories().await.expect("its volumes").refusal.as_deref(),
             Some("too few")
         );
-        for number in 0..LEFT_VOLUMES_MAX {
+        for number in 0..ABANDONED_VOLUMES_MAX {
             let epoch = plan(&client, "planned").await;
             client
                 .adopt_fork(epoch, number.to_string(), LEAVING)

@@ -1,0 +1,248 @@
+//! The store in one redb file, `metadata.redb`.
+//!
+//! Invariants:
+//! - The file exists completely or not at all, and only its owner can read it.
+//! - Only one process at a time has the file open for writing.
+
+use std::fs::{File, OpenOptions, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use redb::{
+    Database, DatabaseError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable,
+    StorageError, TableDefinition, TableError, WriteTransaction,
+};
+
+use crate::changes::Changes;
+use crate::error::{FORMAT_VERSION, StoreError};
+use crate::kv::{Entry, Outcome, Snapshot, Store, Transaction};
+use crate::metrics::SYNC_SECONDS;
+
+/// The header fields. Format 1 has its version in the same place, so that every release can reject a newer file.
+const HEADER: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
+const VERSION: &str = "format_version";
+const REVISION: &str = "store_revision";
+const LAST_DELETION: &str = "last_deletion";
+/// Each key with its revision and its value.
+const ENTRIES: TableDefinition<'_, &str, (u64, &str)> = TableDefinition::new("entries");
+
+const OWNER_ONLY: u32 = 0o600;
+/// How long [`RedbStore::open`] waits for the file's lock, which a [`crate::Connection`] may hold for one call.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two attempts to get the lock.
+pub(crate) const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The limit of redb's page cache, whose default is 1 GiB.
+const CACHE_BYTES: usize = 64 << 20;
+
+/// A store in a file, which stays locked until the store is dropped.
+#[derive(Debug)]
+pub struct RedbStore {
+    pub(crate) database: Database,
+    /// Held during a commit, so that commits are published in order. Locked before `changes`.
+    committing: Mutex<()>,
+    changes: Changes,
+}
+
+impl RedbStore {
+    /// Opens the file, after creating it or migrating it from an earlier format if necessary. It waits a few seconds for
+    /// another process to release the file. When this returns, the file and its name are durable.
+    pub fn open(file: &Path) -> Result<RedbStore, StoreError> {
+        // An error is not an absence: an empty store must not replace one that is inaccessible at the moment.
+        if !file.try_exists().map_err(io(file))? {
+            create(file)?;
+        }
+        // The process that created an existing file may have died before it synced the name.
+        sync_name(file)?;
+        let began = Instant::now();
+        let database = loop {
+            match open_database(file) {
+                Err(StoreError::Locked(_)) if began.elapsed() < LOCK_TIMEOUT => std::thread::sleep(LOCK_RETRY_INTERVAL),
+                opened => break opened?,
+            }
+        };
+        std::fs::set_permissions(file, Permissions::from_mode(OWNER_ONLY)).map_err(io(file))?;
+        RedbStore::of(database)
+    }
+
+    /// Opens a file that exists in the current format, without waiting for its lock.
+    pub(crate) fn open_existing(file: &Path) -> Result<RedbStore, StoreError> {
+        RedbStore::of(open_database(file)?)
+    }
+
+    /// Reads a prefix of an existing file. The file is written only if it needs recovery after a crash.
+    pub(crate) fn read_existing(file: &Path, prefix: &str) -> Result<Snapshot, StoreError> {
+        let database = match ReadOnlyDatabase::open(file) {
+            Err(DatabaseError::RepairAborted) => return RedbStore::open_existing(file)?.read(prefix),
+            opened => opened.map_err(open_error(file))?,
+        };
+        let transaction = begin_read(&database)?;
+        require_current_format(&transaction)?;
+        Ok(read_prefix(&transaction, prefix)?)
+    }
+
+    fn of(database: Database) -> Result<RedbStore, StoreError> {
+        let transaction = begin_read(&database)?;
+        require_current_format(&transaction)?;
+        Ok(RedbStore {
+            changes: Changes::after_deletion(header_field(&transaction, LAST_DELETION)?),
+            committing: Mutex::default(),
+            database,
+        })
+    }
+
+    fn apply(&self, transaction: &Transaction) -> Result<Outcome, redb::Error> {
+        let _committing = self.committing.lock().expect("no thread panics with the lock");
+        let write = begin_write(&self.database)?;
+        let (mut header, mut entries) = (write.open_table(HEADER)?, write.open_table(ENTRIES)?);
+        for (key, expected) in &transaction.expect {
+            if entries.get(key.as_str())?.map_or(0, |entry| entry.value().0) != *expected {
+                return Ok(Outcome::Refused);
+            }
+        }
+        let mut deleted = Vec::new();
+        for key in &transaction.delete {
+            if entries.remove(key.as_str())?.is_some() {
+                deleted.push(key.clone());
+            }
+        }
+        let before = header.get(REVISION)?.map_or(0, |field| field.value());
+        if deleted.is_empty() && transaction.put.is_empty() {
+            return Ok(Outcome::Committed { revision: before });
+        }
+        let revision = before + 1;
+        for (key, value) in &transaction.put {
+            entries.insert(key.as_str(), (revision, value.as_str()))?;
+        }
+        header.insert(REVISION, revision)?;
+        if !deleted.is_empty() {
+            header.insert(LAST_DELETION, revision)?;
+        }
+        drop((header, entries));
+        let began = Instant::now();
+        write.commit()?;
+        SYNC_SECONDS.observe_duration(began.elapsed());
+        self.changes.publish(revision, deleted);
+        Ok(Outcome::Committed { revision })
+    }
+}
+
+impl Store for RedbStore {
+    fn read(&self, prefix: &str) -> Result<Snapshot, StoreError> {
+        Ok(read_prefix(&begin_read(&self.database)?, prefix)?)
+    }
+
+    fn commit(&self, transaction: &Transaction) -> Result<Outcome, StoreError> {
+        transaction.validate()?;
+        Ok(self.apply(transaction)?)
+    }
+
+    fn wait(&self, prefix: &str, after: u64, timeout: Duration) -> Result<bool, StoreError> {
+        self.changes.wait(prefix, after, timeout, || self.read(prefix))
+    }
+}
+
+fn io(path: &Path) -> impl FnOnce(std::io::Error) -> StoreError + '_ {
+    move |error| StoreError::Io {
+        path: path.to_owned(),
+        error,
+    }
+}
+
+fn open_error(file: &Path) -> impl FnOnce(DatabaseError) -> StoreError + '_ {
+    move |error| match error {
+        DatabaseError::DatabaseAlreadyOpen => StoreError::Locked(file.to_owned()),
+        DatabaseError::Storage(StorageError::Io(error)) => io(file)(error),
+        error => StoreError::Database(error.into()),
+    }
+}
+
+fn open_database(file: &Path) -> Result<Database, StoreError> {
+    let opened = Database::builder().set_cache_size(CACHE_BYTES).open(file);
+    opened.map_err(open_error(file))
+}
+
+/// Creates an empty store under another name and renames it, so that a crash leaves a complete file or none.
+fn create(file: &Path) -> Result<(), StoreError> {
+    // The directory's lock keeps two processes from creating the store at once, of which one would replace the other's.
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let directory = directory.unwrap_or(Path::new("."));
+    let lock = File::open(directory).map_err(io(directory))?;
+    lock.lock().map_err(io(directory))?;
+    if file.try_exists().map_err(io(file))? {
+        return Ok(());
+    }
+    let new = file.with_extension("new");
+    match std::fs::remove_file(&new) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(io(&new)(error)),
+        _ => {}
+    }
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create_new(true).mode(OWNER_ONLY);
+    let created = Database::builder().create_file(options.open(&new).map_err(io(&new))?);
+    initialize(&created.map_err(open_error(&new))?)?;
+    File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
+    std::fs::rename(&new, file).map_err(io(file))
+}
+
+fn initialize(database: &Database) -> Result<(), redb::Error> {
+    let write = begin_write(database)?;
+    write.open_table(HEADER)?.insert(VERSION, FORMAT_VERSION)?;
+    write.open_table(ENTRIES)?;
+    Ok(write.commit()?)
+}
+
+/// Syncs the names of the file and of its directory.
+fn sync_name(file: &Path) -> Result<(), StoreError> {
+    let directories = file.ancestors().skip(1).take(2);
+    for directory in directories.filter(|directory| !directory.as_os_str().is_empty()) {
+        let synced = File::open(directory).and_then(|directory| directory.sync_all());
+        synced.map_err(io(directory))?;
+    }
+    Ok(())
+}
+
+fn begin_read(database: &impl ReadableDatabase) -> Result<ReadTransaction, redb::Error> {
+    Ok(database.begin_read()?)
+}
+
+fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
+    let mut write = database.begin_write()?;
+    write.set_durability(Durability::Immediate)?;
+    Ok(write)
+}
+
+/// A field of the header; 0 if it is absent.
+fn header_field(transaction: &ReadTransaction, name: &str) -> Result<u64, redb::Error> {
+    match transaction.open_table(HEADER) {
+        Err(TableError::TableDoesNotExist(_)) => Ok(0),
+        header => Ok(header?.get(name)?.map_or(0, |field| field.value())),
+    }
+}
+
+fn require_current_format(transaction: &ReadTransaction) -> Result<(), StoreError> {
+    match header_field(transaction, VERSION)? {
+        FORMAT_VERSION => Ok(()),
+        other => Err(StoreError::Version(other)),
+    }
+}
+
+fn read_prefix(transaction: &ReadTransaction, prefix: &str) -> Result<Snapshot, redb::Error> {
+    let mut entries = Vec::new();
+    for found in transaction.open_table(ENTRIES)?.range(prefix..)? {
+        let (key, stored) = found?;
+        if !key.value().starts_with(prefix) {
+            break;
+        }
+        let (revision, value) = stored.value();
+        entries.push(Entry {
+            key: key.value().to_owned(),
+            value: value.to_owned(),
+            revision,
+        });
+    }
+    let revision = header_field(transaction, REVISION)?;
+    Ok(Snapshot { revision, entries })
+}
