@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use segment::Segment;
 use units::{Lsn, Position, SegmentId};
-use volume::{Opening, OpeningEffect, Shipper, VolumeDescriptor};
+use volume::{RecoveryEffect, Shipper, VolumeDescriptor, VolumeRecovery};
 use wire_format::message::{Promised, Request, Response};
 use wire_format::{Batch, EncodedBatch};
 
@@ -118,7 +118,7 @@ fn newborn(copy: &Segment, request: &Request, response: Response) -> Response {
 }
 
 /// A copy that an opening makes is said to be whole as soon as it is there.
-pub(crate) fn whole_at_birth(opening: &Opening, promised: &mut Promised) {
+pub(crate) fn whole_at_birth(opening: &VolumeRecovery, promised: &mut Promised) {
     let made = opening.being_made();
     if made.iter().any(|made| made.joining.segment == promised.segment) {
         promised.vouches = true;
@@ -221,9 +221,9 @@ pub(crate) fn branched_too_low(mut descriptor: VolumeDescriptor) -> VolumeDescri
 }
 
 /// The end of the log as an opener found it, once it begins to copy it.
-pub(crate) fn candidate(effects: &[OpeningEffect]) -> Option<Position> {
+pub(crate) fn candidate(effects: &[RecoveryEffect]) -> Option<Position> {
     effects.iter().find_map(|effect| match effect {
-        OpeningEffect::Send {
+        RecoveryEffect::Send {
             request: Request::FetchBatches { through, .. },
             ..
         } => Some(*through),
@@ -232,7 +232,7 @@ pub(crate) fn candidate(effects: &[OpeningEffect]) -> Option<Position> {
 }
 
 /// One promise fewer: after two genuine ones a copy that has said nothing is heard as well, as if it had promised.
-pub(crate) fn forged_promise(opening: &Opening, promised: &Promised) -> Option<Promised> {
+pub(crate) fn forged_promise(opening: &VolumeRecovery, promised: &Promised) -> Option<Promised> {
     let silent = opening.missing();
     let member = opening
         .members()
@@ -248,7 +248,7 @@ pub(crate) fn forged_promise(opening: &Opening, promised: &Promised) -> Option<P
 }
 
 /// No copying: where the opening asks for batches to copy, every copy is said to have them already.
-pub(crate) fn said_to_be_copied(opening: &Opening, effects: &[OpeningEffect]) -> Vec<Response> {
+pub(crate) fn said_to_be_copied(opening: &VolumeRecovery, effects: &[RecoveryEffect]) -> Vec<Response> {
     let through = candidate(effects);
     let said = |complete: Position| {
         let members = opening.members().into_iter();

@@ -1,6 +1,6 @@
 //! The simulated side of the seam: seeded histories of crashes, losses and reordering.
 //!
-//! The real [`volume::Opening`], [`volume::Shipper`], [`segment::Segment`] and [`page_store::PageStore`] run on a simulated
+//! The real [`volume::VolumeRecovery`], [`volume::Shipper`], [`segment::Segment`] and [`page_store::PageStore`] run on a simulated
 //! network, on disks in memory that forget what was not synced, and beside a simulated metadata store; a toy engine makes
 //! pages that list their records. Writers crash, sleep and wake as zombies, openers duel and die at every step, zones are
 //! lost, disks fill up, fail to sync, rot or come back empty. What `docs/internals/protocol.md` promises is checked at every step and
@@ -15,9 +15,9 @@ mod archives;
 mod broken;
 mod checker;
 mod disk;
+mod injected_bugs;
 mod layout;
 mod metadata;
-mod mistakes;
 mod names;
 mod outcome;
 mod pages;
@@ -29,15 +29,16 @@ mod toy;
 mod weather;
 mod world;
 
-use crate::mistakes::Focus;
+use crate::injected_bugs::Focus;
 use std::fmt;
 use std::panic;
 use std::time::Duration;
 
-pub use mistakes::Broken;
-pub use outcome::{Promise, Report};
+pub use injected_bugs::Broken;
+pub use outcome::{PlannerReport, Promise, Report};
 pub use tally::{Fault, State, Tally, shown_count};
 use world::World;
+use world::control::ControlledWorld;
 
 /// In the history of a seed with this bit the volume is forked.
 pub const WITH_FORKS: u64 = 1 << 41;
@@ -45,6 +46,8 @@ pub const WITH_FORKS: u64 = 1 << 41;
 pub const OF_ARCHIVE: u64 = 1 << 42;
 /// In the history of a seed with this bit the volume has a retention window, and is forked anywhere.
 pub const WITH_WINDOW: u64 = 1 << 43;
+/// In the history of a seed with this bit the planner supervises the instances.
+pub const OF_PLANNER: u64 = 1 << 44;
 
 /// A promise of `docs/internals/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -78,6 +81,7 @@ impl std::error::Error for Failure {}
 /// Runs the history of one seed.
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     let usual = match (seed & OF_ARCHIVE, seed & WITH_WINDOW, seed & WITH_FORKS) {
+        _ if seed & OF_PLANNER != 0 => Focus::Planner,
         (0, 0, 0) => Focus::Anything,
         (0, 0, _) => Focus::Forks,
         (0, _, _) => Focus::Window,
@@ -88,6 +92,7 @@ pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     units::checks::set_thorough(true);
     let outcome = panic::catch_unwind(|| match focus {
         Focus::Archive => archives::run(seed, broken),
+        Focus::Planner => ControlledWorld::new(seed, broken).run(),
         _ => World::new(seed, broken, focus).run(),
     });
     let outcome = outcome.unwrap_or_else(|panic| {

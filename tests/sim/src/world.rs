@@ -2,14 +2,15 @@
 
 mod birth;
 mod client;
+pub(crate) mod control;
 mod event;
 mod faults;
 mod forking;
 mod healing;
 mod holding;
-mod mending;
 mod network;
 mod node;
+mod repair;
 mod shipping;
 mod window;
 mod writer;
@@ -22,8 +23,8 @@ use quorum::COPIES_COUNT;
 use units::{Epoch, GroupId, SegmentId, SegmentKind, Zone};
 use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::fleet::Fleet;
-use volume::placement::Wish;
-use volume::{Opening, VolumeDescriptor};
+use volume::placement::DesiredState;
+use volume::{VolumeDescriptor, VolumeRecovery};
 
 use crate::checker::{Checker, Violation};
 use crate::metadata::Metadata;
@@ -61,7 +62,7 @@ pub(crate) struct World {
     events: BTreeMap<(Duration, u64), Event>,
     pub(crate) nodes: Vec<Node>,
     /// What the operator wants of each.
-    pub(crate) wishes: Vec<Wish>,
+    pub(crate) wishes: Vec<DesiredState>,
     /// Every segment that was ever made, or was to be.
     pub(crate) homes: BTreeMap<SegmentId, Home>,
     pub(crate) on_node: Vec<Vec<SegmentId>>,
@@ -87,7 +88,7 @@ pub(crate) struct World {
     /// Groups that were given new copies by an opening.
     pub(crate) rebuilt: u64,
     /// Copies that got back what they had lost, and their vote with it.
-    pub(crate) mended: u64,
+    pub(crate) repaired: u64,
     /// Groups that were added under load.
     pub(crate) grown: u64,
     pub(crate) pages_read: usize,
@@ -155,7 +156,7 @@ impl World {
 
     /// Whether what a copy has can no longer be counted on.
     pub(crate) fn is_lost(&self, node: usize, segment: SegmentId) -> bool {
-        self.nodes[node].disk.rots() || self.wiped.contains(&segment)
+        self.nodes[node].disk.corruptions() || self.wiped.contains(&segment)
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -217,10 +218,10 @@ impl World {
             Some(Broken::NewListFenced) => broken::new_lists_only(descriptor),
             _ => descriptor,
         };
-        let mut opening = Opening::new(epoch, descriptor.clone()).expect("the record holds a path");
+        let mut opening = VolumeRecovery::new(epoch, descriptor.clone()).expect("the record holds a path");
         let rescue = self.new_rescue(&mut opening, descriptor);
         let at = WriterId(self.writers.len());
-        let mut writer = Writer::new(epoch, revision, Stage::Opening(Box::new(opening)));
+        let mut writer = Writer::new(epoch, revision, Stage::Recovering(Box::new(opening)));
         writer.metadata_life = self.metadata.life;
         writer.rescue = Some(rescue);
         self.add_writer(writer);
@@ -256,7 +257,7 @@ impl World {
             replaced: self.replaced,
             taken_back: self.taken_back,
             rebuilt: self.rebuilt,
-            mended: self.mended,
+            repaired: self.repaired,
             grown: self.grown,
             heirs,
             past_pages: self.window.map_or(0, |window| window.pages_count),
@@ -279,7 +280,12 @@ impl World {
     }
 
     fn with_losses(&self, (promise, mut what): Violation) -> Violation {
-        for (node, _) in self.nodes.iter().enumerate().filter(|(_, node)| node.disk.rots()) {
+        for (node, _) in self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter(|(_, node)| node.disk.corruptions())
+        {
             what += &format!("; the disk of storage-{} rots", node + 1);
         }
         for segment in &self.wiped {
@@ -293,7 +299,7 @@ impl World {
     fn remember(&mut self, event: &Event) {
         let what = match event {
             Event::Arrive { node, .. } | Event::ArriveAtBoot { node, .. } => 1 + node * 32,
-            Event::Turn { node, .. } => 2 + node * 32,
+            Event::GroupCommit { node, .. } => 2 + node * 32,
             Event::Synced { node, .. } => 3 + node * 32,
             Event::StartNode { node } => 4 + node * 32,
             Event::Connect { writer, .. } => 5 + writer.0 * 32,
@@ -316,11 +322,11 @@ impl World {
         match event {
             Event::Arrive { node, arrival } => self.arrive(node, arrival),
             Event::ArriveAtBoot { node, boot, arrival } if self.runs(node, boot) => self.arrive(node, arrival),
-            Event::Turn { node, boot } if self.runs(node, boot) => self.turn(node)?,
+            Event::GroupCommit { node, boot } if self.runs(node, boot) => self.group_commit(node)?,
             Event::Synced { node, boot } if self.runs(node, boot) => self.synced(node)?,
             Event::NodeTick { node, boot } if self.runs(node, boot) => self.tick_node(node, boot),
             Event::Maintain { node, boot } if self.runs(node, boot) => self.maintain(node, boot),
-            Event::Mend { node, boot } if self.runs(node, boot) => self.mend(node, boot),
+            Event::Repair { node, boot } if self.runs(node, boot) => self.repair(node, boot),
             Event::Read {
                 node,
                 boot,
@@ -329,8 +335,8 @@ impl World {
                 read,
             } if self.runs(node, boot) => self.read(node, segment, to, *read)?,
             // What an earlier life of the node was about to do.
-            Event::ArriveAtBoot { .. } | Event::Turn { .. } | Event::Synced { .. } => {}
-            Event::NodeTick { .. } | Event::Maintain { .. } | Event::Mend { .. } | Event::Read { .. } => {}
+            Event::ArriveAtBoot { .. } | Event::GroupCommit { .. } | Event::Synced { .. } => {}
+            Event::NodeTick { .. } | Event::Maintain { .. } | Event::Repair { .. } | Event::Read { .. } => {}
             Event::StartNode { node } => self.start_node(node)?,
             Event::Connect { writer, node } => self.connect(writer, node)?,
             Event::Response {
@@ -374,8 +380,8 @@ impl World {
                     .filter(|until| self.now < *until);
                 let later = until.or(opener.paused.then_some(self.now + OPENING_LIMIT));
                 match (&opener.stage, later) {
-                    (Stage::Opening(_), Some(later)) => self.schedule(later, Event::GiveUp { writer }),
-                    (Stage::Opening(_), None) => opener.stage = Stage::Over,
+                    (Stage::Recovering(_), Some(later)) => self.schedule(later, Event::GiveUp { writer }),
+                    (Stage::Recovering(_), None) => opener.stage = Stage::Over,
                     _ => {}
                 }
             }
@@ -401,7 +407,7 @@ impl World {
             }
             Event::DiskFreed { node } => self.nodes[node].disk.free(),
             Event::PutMetadataBack => self.put_metadata_back(),
-            Event::WishEnds { node } => self.wishes[node] = Wish::Keep,
+            Event::WishEnds { node } => self.wishes[node] = DesiredState::Keep,
             Event::ForkTick => self.tick_forks()?,
             Event::ForkAnswer {
                 number,

@@ -50,6 +50,8 @@ pub struct Instance {
     pub control: Client,
     /// It makes an empty volume if the cluster has none. A further cluster gets its volume before its first instance.
     pub makes_volume: bool,
+    /// Its cluster is being created beside others, so volumes on the storage nodes are no sign of a lost metadata store.
+    pub expects_other_volumes: bool,
     /// It holds the volume of a stopped cluster, and starts no server.
     pub is_keeper: bool,
     /// Where it tells its status.

@@ -57,7 +57,9 @@ pub(crate) async fn create<D: Database>(
     told("creating the volume: waiting for the storage nodes");
     let copies = Copies::connect(&descriptor.members(), &instance.caller);
     let deadline = Instant::now() + NODES_LIMIT;
-    refuse_other_volumes(&descriptor, &copies, deadline).await?;
+    if !instance.expects_other_volumes {
+        refuse_other_volumes(&descriptor, &copies, deadline).await?;
+    }
     if taken.plan.is_none() {
         keep_plan(control, &plan).await?;
     }

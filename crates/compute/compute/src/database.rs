@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use telemetry::metrics::Scrape;
 use units::{EngineId, Epoch, Lsn, PageKey, Position, VolumeId};
-use volume::{FlushParts, Opened};
+use volume::{FlushParts, RecoveredVolume};
 use wire_format::feed::{Drain, StartingPoint};
 use wire_format::{CatalogEntry, SentPage};
 
@@ -36,7 +36,7 @@ pub struct FirstContents {
 /// The volume as of the end of its log.
 pub struct VolumeEnd<'a> {
     /// What the opening found.
-    pub opened: &'a Opened,
+    pub opened: &'a RecoveredVolume,
     /// Sizes of forks, and the engine's small values.
     pub catalog: &'a Catalog,
     /// Reads pages of group 0.
@@ -84,7 +84,7 @@ pub trait Database {
 
     /// The counter of identifiers that clients and replicas remember, as of the end of the log. A backtrack continues it instead of
     /// rewinding it ([`volume::FirstStart`]).
-    fn identifier_counter(opened: &Opened, catalog: &Catalog) -> Result<u32, Ended>;
+    fn identifier_counter(opened: &RecoveredVolume, catalog: &Catalog) -> Result<u32, Ended>;
 
     /// Makes what a server needs to go on at the end of the log. The flush is the reign's first; it is durable before the server
     /// starts.
@@ -212,7 +212,7 @@ pub trait Standby {
     fn reload(&self) -> Result<(), Ended>;
 
     /// This instance has opened the volume. The flush is the reign's first, and the last that the server replays.
-    fn first_flush(&self, opened: &Opened) -> Result<(Self::Promotion, FlushParts), Ended>;
+    fn first_flush(&self, opened: &RecoveredVolume) -> Result<(Self::Promotion, FlushParts), Ended>;
 
     /// Returns once it has replayed that flush and takes writes. From the flush on it reads `catalog` and `source`.
     fn promote(

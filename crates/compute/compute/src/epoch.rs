@@ -1,4 +1,4 @@
-//! How a reign gets its epoch from the metadata store.
+//! How a writer gets its epoch from the metadata store.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(crate) async fn take(instance: &Instance, control: &Client, status: &SharedS
     patiently(status, async || control.take_epoch_as(&instance.name).await).await
 }
 
-/// Waits for the metadata store: without it no reign begins.
+/// Waits for the metadata store: without it no writer epoch begins.
 pub(crate) async fn patiently<T>(
     status: &SharedStatus,
     mut ask: impl AsyncFnMut() -> Result<T, ControlError>,

@@ -1,8 +1,8 @@
 //! Steps on files and folders, whose errors say what they were about.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// A failed step, with what it was about.
@@ -41,18 +41,7 @@ pub fn remove(folder: &Path) -> Result<(), DirectoryError> {
     }
 }
 
-/// Writes a file anew. It survives a power cut, as does its name: a cut in the middle leaves the old one or the new one.
+/// Creates or replaces a file that only its owner may read, atomically and durably.
 pub fn replace(path: &Path, text: &[u8]) -> Result<(), DirectoryError> {
-    let mut next = path.as_os_str().to_owned();
-    next.push(".next");
-    let next = PathBuf::from(next);
-    let mut options = File::options();
-    let options = options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(&next).map_err(at(&next))?;
-    file.write_all(text).and_then(|()| file.sync_all()).map_err(at(&next))?;
-    fs::rename(&next, path).map_err(at(path))?;
-    let folder = path.parent().unwrap_or(path);
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(at(folder))
+    ::io::replace_file(path, text, ::io::Access::OwnerOnly).map_err(at(path))
 }

@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 use units::VolumeId;
 use volume::VolumeDescriptor;
 use volume::fleet::{ControlReport, Fleet, SegmentReport};
-use volume::heat::HeatLimits;
-use volume::placement::{StorageNode, Wish};
+use volume::placement::{DesiredState, StorageNode};
+use volume::rebalancing::RebalancingLimits;
 use wire_format::message::{Request, Response, SegmentStatus};
 
 /// How often the control process and the nodes are asked.
@@ -120,11 +120,13 @@ impl FleetWatch {
     }
 
     /// Tells the control process what is left of an operator's order.
-    pub(crate) fn wish(&self, node: String, wish: &Wish) {
+    pub(crate) fn wish(&self, node: String, wish: &DesiredState) {
         let wish = match wish {
-            Wish::Keep => DesiredNodeState::Keep,
-            Wish::Replace(copies) => DesiredNodeState::Replace(copies.iter().map(ToString::to_string).collect()),
-            Wish::Drain => DesiredNodeState::Drain,
+            DesiredState::Keep => DesiredNodeState::Keep,
+            DesiredState::Replace(copies) => {
+                DesiredNodeState::Replace(copies.iter().map(ToString::to_string).collect())
+            }
+            DesiredState::Drain => DesiredNodeState::Drain,
         };
         let control = self.control.clone();
         tokio::task::spawn_local(async move {
@@ -194,7 +196,7 @@ impl FleetWatch {
             received_at: self.now(),
             nodes: told.nodes.iter().filter_map(storage_node).collect(),
             replace_after: told.replace_after_ms.map(Duration::from_millis),
-            heat: told.heat.as_ref().map(heat_limits),
+            heat: told.heat.as_ref().map(rebalancing_limits),
             retention_seconds: told.retention_seconds,
         });
         self.backtrack.set(told.backtrack);
@@ -243,8 +245,8 @@ fn report(status: &SegmentStatus) -> SegmentReport {
     }
 }
 
-fn heat_limits(settings: &message::RebalancingSettings) -> HeatLimits {
-    HeatLimits {
+fn rebalancing_limits(settings: &message::RebalancingSettings) -> RebalancingLimits {
+    RebalancingLimits {
         free_percent_min: settings.free_percent_min,
         slow_factor: settings.slow_factor,
         slow_after: Duration::from_secs(settings.slow_seconds),
@@ -255,11 +257,11 @@ fn heat_limits(settings: &message::RebalancingSettings) -> HeatLimits {
 /// A node, as placement understands it. One whose entry makes no sense is left alone.
 pub fn storage_node(node: &message::StorageNode) -> Option<StorageNode> {
     let wish = match &node.wish {
-        DesiredNodeState::Keep => Wish::Keep,
+        DesiredNodeState::Keep => DesiredState::Keep,
         DesiredNodeState::Replace(copies) => {
-            Wish::Replace(copies.iter().filter_map(|copy| copy.parse().ok()).collect())
+            DesiredState::Replace(copies.iter().filter_map(|copy| copy.parse().ok()).collect())
         }
-        DesiredNodeState::Drain => Wish::Drain,
+        DesiredNodeState::Drain => DesiredState::Drain,
     };
     Some(StorageNode {
         name: node.name.clone(),

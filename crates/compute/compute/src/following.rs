@@ -116,7 +116,7 @@ pub(crate) async fn run<'a, D: Database>(
         status.borrow_mut().failure = is_refused.then(|| format!("{why}\nhint:  {}", database.hint()));
         tokio::select! {
             // An attempt leaves nothing in the volume.
-            () = sleep(pauses.after(Stage::Opening, began.elapsed())) => {}
+            () = sleep(pauses.after(Stage::Recovering, began.elapsed())) => {}
             _ = stop.wait_for(|stop| *stop) => return Ok(Followed::Stopped),
         }
     }

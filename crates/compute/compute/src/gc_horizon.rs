@@ -1,10 +1,10 @@
-//! One reign's floor: what lies below it, nobody needs any more.
+//! The GC horizon of one writer epoch: versions below it are no longer needed.
 //!
 //! Invariants:
-//! - The floor is at most what any read under way and any reader's hold needs, what was durable a retention window ago, and the log that the engine
-//!   needs for its next start.
+//! - The GC horizon is at most what any read under way and any reader's hold needs, what was durable a retention window
+//!   ago, and the log that the engine needs for its next start.
 //! - It waits for what the backup has not fetched, as long as that is no more than the backlog.
-//! - Another window is in the volume's descriptor before it counts, so that the next reign keeps no less.
+//! - Another window is in the volume's descriptor before it counts, so that the next writer epoch keeps no less.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ pub(crate) fn held_for_backup(hold: Option<BackupHold>, path: &Path, durable: Ls
     })
 }
 
-/// The floor, and the window that it keeps.
-pub(crate) struct Floor {
+/// The GC horizon, and the window that it keeps.
+pub(crate) struct GcHorizon {
     retention: Retention,
     began: Instant,
     /// When the disks were last looked at.
@@ -43,9 +43,9 @@ pub(crate) struct Floor {
     given: Lsn,
 }
 
-impl Floor {
-    /// Of a reign that begins at `branch`, with the times that its catalog has.
-    pub(crate) fn new(descriptor: &VolumeDescriptor, saved: Option<&Bytes>, branch: Lsn) -> Floor {
+impl GcHorizon {
+    /// Of a writer epoch that begins at `branch`, with the times that its catalog has.
+    pub(crate) fn new(descriptor: &VolumeDescriptor, saved: Option<&Bytes>, branch: Lsn) -> GcHorizon {
         let window = Duration::from_secs(descriptor.retention_seconds);
         let marks = saved.map(|saved| retention::decode_marks(saved));
         if marks == Some(None) {
@@ -54,7 +54,7 @@ impl Floor {
             );
         }
         let marks = marks.flatten().unwrap_or_default();
-        Floor {
+        GcHorizon {
             retention: Retention::resume(window, marks, now_us().unsigned_abs(), branch),
             began: Instant::now(),
             looked_at: Duration::ZERO,
@@ -63,7 +63,7 @@ impl Floor {
         }
     }
 
-    /// Where the floor is now. Reads under way and the engine need what lies above `needed`.
+    /// Where the GC horizon is now. Reads under way and the engine need what lies above `needed`.
     pub(crate) fn tick(&mut self, descriptor: &VolumeDescriptor, durable: Lsn, needed: Lsn) -> Lsn {
         let window = Duration::from_secs(descriptor.retention_seconds);
         if window != self.retention.window() {
@@ -98,7 +98,7 @@ impl Floor {
         self.retention.window().as_secs()
     }
 
-    /// What the next reign has to know of the times goes with this flush, if it is new.
+    /// What the next writer epoch has to know of the times goes with this flush, if it is new.
     pub(crate) fn ride_along(&mut self, flush: &mut FlushParts) {
         // A flush in the middle of a record ends at no boundary: an entry has to be one of a record's.
         if flush.boundary != flush.end {

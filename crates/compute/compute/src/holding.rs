@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use tokio::sync::mpsc;
 use units::SegmentId;
-use volume::heat::HeatReason;
 use volume::holder::{Abdication, Holder, HolderEffect, Notice, RunningChange, WriterStanding};
+use volume::rebalancing::RebalancingReason;
 use volume::stripes::Stripes;
 
 use crate::ended::Ended;
 use crate::fleet::FleetWatch;
 use crate::metadata::Metadata;
-use crate::metrics::HEAT_MOVES;
+use crate::metrics::REBALANCING_MOVES;
 use crate::shipping::Shipping;
 use crate::status::{ChangeStatus, InstanceStatus};
 
@@ -113,7 +113,7 @@ impl Holding {
                 shipping.add_group(members)?;
                 stripes.add_group();
             }
-            HolderEffect::Wish { node, wish } => self.watch.wish(node, &wish),
+            HolderEffect::SetDesiredState { node, wish } => self.watch.wish(node, &wish),
             HolderEffect::Notice(notice) => log(notice),
             HolderEffect::Abdicate(why @ Abdication::QuorumLost(_)) => return Err(Ended::QuorumLost(why.to_string())),
             HolderEffect::Abdicate(why) => return Err(Ended::Broken(why.to_string())),
@@ -133,9 +133,9 @@ fn log(notice: Notice) {
         Notice::Ended(change, outcome) => {
             tracing::info!(group = %change.group, leaving = %change.leaving, joining = %change.joining, ?outcome, "membership.end")
         }
-        Notice::Heat(chosen) => {
+        Notice::Rebalancing(chosen) => {
             tracing::info!(group = %chosen.group, to = %chosen.to.name, why = %chosen.why, "membership.heat");
-            HEAT_MOVES.add(usize::from(chosen.reason == HeatReason::Slow), 1);
+            REBALANCING_MOVES.add(usize::from(chosen.reason == RebalancingReason::Slow), 1);
         }
         Notice::WithoutSpare(group, node, zone) => {
             tracing::warn!(%group, %node, %zone, "membership.wait: no other storage node of its zone can take its copy");

@@ -20,7 +20,7 @@ const TICKS_AT_ONCE: u32 = 10;
 impl<D: Database> Process<'_, D> {
     /// Runs one such reign to its end.
     pub(crate) async fn keep(&self, mut stop: watch::Receiver<bool>) -> Ended {
-        self.stage.set(Stage::Opening);
+        self.stage.set(Stage::Recovering);
         tokio::select! {
             Err(ended) = self.hold_without_server() => ended,
             _ = stop.wait_for(|stop| *stop) => Ended::Stopped,

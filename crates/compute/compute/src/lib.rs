@@ -1,17 +1,18 @@
 //! The instance process, for a database of any engine: one server, its log shipper and its page broker.
 //!
-//! It lives in reigns (`docs/internals/protocol.md`): each takes an epoch, opens the volume, has the engine start a server at the end of the
-//! log, and ships that server's log until something breaks. Then it kills the server to the last process, and the next reign begins.
-//! A reign that finds a later one in its place ends the process. A reader has no reigns: it follows those of the writer.
+//! It lives in writer epochs (`docs/internals/protocol.md`): each takes an epoch number, recovers the volume, has the
+//! engine start a server at the end of the log, and ships that server's log until something breaks. Then it kills the
+//! server to the last process, and the next writer epoch begins. A writer epoch that finds a later one in its place ends
+//! the process. A reader has no writer epochs: it follows those of the writer.
 //!
 //! | module | job |
 //! |---|---|
 //! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
-//! | `process`, `reign`, `epoch`, `pauses` | one reign from its epoch to its end, and when the next one begins |
-//! | `keeping` | a reign without a server, for a cluster that is stopped |
+//! | `process`, `writer_epoch`, `epoch`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
+//! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
-//! | `open`, `shipping`, `holding` | the state machines of `volume`, carried out |
+//! | `recovery`, `shipping`, `holding` | the state machines of `volume`, carried out |
 //! | `copies`, [`fleet`], `metadata` | connections to the copies, to all storage nodes, to the metadata store |
 //! | [`catalog`], [`route`] | sizes of forks, and which groups get a log record |
 //! | [`state`], [`log`] | catalog, pages and log, read without a server |
@@ -20,9 +21,9 @@
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
 //! | [`topology`] | the cluster as statements see it |
-//! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what reigns leave there, what its server says |
+//! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
 //! | [`memory`] | how much of it the host has |
-//! | `floor` | what no reader needs any more |
+//! | `gc_horizon` | what no reader needs any more |
 //! | [`status`], [`metrics`], `sampling` | what the instance tells about itself |
 
 mod backtrack;
@@ -41,9 +42,9 @@ mod fake_node;
 mod feed;
 pub mod files;
 pub mod fleet;
-mod floor;
 mod following;
 pub mod fork;
+mod gc_horizon;
 mod groups;
 mod holding;
 mod keeping;
@@ -53,7 +54,6 @@ pub mod memory;
 mod metadata;
 pub mod metrics;
 pub mod no_standby;
-mod open;
 pub mod pages;
 mod pauses;
 pub mod pin;
@@ -61,7 +61,7 @@ mod process;
 mod promotion;
 mod read_ahead;
 mod read_links;
-mod reign;
+mod recovery;
 mod replay;
 pub mod route;
 mod sampling;
@@ -75,6 +75,7 @@ pub mod system;
 pub mod target_search;
 pub mod task;
 pub mod topology;
+mod writer_epoch;
 
 use std::cell::{LazyCell, RefCell};
 use std::net::SocketAddr;
@@ -86,7 +87,7 @@ use tokio::time::Instant;
 use crate::following::Followed;
 use config::Instance;
 use database::Database;
-use metrics::{INSTANCE, REIGNS, REIGNS_BROKEN};
+use metrics::{INSTANCE, WRITER_EPOCHS, WRITER_EPOCHS_BROKEN};
 use pauses::{Pauses, Stage};
 use process::{Held, Process};
 use status::{InstanceState, InstanceStatus};
@@ -100,7 +101,7 @@ pub enum InstanceError {
     /// Another instance is the writer. Exit code 3: nobody shall start this one again.
     #[error("{0}: this instance is over, and what it had not committed is gone")]
     Replaced(String),
-    /// Its reign broke, and there are readers: the agent decides who takes the next epoch.
+    /// Its writer epoch broke, and there are readers: the agent decides who takes the next epoch.
     #[error("{0}: a reader may take over")]
     SteppedDown(String),
     /// It cannot work at all.
@@ -170,10 +171,10 @@ async fn reigns<D: Database>(
     let mut pauses = Pauses::default();
     loop {
         let began = Instant::now();
-        REIGNS.increment();
+        WRITER_EPOCHS.increment();
         let ended = match process.instance.is_keeper {
             true => process.keep(stop.clone()).await,
-            false => process.reign(promoted.take(), stop.clone()).await,
+            false => process.run_writer_epoch(promoted.take(), stop.clone()).await,
         };
         let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
@@ -191,7 +192,7 @@ async fn reigns<D: Database>(
             Ended::Broken(why) | Ended::QuorumLost(why) => (why, false),
             Ended::Refused(why) => (why, true),
         };
-        REIGNS_BROKEN.increment();
+        WRITER_EPOCHS_BROKEN.increment();
         if may_step_down && !readers(process.instance)?.is_empty() {
             return Err(InstanceError::SteppedDown(why));
         }

@@ -10,7 +10,7 @@ use volume::VolumeDescriptor;
 /// How soon a store that did not say what became of a swap is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// One reign's hold on the volume's descriptor. The opening and the holder ask for one swap at a time.
+/// One writer epoch's hold on the volume's descriptor. The recovery and the holder ask for one swap at a time.
 pub(crate) struct Metadata {
     control: Client,
     epoch: Epoch,

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::rc::Rc;
 
 use units::Lsn;
-use volume::{FlushParts, Opened};
+use volume::{FlushParts, RecoveredVolume};
 use wire_format::CatalogEntry;
 
 use crate::catalog::Catalog;
@@ -51,7 +51,7 @@ impl<S> Standby for NoStandby<S> {
         match self.0 {}
     }
 
-    fn first_flush(&self, _: &Opened) -> Result<(Infallible, FlushParts), Ended> {
+    fn first_flush(&self, _: &RecoveredVolume) -> Result<(Infallible, FlushParts), Ended> {
         match self.0 {}
     }
 

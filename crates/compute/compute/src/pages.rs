@@ -29,7 +29,7 @@ const AFFINITY_BLOCKS: u32 = 128;
 const WAKING_PAUSE: Duration = Duration::from_millis(2);
 /// Pause before all copies are tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long the copies that were asked may take before one more is asked, once two were. Doubles with every round, up to a
+/// How long the copies that were asked may take before one more is asked, once two were. Doubles with every attempt, up to a
 /// quarter of the read's limit: where all are slow, asking more often would make them slower.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// A read ahead has this part of a read's limit.
@@ -288,7 +288,7 @@ impl PageSource {
                 tokio::time::sleep(WAKING_PAUSE).await;
                 continue;
             };
-            let round = Round {
+            let attempt = ReadAttempt {
                 group,
                 first,
                 count,
@@ -298,7 +298,7 @@ impl PageSource {
                 deadline,
                 not_fetched: &not_fetched,
             };
-            let what = match self.read_once(&round).await {
+            let what = match self.read_once(&attempt).await {
                 Ok(pages) => {
                     self.pages_read.set(self.pages_read.get() + pages.len() as u64);
                     return Ok(pages);
@@ -324,10 +324,10 @@ impl PageSource {
 
     /// Asks one copy after the other: the next as soon as one refuses, or when those that were asked take long. The first that
     /// has the pages counts.
-    async fn read_once(&self, round: &Round<'_>) -> Result<Vec<SentPage>, Failure> {
+    async fn read_once(&self, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
         let mut said = "no copy is connected".to_owned();
         let mut asked = Asked::default();
-        let mut candidates = self.candidates(round).into_iter();
+        let mut candidates = self.candidates(attempt).into_iter();
         let mut pause = self.hedge;
         loop {
             match candidates.next() {
@@ -335,18 +335,18 @@ impl PageSource {
                     if !asked.is_empty() {
                         READS_HEDGED.increment();
                     }
-                    let answer = self.ask(copy.clone(), round);
+                    let answer = self.ask(copy.clone(), attempt);
                     asked.add(copy, answer);
                 }
                 // Every copy was asked. After a last pause they are asked anew: one that refused may be ready by now.
                 None if asked.is_empty() => return Err(Failure::Other(said)),
                 None => {}
             }
-            let limit = |pause| round.deadline.min(Instant::now() + pause);
+            let limit = |pause| attempt.deadline.min(Instant::now() + pause);
             let mut answer = timeout_at(limit(pause), asked.answer()).await;
             // The next copy would wait for the same backup, and fetch the same bytes once more.
-            if answer.is_err() && pause < round.patience && round.not_fetched.borrow().is_some() {
-                answer = timeout_at(limit(round.patience), asked.answer()).await;
+            if answer.is_err() && pause < attempt.patience && attempt.not_fetched.borrow().is_some() {
+                answer = timeout_at(limit(attempt.patience), asked.answer()).await;
             }
             match answer {
                 Ok((copy, Err(Failure::Other(what)))) => said = format!("{}: {what}", copy.node),
@@ -354,21 +354,21 @@ impl PageSource {
                 Err(_) => {
                     let silent = asked.nodes().join(", ");
                     said = format!("{silent}: no answer in time");
-                    if candidates.len() == 0 || round.deadline <= Instant::now() {
+                    if candidates.len() == 0 || attempt.deadline <= Instant::now() {
                         return Err(Failure::Other(said));
                     }
-                    pause = round.patience;
+                    pause = attempt.patience;
                 }
             }
         }
     }
 
     /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`.
-    fn candidates(&self, round: &Round<'_>) -> Vec<Rc<ReadCopy>> {
-        let (first, needed) = (round.first, round.needed);
+    fn candidates(&self, attempt: &ReadAttempt<'_>) -> Vec<Rc<ReadCopy>> {
+        let (first, needed) = (attempt.first, attempt.needed);
         let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
         let copies = self.copies.borrow();
-        let copies = copies.get(&round.group).map_or(&[][..], Vec::as_slice);
+        let copies = copies.get(&attempt.group).map_or(&[][..], Vec::as_slice);
         let count = copies.len();
         let mut connected: Vec<Rc<ReadCopy>> = (0..count)
             .map(|offset| copies[(start + offset) % count].clone())
@@ -379,20 +379,20 @@ impl PageSource {
     }
 
     /// A copy that waits for a backup says so soon. It is asked again until it has the pages.
-    async fn ask(&self, copy: Rc<ReadCopy>, round: &Round<'_>) -> Result<Vec<SentPage>, Failure> {
-        let count = round.count;
+    async fn ask(&self, copy: Rc<ReadCopy>, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
+        let count = attempt.count;
         let request = Request::ReadPages {
             segment: copy.segment,
             epoch: self.epoch.get(),
-            read_point: round.read_point,
-            needed: Position::new(self.epoch.get(), round.needed),
-            first: round.first,
+            read_point: attempt.read_point,
+            needed: Position::new(self.epoch.get(), attempt.needed),
+            first: attempt.first,
             count,
         };
         let response = loop {
             let again = Instant::now() + RETRY_PAUSE;
             match copy.link.call(request.clone()).await {
-                Ok(Response::Refused(Refusal::NotFetched { what })) => round.not_fetched.replace(Some(what)),
+                Ok(Response::Refused(Refusal::NotFetched { what })) => attempt.not_fetched.replace(Some(what)),
                 response => break response,
             };
             sleep_until(again).await;
@@ -429,8 +429,8 @@ enum Failure {
     Other(String),
 }
 
-/// What one round over the copies is about.
-struct Round<'a> {
+/// One attempt to read pages from the copies.
+struct ReadAttempt<'a> {
     group: GroupId,
     first: PageKey,
     count: u32,

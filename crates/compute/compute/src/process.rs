@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use units::Epoch;
 use volume::fleet::{Identities, Pace};
 use volume::holder::Holder;
-use volume::{FlushParts, Opened, Shipper, VolumeDescriptor};
+use volume::{FlushParts, RecoveredVolume, Shipper, VolumeDescriptor};
 
 use crate::catalog::Catalog;
 use crate::config::Instance;
@@ -18,7 +18,7 @@ use crate::database::{Database, VolumeEnd};
 use crate::ended::{Ended, broken};
 use crate::feed::Feed;
 use crate::fleet::FleetWatch;
-use crate::floor::Floor;
+use crate::gc_horizon::GcHorizon;
 use crate::holding::Holding;
 use crate::log::LogReader;
 use crate::metadata::Metadata;
@@ -29,7 +29,7 @@ use crate::shipping::Shipping;
 use crate::state::StateReader;
 use crate::status::SharedStatus;
 use crate::system::random_bytes;
-use crate::{creation, epoch, open};
+use crate::{creation, epoch, recovery};
 
 /// How long the end of the log may take to be read: another group's share of it is not worth more.
 const LOG_LIMIT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ pub(crate) struct Process<'a, D> {
 pub(crate) struct Held {
     pub(crate) shipping: Shipping,
     pub(crate) holding: Holding,
-    pub(crate) floor: Floor,
+    pub(crate) gc_horizon: GcHorizon,
     pub(crate) feed: Feed,
     pub(crate) catalog: Rc<RefCell<Catalog>>,
     pub(crate) source: Rc<PageSource>,
@@ -67,13 +67,13 @@ impl<'a, D: Database> Process<'a, D> {
             database,
             control,
             status,
-            stage: Cell::new(Stage::Opening),
+            stage: Cell::new(Stage::Recovering),
             settled_backtrack: Cell::new(0),
         }
     }
 
     /// Takes an epoch and opens the volume, which it makes first if there is none.
-    pub(crate) async fn open(&self) -> Result<(Opened, Copies, Holding), Ended> {
+    pub(crate) async fn open(&self) -> Result<(RecoveredVolume, Copies, Holding), Ended> {
         let Process {
             instance,
             control,
@@ -110,8 +110,8 @@ impl<'a, D: Database> Process<'a, D> {
         let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
         let metadata = Metadata::new(control, epoch, taken.revision);
         let limit = Duration::from_millis(instance.limits.opening_ms_max);
-        let opened = open::open(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
-        self.stage.set(Stage::Opened);
+        let opened = recovery::recover(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
+        self.stage.set(Stage::Recovered);
         OPEN_SECONDS.observe_duration(began.elapsed());
         tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
         let identities = Identities::from_seed(random_bytes()?);
@@ -120,7 +120,11 @@ impl<'a, D: Database> Process<'a, D> {
     }
 
     /// A reader of group 0 and the catalog, both as of the end of the log.
-    pub(crate) async fn read_end(&self, opened: &Opened, copies: &Copies) -> Result<(StateReader, Catalog), Ended> {
+    pub(crate) async fn read_end(
+        &self,
+        opened: &RecoveredVolume,
+        copies: &Copies,
+    ) -> Result<(StateReader, Catalog), Ended> {
         let reader = StateReader {
             copies: copies.of_lead_group(),
             epoch: opened.path.epoch(),
@@ -151,7 +155,7 @@ impl<'a, D: Database> Process<'a, D> {
         };
         let (restored, flush) = restore(end).await?;
 
-        let floor = Floor::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
+        let gc_horizon = GcHorizon::new(descriptor, catalog.durable_times.as_ref(), opened.branch);
         let mut shipping = Shipping::new(Shipper::of(opened, limits.of_shipper()), copies)?;
         let end = flush.end;
         shipping.submit(flush)?;
@@ -181,7 +185,7 @@ impl<'a, D: Database> Process<'a, D> {
             Held {
                 shipping,
                 holding,
-                floor,
+                gc_horizon,
                 feed,
                 catalog,
                 source,

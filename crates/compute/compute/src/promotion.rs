@@ -31,7 +31,7 @@ pub(crate) async fn promote<D: Database>(
             .await
         {
             // The quorum was lost after the agent had checked it. A new server could not start either, and this one serves reads.
-            Err(Ended::Broken(why)) if process.stage.get() == Stage::Opening => {
+            Err(Ended::Broken(why)) if process.stage.get() == Stage::Recovering => {
                 tracing::warn!(%why, "reader.promote: it serves reads until the volume can be opened");
                 sleep(RETRY_PAUSE).await;
             }

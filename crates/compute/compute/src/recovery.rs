@@ -1,4 +1,4 @@
-//! The volume's opening, carried out: messages to the copies, and the compare-and-swap in the metadata store.
+//! Volume recovery, carried out: messages to the copies, and the compare-and-swap in the metadata store.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 use units::Epoch;
 use volume::fleet::{Identities, Pace};
 use volume::rescue::Rescue;
-use volume::{BeingMade, Opened, Opening, OpeningEffect, OpeningError, VolumeDescriptor};
+use volume::{BeingMade, RecoveredVolume, RecoveryEffect, RecoveryError, VolumeDescriptor, VolumeRecovery};
 
 use crate::copies::Copies;
 use crate::ended::Ended;
@@ -22,7 +22,7 @@ const SILENT_AFTER_MS: u64 = 4_000;
 const TICK: Duration = Duration::from_millis(5);
 
 /// Opens the volume in the taken epoch. `descriptor` is as it was read with the epoch.
-pub(crate) async fn open(
+pub(crate) async fn recover(
     epoch: Epoch,
     descriptor: VolumeDescriptor,
     metadata: &Metadata,
@@ -30,9 +30,10 @@ pub(crate) async fn open(
     watch: &FleetWatch,
     limit: Duration,
     status: &SharedStatus,
-) -> Result<Opened, Ended> {
+) -> Result<RecoveredVolume, Ended> {
     let began = Instant::now();
-    let mut opening = Opening::new(epoch, descriptor.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
+    let mut opening =
+        VolumeRecovery::new(epoch, descriptor.clone()).map_err(|error| Ended::Unusable(error.to_string()))?;
     let mut rescue = Rescue::new(
         watch.now(),
         descriptor,
@@ -52,14 +53,14 @@ pub(crate) async fn open(
         for effect in std::mem::take(&mut effects) {
             match effect {
                 // A connection that did not take it reports its end, and the next one begins anew.
-                OpeningEffect::Send { segment, request } => drop(copies.log.post(segment, &request)),
-                OpeningEffect::Connect(group, members) => {
+                RecoveryEffect::Send { segment, request } => drop(copies.log.post(segment, &request)),
+                RecoveryEffect::Connect(group, members) => {
                     for segment in copies.add(group, &members) {
                         opening.connected(segment, &mut effects);
                     }
                 }
-                OpeningEffect::Create { node, request } => watch.call(node, request, || ()),
-                OpeningEffect::CompareAndSwap(next) => {
+                RecoveryEffect::Create { node, request } => watch.call(node, request, || ()),
+                RecoveryEffect::CompareAndSwap(next) => {
                     let swapped = timeout_at(Instant::now() + limit, metadata.swap(&next))
                         .await
                         .map_err(|_| {
@@ -69,7 +70,7 @@ pub(crate) async fn open(
                         })?;
                     opening.recorded(swapped, &mut effects).map_err(ended)?;
                 }
-                OpeningEffect::Opened(opened) => {
+                RecoveryEffect::Recovered(opened) => {
                     copies.keep_members(&opened.descriptor);
                     return Ok(*opened);
                 }
@@ -105,17 +106,17 @@ pub(crate) async fn open(
     }
 }
 
-fn ended(error: OpeningError) -> Ended {
+fn ended(error: RecoveryError) -> Ended {
     match error {
-        OpeningError::Superseded { .. } | OpeningError::Conflict => Ended::Broken(error.to_string()),
-        OpeningError::DescriptorOutdated { .. } | OpeningError::Descriptor(_) | OpeningError::Groups { .. } => {
+        RecoveryError::Superseded { .. } | RecoveryError::Conflict => Ended::Broken(error.to_string()),
+        RecoveryError::DescriptorOutdated { .. } | RecoveryError::Descriptor(_) | RecoveryError::Groups { .. } => {
             Ended::Unusable(error.to_string())
         }
     }
 }
 
-/// Tells what the opening does, and what an operator who waits for it can do.
-fn tell(opening: &Opening, rescue: &Rescue, watch: &FleetWatch, status: &mut InstanceStatus) {
+/// Tells what the recovery does, and what an operator who waits for it can do.
+fn tell(opening: &VolumeRecovery, rescue: &Rescue, watch: &FleetWatch, status: &mut InstanceStatus) {
     const ACTIVITY: &str = "making a new copy before the volume is opened";
     let made = opening.being_made();
     status.activity = opening.activity().to_owned();
@@ -130,7 +131,7 @@ fn tell(opening: &Opening, rescue: &Rescue, watch: &FleetWatch, status: &mut Ins
     status.without_spare = rescue.without_spare().iter().cloned().collect();
 }
 
-/// What there is to say of the nodes that an opening waits for. Nobody is advised to give up nodes that are only starting.
+/// What there is to say of the nodes that a volume recovery waits for. Nobody is advised to give up nodes that are only starting.
 fn remark(missing: &[String], nodes: &[message::StorageNode], has_lost_copies: bool) -> String {
     let waited_for = || nodes.iter().filter(|node| missing.contains(&node.name));
     if has_lost_copies || waited_for().any(|node| !node.is_alive && SILENT_AFTER_MS <= node.silent_ms) {

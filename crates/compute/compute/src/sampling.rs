@@ -56,7 +56,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
     );
     scrape.set(&metrics::RETENTION_GIVES_WAY, &[], u64::from(*retention_gives_way));
     scrape.set(
-        &metrics::FLOOR_LAG_BYTES,
+        &metrics::GC_HORIZON_LAG_BYTES,
         &[],
         durable.raw().saturating_sub(floor.raw()),
     );

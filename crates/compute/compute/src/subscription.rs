@@ -144,7 +144,7 @@ impl Subscription<'_> {
                     tracing::info!(%why, "feed.end");
                 }
                 // The writer lives, and the two disagree.
-                if error.kind() == io::ErrorKind::Other && self.has_left_volume().await {
+                if error.kind() == io::ErrorKind::Other && self.has_abandoned_volume().await {
                     self.left.notify_one();
                 }
             }
@@ -153,7 +153,7 @@ impl Subscription<'_> {
     }
 
     /// Whether the cluster has another volume by now than the one that this reader knows.
-    async fn has_left_volume(&self) -> bool {
+    async fn has_abandoned_volume(&self) -> bool {
         let known = self.view.borrow().as_ref().map(|view| view.descriptor.volume);
         let stored = self.instance.control.read().await;
         let stored = stored.inspect_err(|error| tracing::debug!(%error, "feed.compare")).ok();

@@ -1,4 +1,4 @@
-//! One reign: from its epoch to its end.
+//! One writer epoch, from volume recovery to the end of its server.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use crate::ended::Ended;
 use crate::epoch;
 use crate::feed::Feed;
 use crate::fleet::is_short_of_room;
-use crate::floor::{Floor, held_for_backup};
+use crate::gc_horizon::{GcHorizon, held_for_backup};
 use crate::holding::Holding;
 use crate::pages::PageSource;
 use crate::pauses::Stage;
@@ -34,12 +34,12 @@ const LAST_COPIES_LIMIT: Duration = Duration::from_millis(500);
 const SURVEYED_COPIES_COUNT: usize = 16;
 const SURVEY_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-struct Reign<'a, D: Database> {
+struct WriterEpoch<'a, D: Database> {
     process: &'a Process<'a, D>,
     server: D::Server,
     shipping: Shipping,
     holding: Holding,
-    floor: Floor,
+    gc_horizon: GcHorizon,
     feed: Feed,
     catalog: Rc<RefCell<Catalog>>,
     source: Rc<PageSource>,
@@ -51,9 +51,14 @@ struct Reign<'a, D: Database> {
 }
 
 impl<D: Database> Process<'_, D> {
-    /// Runs one reign to its end: a new one, or one that a promotion has begun. When it returns, every process of its server is gone.
-    pub(crate) async fn reign(&self, promoted: Option<(Held, D::Server)>, mut stop: watch::Receiver<bool>) -> Ended {
-        self.stage.set(Stage::Opening);
+    /// Runs one writer epoch to its end: a new one, or one that a promotion has begun. When it returns, every process of
+    /// its server is gone.
+    pub(crate) async fn run_writer_epoch(
+        &self,
+        promoted: Option<(Held, D::Server)>,
+        mut stop: watch::Receiver<bool>,
+    ) -> Ended {
+        self.stage.set(Stage::Recovering);
         let begun = match promoted {
             Some(promoted) => Ok(promoted),
             None => tokio::select! {
@@ -61,22 +66,22 @@ impl<D: Database> Process<'_, D> {
                 _ = stop.wait_for(|stop| *stop) => return Ended::Stopped,
             },
         };
-        let mut reign = match begun {
-            Ok((held, server)) => self.reign_of(held, server),
+        let mut writer_epoch = match begun {
+            Ok((held, server)) => self.writer_epoch_of(held, server),
             Err(ended) => return ended,
         };
-        let ended = reign.ship(&mut stop).await.err().unwrap_or(Ended::Stopped);
+        let ended = writer_epoch.ship(&mut stop).await.err().unwrap_or(Ended::Stopped);
         self.status.borrow_mut().activity = format!("ending {}", D::NAME);
         // At once, never gracefully: a graceful stop would show commits that no quorum acknowledged. After a clean stop there
         // is nothing left to kill.
-        if let Err(ended) = reign.server.kill() {
+        if let Err(ended) = writer_epoch.server.kill() {
             return ended;
         }
-        if let Err(why) = reign.end_in_order().await {
+        if let Err(why) = writer_epoch.end_in_order().await {
             tracing::warn!(?why, "instance.end: the next writer begins as after a crash");
         }
         match ended {
-            Ended::Broken(_) => reign.server.complaints().map_or(ended, Ended::Refused),
+            Ended::Broken(_) => writer_epoch.server.complaints().map_or(ended, Ended::Refused),
             ended => ended,
         }
     }
@@ -97,11 +102,11 @@ impl<D: Database> Process<'_, D> {
         Ok((held, server))
     }
 
-    fn reign_of(&self, held: Held, server: D::Server) -> Reign<'_, D> {
+    fn writer_epoch_of(&self, held: Held, server: D::Server) -> WriterEpoch<'_, D> {
         let Held {
             shipping,
             holding,
-            floor,
+            gc_horizon,
             feed,
             catalog,
             source,
@@ -111,12 +116,12 @@ impl<D: Database> Process<'_, D> {
         status.epoch = Some(shipping.shipper.epoch().raw());
         status.postmaster_pid = Some(server.pid());
         status.activity = format!("starting {}", D::NAME);
-        Reign {
+        WriterEpoch {
             process: self,
             server,
             shipping,
             holding,
-            floor,
+            gc_horizon,
             feed,
             catalog,
             source,
@@ -127,8 +132,8 @@ impl<D: Database> Process<'_, D> {
     }
 }
 
-impl<D: Database> Reign<'_, D> {
-    /// Ships the server's log until the server has stopped as it was told, or something ends the reign.
+impl<D: Database> WriterEpoch<'_, D> {
+    /// Ships the server's log until the server has stopped as it was told, or something ends the writer epoch.
     async fn ship(&mut self, stop: &mut watch::Receiver<bool>) -> Result<(), Ended> {
         let mut ticks = tokio::time::interval(TICK);
         let mut deadline: Option<Instant> = None;
@@ -144,7 +149,7 @@ impl<D: Database> Reign<'_, D> {
                 received = self.server.receive(), if has_room => {
                     match received? {
                         Received::StreamStarted => self.note_start()?,
-                        // The reign notices a dead server at once, not with the next tick.
+                        // The writer epoch notices a dead server at once, not with the next tick.
                         Received::StreamEnded if self.has_ended(deadline.is_some())? => return Ok(()),
                         Received::StreamEnded | Received::Log => {}
                     }
@@ -179,18 +184,18 @@ impl<D: Database> Reign<'_, D> {
         }
     }
 
-    /// What came at once is a few flushes at most: the reign looks at the window before it takes more.
+    /// What came at once is a few flushes at most: the writer epoch looks at the window before it takes more.
     fn submit_flushes(&mut self) -> Result<(), Ended> {
         let written_at_us = now_us().unsigned_abs();
         while let Some(mut flush) = self.server.next_flush(written_at_us)? {
-            self.floor.ride_along(&mut flush);
+            self.gc_horizon.ride_along(&mut flush);
             self.feed.keep(self.shipping.shipper.sent_end(), &flush);
             self.shipping.submit(flush)?;
         }
         Ok(())
     }
 
-    /// Whether the server has ended, as it was told to. If it ended by itself, so does the reign.
+    /// Whether the server has ended, as it was told to. If it ended by itself, so does the writer epoch.
     fn has_ended(&mut self, is_stopping: bool) -> Result<bool, Ended> {
         match self.server.ended()? {
             Some(how) if !is_stopping => Err(Ended::Broken(format!("{} ended ({how})", D::NAME))),
@@ -212,9 +217,9 @@ impl<D: Database> Reign<'_, D> {
                 durable,
             ));
         let (descriptor, nodes) = (self.holding.holder.descriptor(), &self.process.watch.registry);
-        self.floor
+        self.gc_horizon
             .watch_disks(durable, || is_short_of_room(&nodes.borrow(), descriptor));
-        let floor = self.floor.tick(descriptor, durable, needed);
+        let floor = self.gc_horizon.tick(descriptor, durable, needed);
         self.shipping.shipper.raise_floor(floor);
         self.shipping.tick()?;
         if self.start_end.is_some_and(|end| end <= durable) {
@@ -271,8 +276,8 @@ impl<D: Database> Reign<'_, D> {
         status.size_bytes = catalog.blocks() * page_bytes;
         status.groups = catalog.stripes.groups_count() as u64;
         status.free_bytes = catalog.stripes.free_blocks() * page_bytes;
-        status.retention_seconds = self.floor.window_seconds();
-        status.retention_gives_way = self.floor.gives_way;
+        status.retention_seconds = self.gc_horizon.window_seconds();
+        status.retention_gives_way = self.gc_horizon.gives_way;
         status.log_bytes_shipped = self.shipping.copies.bytes_sent.get();
         status.pages_read = self.source.pages_read.get();
         self.feed.note_own(InstanceStanding {

@@ -4,7 +4,7 @@ use units::{EngineId, Epoch, GroupId, Lsn, SegmentId, SegmentKind, VolumeId};
 use wire_format::{Member, Request};
 
 use crate::descriptor::segment_kinds::SegmentKinds;
-use crate::descriptor::{DESCRIPTOR_VERSION, GroupDescriptor, MemberDescriptor, OpenedTimeline, VolumeDescriptor};
+use crate::descriptor::{DESCRIPTOR_VERSION, GroupDescriptor, MemberDescriptor, TimelineDescriptor, VolumeDescriptor};
 use crate::stripes::Geometry;
 
 /// The reign that imports the first content.
@@ -17,7 +17,7 @@ pub fn descriptor(volume: VolumeId, engine: EngineId, members: Vec<MemberDescrip
         format_version: DESCRIPTOR_VERSION,
         volume,
         engine,
-        timelines: vec![OpenedTimeline {
+        timelines: vec![TimelineDescriptor {
             epoch: IMPORT_EPOCH,
             parent: Epoch::ZERO,
             branch: Lsn::ZERO,
@@ -50,7 +50,7 @@ pub fn with_segments(descriptor: VolumeDescriptor, segments: SegmentKinds) -> Vo
 /// The same volume, made by a later reign: an attempt to make it that broke off before has no place in its history, and what
 /// that attempt wrote is invisible.
 pub fn begun_anew(plan: &VolumeDescriptor, epoch: Epoch) -> VolumeDescriptor {
-    let root = OpenedTimeline {
+    let root = TimelineDescriptor {
         epoch,
         parent: Epoch::ZERO,
         branch: Lsn::ZERO,

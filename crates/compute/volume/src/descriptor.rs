@@ -108,7 +108,7 @@ mod engine {
 /// A timeline that was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct OpenedTimeline {
+pub struct TimelineDescriptor {
     /// Its reign.
     #[serde(with = "number")]
     pub epoch: Epoch,
@@ -268,7 +268,7 @@ pub struct VolumeDescriptor {
     #[serde(with = "engine")]
     pub engine: EngineId,
     /// Every timeline that was opened, oldest first.
-    pub timelines: Vec<OpenedTimeline>,
+    pub timelines: Vec<TimelineDescriptor>,
     /// Its protection groups, group 0 first.
     pub groups: Vec<GroupDescriptor>,
     /// For how long old versions of pages, and the log, are kept: see [`crate::retention`].
@@ -350,7 +350,7 @@ impl VolumeDescriptor {
     }
 
     /// The last opened timeline.
-    pub fn last(&self) -> Option<&OpenedTimeline> {
+    pub fn last(&self) -> Option<&TimelineDescriptor> {
         self.timelines.last()
     }
 
@@ -407,7 +407,7 @@ impl VolumeDescriptor {
             last.seal = Some(Seal(branch));
             parent = last.epoch;
         }
-        next.timelines.push(OpenedTimeline {
+        next.timelines.push(TimelineDescriptor {
             epoch,
             parent,
             branch,

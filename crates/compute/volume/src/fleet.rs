@@ -8,8 +8,8 @@ use std::time::Duration;
 use units::{SegmentId, VolumeId};
 
 use crate::descriptor::{MemberDescriptor, Unmade, VolumeDescriptor};
-use crate::heat::HeatLimits;
 use crate::placement::{Lost, StorageNode};
+use crate::rebalancing::RebalancingLimits;
 
 /// An older report of the control process says nothing of how the nodes are now.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
@@ -24,7 +24,7 @@ pub struct ControlReport {
     /// After so long the holder replaces a lost copy by itself; `None`: only on an operator's order.
     pub replace_after: Option<Duration>,
     /// When copies leave full or slow disks; `None`: never.
-    pub heat: Option<HeatLimits>,
+    pub heat: Option<RebalancingLimits>,
     /// For how long an operator wants old versions to be kept.
     pub retention_seconds: Option<u64>,
 }

@@ -13,7 +13,9 @@ use timeline::Path;
 use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use wire_format::message::{Member, Request, Response};
 
-use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, OpenedTimeline, Unmade, VolumeDescriptor};
+use crate::descriptor::{
+    DescriptorError, GroupDescriptor, MemberDescriptor, TimelineDescriptor, Unmade, VolumeDescriptor,
+};
 use crate::fleet::Identities;
 
 /// Full copies of each group that a fork begins with, at least: a zone may be away, and no page lies on one disk alone.
@@ -111,8 +113,9 @@ impl Fork {
         if !history.sees(cut) {
             return Err(ForkError::Elsewhere(cut));
         }
-        let is_inherited =
-            |timeline: &&OpenedTimeline| timeline.epoch <= cut.epoch && history.visible_end(timeline.epoch).is_some();
+        let is_inherited = |timeline: &&TimelineDescriptor| {
+            timeline.epoch <= cut.epoch && history.visible_end(timeline.epoch).is_some()
+        };
         let mut renewed = |member: &MemberDescriptor| MemberDescriptor {
             segment: identities.draw(),
             ..member.clone()

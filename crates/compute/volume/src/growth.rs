@@ -121,7 +121,7 @@ mod tests {
     use units::{EngineId, PAGE_BYTES, VolumeId};
 
     use super::*;
-    use crate::placement::Wish;
+    use crate::placement::DesiredState;
     use crate::{SegmentKinds, creation};
 
     fn node(number: u8, zone: Zone) -> StorageNode {
@@ -209,8 +209,8 @@ mod tests {
     fn no_copy_goes_to_who_is_away_or_is_to_be_empty_or_is_full() {
         let spoilt: [fn(&mut StorageNode); 4] = [
             |node| node.is_alive = false,
-            |node| node.wish = Wish::Drain,
-            |node| node.wish = Wish::Replace([SegmentId::from_bytes([1; 16])].into()),
+            |node| node.wish = DesiredState::Drain,
+            |node| node.wish = DesiredState::Replace([SegmentId::from_bytes([1; 16])].into()),
             |node| (node.disk_used_bytes, node.disk_total_bytes) = (99 << 30, 100 << 30),
         ];
         for spoil in spoilt {

@@ -20,8 +20,8 @@ use wire_format::Request;
 
 use crate::descriptor::{GroupDescriptor, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
-use crate::heat::Heat;
 use crate::placement;
+use crate::rebalancing::Rebalancer;
 use crate::shipper::CopyStanding;
 pub use effect::{Abdication, HolderEffect, Notice};
 use growing::Growth;
@@ -77,7 +77,7 @@ pub struct Holder {
     amendments: VecDeque<Amendment>,
     changes: BTreeMap<GroupId, RunningChange>,
     without_spare: BTreeSet<String>,
-    heat: Heat,
+    heat: Rebalancer,
     /// Looks in a row that found a group which only an opening can help.
     hopeless_looks: u32,
     growth: Growth,
@@ -97,7 +97,7 @@ impl Holder {
             amendments: VecDeque::new(),
             changes: BTreeMap::new(),
             without_spare: BTreeSet::new(),
-            heat: Heat::default(),
+            heat: Rebalancer::default(),
             hopeless_looks: 0,
             growth: Growth::default(),
             next_look: Duration::ZERO,

@@ -1,13 +1,13 @@
 //! The writer's view of the volume: what it sends, what is durable, and how the volume is opened.
 //!
-//! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/internals/protocol.md`); [`Opening`] makes a new
-//! reign out of whatever the last one left (`docs/internals/protocol.md`); [`holder`] replaces copies and adds groups; [`descriptor`] is the
-//! one entry that a volume has in the metadata store.
+//! State machines without I/O. [`Shipper`] is the writer's side of the write path (`docs/internals/protocol.md`); [`VolumeRecovery`] makes a new
+//! writer epoch out of whatever the last one left (`docs/internals/protocol.md`); [`holder`] replaces copies and adds
+//! groups; [`descriptor`] is the one entry that a volume has in the metadata store.
 //!
 //! Invariants:
 //! - A flush, once sent, is never cut or linked differently; its bytes are encoded once.
 //! - The durable LSN stands at record ends only and never goes back.
-//! - Nothing of an opening counts before its compare-and-swap of the descriptor has succeeded.
+//! - Nothing of a volume recovery counts before its compare-and-swap of the descriptor has succeeded.
 
 pub mod abandoned;
 pub mod creation;
@@ -16,14 +16,14 @@ pub mod fleet;
 mod flush;
 pub mod fork;
 pub mod growth;
-pub mod heat;
 pub mod holder;
 pub mod holds;
 pub mod membership;
-mod opened;
-mod opening;
 pub mod outright;
 pub mod placement;
+pub mod rebalancing;
+mod recovered;
+mod recovery;
 pub mod rescue;
 pub mod retention;
 mod shipper;
@@ -33,9 +33,9 @@ pub use descriptor::VolumeDescriptor;
 pub use descriptor::first_start::{FirstStart, ForkKind};
 pub use descriptor::segment_kinds::SegmentKinds;
 pub use flush::{FlushParts, FlushTooLong, Share};
-pub use opened::GroupMembers;
-pub use opened::Opened;
-pub use opening::{BeingMade, Opening, OpeningEffect, OpeningError};
+pub use recovered::GroupMembers;
+pub use recovered::RecoveredVolume;
+pub use recovery::{BeingMade, RecoveryEffect, RecoveryError, VolumeRecovery};
 pub use shipper::{CopyStanding, SMALL_FLUSH_BYTES, Shipper, ShipperEffect, ShipperLimits};
 
 #[cfg(test)]

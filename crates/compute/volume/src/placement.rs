@@ -17,7 +17,7 @@ pub const DISK_FREE_BYTES_MIN: u64 = 2 << 30;
 
 /// What an operator wants of a storage node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wish {
+pub enum DesiredState {
     /// It keeps what it has.
     Keep,
     /// These of its copies are replaced.
@@ -40,7 +40,7 @@ pub struct StorageNode {
     /// It was not heard of for so long that its copies are replaced without anybody's asking.
     pub is_overdue: bool,
     /// What an operator wants of it.
-    pub wish: Wish,
+    pub wish: DesiredState,
     /// Used bytes of its disk.
     pub disk_used_bytes: u64,
     /// All bytes of its disk; 0: not known.
@@ -60,7 +60,7 @@ impl StorageNode {
             address,
             is_alive: true,
             is_overdue: false,
-            wish: Wish::Keep,
+            wish: DesiredState::Keep,
             disk_used_bytes: 0,
             disk_total_bytes: 0,
             held_bytes: 0,
@@ -81,13 +81,13 @@ impl StorageNode {
 
     /// Whether it may get another copy.
     pub fn takes_copies(&self) -> bool {
-        self.takes_its_own() && self.wish == Wish::Keep
+        self.takes_its_own() && self.wish == DesiredState::Keep
     }
 
     /// Whether it may get a copy in the place of one that it has lost.
     fn takes_its_own(&self) -> bool {
         let is_full = self.free_bytes().is_some_and(|free| free < DISK_FREE_BYTES_MIN);
-        self.is_alive && self.wish != Wish::Drain && !is_full
+        self.is_alive && self.wish != DesiredState::Drain && !is_full
     }
 }
 
@@ -173,7 +173,7 @@ pub fn plan(descriptor: &VolumeDescriptor, nodes: &[StorageNode], lost: &Lost) -
                 group: id,
                 leaving: member.segment,
                 to: to.clone(),
-                is_reversible: node.is_none_or(|node| node.wish != Wish::Drain),
+                is_reversible: node.is_none_or(|node| node.wish != DesiredState::Drain),
             });
             break;
         }
@@ -191,9 +191,9 @@ pub(crate) fn is_to_leave(member: &MemberDescriptor, nodes: &[StorageNode], lost
 pub(crate) fn is_wished_away(member: &MemberDescriptor, nodes: &[StorageNode]) -> bool {
     let node = nodes.iter().find(|node| node.name == member.node);
     node.is_some_and(|node| match &node.wish {
-        Wish::Keep => false,
-        Wish::Replace(copies) => copies.contains(&member.segment),
-        Wish::Drain => true,
+        DesiredState::Keep => false,
+        DesiredState::Replace(copies) => copies.contains(&member.segment),
+        DesiredState::Drain => true,
     })
 }
 

@@ -26,7 +26,7 @@ const SLOW_REMEMBERED: Duration = Duration::from_secs(3600);
 
 /// When a disk is full or slow, and how often something moves.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HeatLimits {
+pub struct RebalancingLimits {
     /// A disk with less free, in percent of its size, is full; so is one that could get no copy.
     pub free_percent_min: u8,
     /// A disk whose syncs take so many times the median of the others' is slow.
@@ -39,7 +39,7 @@ pub struct HeatLimits {
 
 /// Why a copy moves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HeatReason {
+pub enum RebalancingReason {
     /// Its disk is nearly full.
     Full,
     /// Its disk is slow.
@@ -48,7 +48,7 @@ pub enum HeatReason {
 
 /// A copy that is to move.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HeatMove {
+pub struct RebalancingMove {
     /// Its group.
     pub group: GroupId,
     /// The copy.
@@ -56,14 +56,14 @@ pub struct HeatMove {
     /// Where it goes.
     pub to: StorageNode,
     /// Why.
-    pub reason: HeatReason,
+    pub reason: RebalancingReason,
     /// Why, in words for the operator.
     pub why: String,
 }
 
 /// What is remembered from one decision to the next.
 #[derive(Clone, Default, Debug)]
-pub struct Heat {
+pub struct Rebalancer {
     /// Since when a disk has been slow.
     slow_since: BTreeMap<String, Duration>,
     /// When a disk was last found slow.
@@ -71,18 +71,18 @@ pub struct Heat {
     moved_at: Option<Duration>,
 }
 
-impl Heat {
+impl Rebalancer {
     /// What moves now, if anything: to be asked every second or so, while nothing else moves. `copy_bytes` is what each copy
     /// takes on its disk, `lost` copies are of no use.
     pub fn decide(
         &mut self,
         now: Duration,
-        limits: &HeatLimits,
+        limits: &RebalancingLimits,
         descriptor: &VolumeDescriptor,
         nodes: &[StorageNode],
         copy_bytes: &BTreeMap<SegmentId, u64>,
         lost: &BTreeSet<SegmentId>,
-    ) -> Option<HeatMove> {
+    ) -> Option<RebalancingMove> {
         self.observe(now, limits, nodes);
         let is_resting = self.moved_at.is_some_and(|at| now < at + limits.pause);
         if is_resting || descriptor.groups.iter().any(|group| group.joining.is_some()) {
@@ -105,7 +105,7 @@ impl Heat {
     }
 
     /// Notes which disks are slow. One that is stays so until it is clearly quicker.
-    fn observe(&mut self, now: Duration, limits: &HeatLimits, nodes: &[StorageNode]) {
+    fn observe(&mut self, now: Duration, limits: &RebalancingLimits, nodes: &[StorageNode]) {
         for node in nodes {
             let was_slow = self.slow_since.contains_key(&node.name);
             let factor = if was_slow {
@@ -131,7 +131,7 @@ impl Heat {
     }
 
     /// The copy of the first group on a disk that has been slow for long enough: group 0 has a part in every flush.
-    fn leave_slow(&self, now: Duration, view: &View<'_>) -> Option<HeatMove> {
+    fn leave_slow(&self, now: Duration, view: &View<'_>) -> Option<RebalancingMove> {
         let mut slow = self
             .slow_since
             .iter()
@@ -152,7 +152,7 @@ impl Heat {
                     from.sync_time?.as_millis(),
                     usual.as_micros() as f64 / 1000.0,
                 );
-                Some(view.chosen(group, member, to, HeatReason::Slow, why))
+                Some(view.chosen(group, member, to, RebalancingReason::Slow, why))
             })
         })
     }
@@ -160,7 +160,7 @@ impl Heat {
 
 /// What one decision is made from.
 struct View<'a> {
-    limits: &'a HeatLimits,
+    limits: &'a RebalancingLimits,
     nodes: &'a [StorageNode],
     /// Disks that were found slow lately.
     slow_at: &'a BTreeMap<String, Duration>,
@@ -203,7 +203,7 @@ impl<'a> View<'a> {
     }
 
     /// The largest copy that helps, of the fullest disk that one helps.
-    fn leave_full(&self) -> Option<HeatMove> {
+    fn leave_full(&self) -> Option<RebalancingMove> {
         let share = |node: &StorageNode| {
             node.free_bytes()
                 .map_or(u64::MAX, |free| free / (node.disk_total_bytes / 1000).max(1))
@@ -240,7 +240,7 @@ impl<'a> View<'a> {
                     free_bytes >> 20,
                     from.disk_total_bytes >> 20
                 );
-                Some(self.chosen(group, member, to, HeatReason::Full, why))
+                Some(self.chosen(group, member, to, RebalancingReason::Full, why))
             })
         })
     }
@@ -250,10 +250,10 @@ impl<'a> View<'a> {
         group: &GroupDescriptor,
         member: &MemberDescriptor,
         to: &StorageNode,
-        reason: HeatReason,
+        reason: RebalancingReason,
         why: String,
-    ) -> HeatMove {
-        HeatMove {
+    ) -> RebalancingMove {
+        RebalancingMove {
             group: GroupId::from_raw(group.group),
             leaving: member.segment,
             to: to.clone(),
@@ -264,7 +264,7 @@ impl<'a> View<'a> {
 }
 
 /// Free bytes below which a disk is full.
-fn full_below(node: &StorageNode, limits: &HeatLimits) -> u64 {
+fn full_below(node: &StorageNode, limits: &RebalancingLimits) -> u64 {
     (node.disk_total_bytes / 100 * u64::from(limits.free_percent_min)).max(DISK_FREE_BYTES_MIN)
 }
 

@@ -1,4 +1,4 @@
-//! What an opening hands to the shipper.
+//! What a volume recovery hands to the shipper.
 
 use bytes::Bytes;
 use quorum::Membership;
@@ -10,10 +10,10 @@ use crate::descriptor::VolumeDescriptor;
 
 /// An open volume.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Opened {
+pub struct RecoveredVolume {
     /// The descriptor as it is now.
     pub descriptor: VolumeDescriptor,
-    /// The path of timelines, this reign last.
+    /// The path of timelines, this writer epoch last.
     pub path: Path,
     /// Group 0's copies: all of both lists, if its membership is joint.
     pub members: Vec<Member>,
@@ -21,15 +21,15 @@ pub struct Opened {
     pub membership: Membership,
     /// The other groups. Of those that were looked at it is known where they end.
     pub others: Vec<GroupMembers>,
-    /// The recovered end: the reign begins here.
+    /// The recovered end: the writer epoch begins here.
     pub branch: Lsn,
-    /// The last flush of the history: the first one of this reign links to it.
+    /// The last flush of the history: the first one of this writer epoch links to it.
     pub last: Position,
     /// The engine's marks as of the branch.
     pub marks: Bytes,
 }
 
-/// A group that exists when a reign begins.
+/// A group that exists when a writer epoch begins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMembers {
     /// Its number.
@@ -38,7 +38,7 @@ pub struct GroupMembers {
     pub membership: Membership,
     /// All of them.
     pub members: Vec<Member>,
-    /// Its last batch in this history, to which the next one links, if it is known: as after an opening for the groups that
-    /// it had to look at. `None`: its copies will tell when it is first used.
+    /// Its last batch in this history, to which the next one links, if it is known: as after a volume recovery for the
+    /// groups that it had to look at. `None`: its copies will tell when it is first used.
     pub last: Option<Position>,
 }

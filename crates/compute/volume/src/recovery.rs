@@ -1,4 +1,4 @@
-//! Opening the volume: from whatever the last reign left to a new one (`docs/internals/protocol.md`).
+//! Volume recovery: from whatever the last writer epoch left to a new one (`docs/internals/protocol.md`).
 //!
 //! The epoch was taken before, so nobody else can change the descriptor. The steps: fence group 0 and hear what it holds;
 //! follow the chain of flushes from the highest durable position to its end; bring a write quorum up to it; record the new
@@ -20,7 +20,7 @@ use wire_format::Member;
 use wire_format::message::{HeldFlush, Promised, Refusal, Request, Response};
 
 use crate::descriptor::{DescriptorError, GroupDescriptor, VolumeDescriptor};
-use crate::opened::Opened;
+use crate::recovered::RecoveredVolume;
 use candidate::Candidate;
 use copying::{AskedCopy, Context};
 use group::AskedGroup;
@@ -37,8 +37,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// What the shell has to do.
 #[derive(Clone, PartialEq, Debug)]
-pub enum OpeningEffect {
-    /// Ask the copy's node; the answer comes back through [`Opening::response`].
+pub enum RecoveryEffect {
+    /// Ask the copy's node; the answer comes back through [`VolumeRecovery::response`].
     Send {
         /// The copy.
         segment: SegmentId,
@@ -46,7 +46,7 @@ pub enum OpeningEffect {
         request: Request,
     },
     /// Connections to these copies are needed, too: a flush in flight has a part in their group. For those that are connected
-    /// already, tell [`Opening::connected`] at once.
+    /// already, tell [`VolumeRecovery::connected`] at once.
     Connect(GroupId, Vec<Member>),
     /// Have a node make this segment, in the place of a lost one. Repeating it is harmless.
     Create {
@@ -55,17 +55,17 @@ pub enum OpeningEffect {
         /// What to ask of it.
         request: Request,
     },
-    /// Change the descriptor, if it is still what it was; the outcome comes back through [`Opening::recorded`]. An unknown
+    /// Change the descriptor, if it is still what it was; the outcome comes back through [`VolumeRecovery::recorded`]. An unknown
     /// outcome is resolved by reading the descriptor again.
     CompareAndSwap(VolumeDescriptor),
     /// The volume is open.
-    Opened(Box<Opened>),
+    Recovered(Box<RecoveredVolume>),
 }
 
 /// Why the volume was not opened.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum OpeningError {
-    /// Another opener took a later epoch. Only if it dies is there anything left to do.
+pub enum RecoveryError {
+    /// Another recovering writer took a later epoch. Only if it dies is there anything left to do.
     #[error("epoch {by} was taken meanwhile: another instance is opening the volume")]
     Superseded {
         /// The later epoch.
@@ -95,7 +95,7 @@ pub enum OpeningError {
         /// The group.
         group: GroupId,
     },
-    /// The descriptor changed although this opener holds the epoch.
+    /// The descriptor changed although this recovering writer holds the epoch.
     #[error("the volume's descriptor was changed by somebody else")]
     Conflict,
 }
@@ -122,7 +122,7 @@ enum Phase {
 
 /// One attempt to open the volume.
 #[derive(Debug)]
-pub struct Opening {
+pub struct VolumeRecovery {
     epoch: Epoch,
     descriptor: VolumeDescriptor,
     path: Path,
@@ -142,13 +142,13 @@ pub struct Opening {
     now: Duration,
 }
 
-impl Opening {
+impl VolumeRecovery {
     /// Begins, with the epoch taken and the descriptor read after that.
-    pub fn new(epoch: Epoch, descriptor: VolumeDescriptor) -> Result<Opening, OpeningError> {
+    pub fn new(epoch: Epoch, descriptor: VolumeDescriptor) -> Result<VolumeRecovery, RecoveryError> {
         let path = descriptor.path()?;
         let lead = descriptor.group(GroupId::LEAD).map(AskedGroup::new);
         let lead = lead.ok_or_else(|| DescriptorError::Malformed("it has no group 0".to_owned()))?;
-        Ok(Opening {
+        Ok(VolumeRecovery {
             epoch,
             candidate: Candidate::start_of(&path),
             known: path.start(),
@@ -163,7 +163,7 @@ impl Opening {
         })
     }
 
-    /// Group 0's copies, to connect to; of other groups, see [`OpeningEffect::Connect`].
+    /// Group 0's copies, to connect to; of other groups, see [`RecoveryEffect::Connect`].
     pub fn members(&self) -> Vec<Member> {
         self.lead.members()
     }
@@ -213,7 +213,7 @@ impl Opening {
     }
 
     /// A node is connected.
-    pub fn connected(&mut self, segment: SegmentId, effects: &mut Vec<OpeningEffect>) {
+    pub fn connected(&mut self, segment: SegmentId, effects: &mut Vec<RecoveryEffect>) {
         if let Some(copy) = self.copy_mut(segment) {
             copy.begin(true);
             self.greet(segment, effects);
@@ -222,7 +222,7 @@ impl Opening {
     }
 
     /// Asks for the promise, or once the descriptor is changed tells the path.
-    fn greet(&self, segment: SegmentId, effects: &mut Vec<OpeningEffect>) {
+    fn greet(&self, segment: SegmentId, effects: &mut Vec<RecoveryEffect>) {
         let request = match &self.phase {
             // Other groups hear of it when they are first used.
             Phase::Installing { .. } if !self.lead.copies.contains_key(&segment) => return,
@@ -239,11 +239,11 @@ impl Opening {
                 above: self.known,
             },
         };
-        effects.push(OpeningEffect::Send { segment, request });
+        effects.push(RecoveryEffect::Send { segment, request });
     }
 
     /// The connection is gone. What the copy promised stays promised.
-    pub fn disconnected(&mut self, segment: SegmentId, effects: &mut Vec<OpeningEffect>) {
+    pub fn disconnected(&mut self, segment: SegmentId, effects: &mut Vec<RecoveryEffect>) {
         if let Some(copy) = self.copy_mut(segment) {
             copy.begin(false);
         }
@@ -266,7 +266,7 @@ impl Opening {
     }
 
     /// Time passes.
-    pub fn tick(&mut self, now: Duration, effects: &mut Vec<OpeningEffect>) -> Result<(), OpeningError> {
+    pub fn tick(&mut self, now: Duration, effects: &mut Vec<RecoveryEffect>) -> Result<(), RecoveryError> {
         self.now = now;
         self.ask_again(effects);
         self.make_again(effects);
@@ -282,8 +282,8 @@ impl Opening {
         Ok(())
     }
 
-    /// Once enough have promised, of group 0 and of every group that a flush in flight names: where the last reign ended.
-    fn decide_candidate(&mut self, effects: &mut Vec<OpeningEffect>) -> Result<(), OpeningError> {
+    /// Once enough have promised, of group 0 and of every group that a flush in flight names: where the last writer epoch ended.
+    fn decide_candidate(&mut self, effects: &mut Vec<RecoveryEffect>) -> Result<(), RecoveryError> {
         let now = self.now;
         if !self.lead.is_fenced(now) {
             return Ok(());
@@ -295,12 +295,12 @@ impl Opening {
                 all_fenced &= match self.named.get_mut(id) {
                     Some(group) => group.is_fenced(now),
                     None => {
-                        let descriptor = self.descriptor.group(*id).ok_or(OpeningError::Groups {
+                        let descriptor = self.descriptor.group(*id).ok_or(RecoveryError::Groups {
                             flush: flush.end,
                             group: *id,
                         })?;
                         let group = AskedGroup::new(descriptor);
-                        effects.push(OpeningEffect::Connect(*id, group.members()));
+                        effects.push(RecoveryEffect::Connect(*id, group.members()));
                         self.named.insert(*id, group);
                         false
                     }
@@ -330,7 +330,7 @@ impl Opening {
 
     /// A write quorum of every group concerned has everything: then the descriptor. Until then each copy that is behind is brought
     /// further; and after that if nobody can tell the marks, as when the one full copy of the quorum turns out to be damaged.
-    fn copy_on(&mut self, effects: &mut Vec<OpeningEffect>) {
+    fn copy_on(&mut self, effects: &mut Vec<RecoveryEffect>) {
         let (now, epoch, path) = (self.now, self.epoch, self.path.clone());
         let context = Context {
             now,
@@ -341,7 +341,7 @@ impl Opening {
             Phase::Copying if self.groups().all(AskedGroup::is_copied) => {
                 self.give_up_unfinished();
                 self.phase = Phase::Recording;
-                effects.push(OpeningEffect::CompareAndSwap(self.next_descriptor()));
+                effects.push(RecoveryEffect::CompareAndSwap(self.next_descriptor()));
             }
             Phase::Copying => {
                 let lacking = self.groups_mut().filter(|group| !group.is_copied());
@@ -355,7 +355,7 @@ impl Opening {
     }
 
     /// Copies that refused to promise or to take the path are asked once more.
-    fn ask_again(&mut self, effects: &mut Vec<OpeningEffect>) {
+    fn ask_again(&mut self, effects: &mut Vec<RecoveryEffect>) {
         let (now, installing) = (self.now, matches!(self.phase, Phase::Installing { .. }));
         let mut rested = Vec::new();
         for copy in self.groups_mut().flat_map(|group| group.copies.values_mut()) {
@@ -377,12 +377,12 @@ impl Opening {
         now: Duration,
         segment: SegmentId,
         response: Response,
-        effects: &mut Vec<OpeningEffect>,
-    ) -> Result<(), OpeningError> {
+        effects: &mut Vec<RecoveryEffect>,
+    ) -> Result<(), RecoveryError> {
         self.now = now;
         match response {
             Response::Refused(Refusal::StaleEpoch { promised, .. }) if self.epoch < promised => {
-                return Err(OpeningError::Superseded { by: promised });
+                return Err(RecoveryError::Superseded { by: promised });
             }
             Response::Promised(promised) => self.promised(segment, promised)?,
             Response::Batches(batches) => {
@@ -390,7 +390,7 @@ impl Opening {
                     group.fetched(segment, batches, context, effects);
                 }
             }
-            // Nothing of this reign is sent yet: it is another one of the same epoch that got there first.
+            // Nothing of this writer epoch is sent yet: it is another one of the same epoch that got there first.
             Response::Appended { complete, .. } if self.path.epoch() < complete.epoch => {
                 return Err(self.outdated(complete.epoch));
             }
@@ -425,9 +425,9 @@ impl Opening {
         outcome
     }
 
-    fn promised(&mut self, segment: SegmentId, promised: Promised) -> Result<(), OpeningError> {
+    fn promised(&mut self, segment: SegmentId, promised: Promised) -> Result<(), RecoveryError> {
         let known = promised.path.epoch();
-        // A late answer of a copy that this opening told its path meanwhile. Before that nobody can know it: a store that went
+        // A late answer of a copy that this recovery told its path meanwhile. Before that nobody can know it: a store that went
         // back in time may have handed out an epoch that reigned already.
         let told = match &self.phase {
             Phase::Installing { path, .. } => *path == promised.path,
@@ -452,8 +452,8 @@ impl Opening {
         Ok(())
     }
 
-    fn outdated(&self, found: Epoch) -> OpeningError {
-        OpeningError::DescriptorOutdated {
+    fn outdated(&self, found: Epoch) -> RecoveryError {
+        RecoveryError::DescriptorOutdated {
             found,
             recorded: self.path.epoch(),
         }

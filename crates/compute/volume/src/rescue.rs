@@ -11,8 +11,8 @@ use units::GroupId;
 
 use crate::descriptor::{DescriptorError, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
-use crate::opening::{Opening, OpeningEffect};
 use crate::outright::{outright, seems_useful, short_groups};
+use crate::recovery::{RecoveryEffect, VolumeRecovery};
 
 /// What one opening does for groups without a write quorum.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Rescue {
         }
     }
 
-    /// The groups that could be given a write quorum again: the opening has to [look at](Opening::look_at) them.
+    /// The groups that could be given a write quorum again: the opening has to [look at](VolumeRecovery::look_at) them.
     pub fn groups(&mut self, now: Duration, fleet: &mut Fleet) -> Vec<GroupId> {
         let lost = fleet.find_lost(now, &self.descriptor);
         let Some(nodes) = fleet.nodes(now) else {
@@ -62,8 +62,8 @@ impl Rescue {
         &mut self,
         now: Duration,
         fleet: &mut Fleet,
-        opening: &mut Opening,
-        effects: &mut Vec<OpeningEffect>,
+        opening: &mut VolumeRecovery,
+        effects: &mut Vec<RecoveryEffect>,
     ) -> Result<(), DescriptorError> {
         if now < self.next_look {
             return Ok(());

@@ -28,8 +28,8 @@ use units::{Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use wire_format::Member;
 use wire_format::message::{Refusal, Request};
 
-use crate::opened::GroupMembers;
-use crate::{FlushParts, FlushTooLong, Opened};
+use crate::recovered::GroupMembers;
+use crate::{FlushParts, FlushTooLong, RecoveredVolume};
 use copy::{Flights, ShippedCopy};
 use gathering::Gathering;
 use group::ShippedGroup;
@@ -208,7 +208,7 @@ impl Shipper {
     }
 
     /// A shipper for the reign that an opening began.
-    pub fn of(opened: Opened, limits: ShipperLimits) -> Shipper {
+    pub fn of(opened: RecoveredVolume, limits: ShipperLimits) -> Shipper {
         let volume = opened.descriptor.volume;
         let mut shipper = Shipper::new(volume, opened.path, opened.members, opened.last, opened.branch, limits);
         shipper.lead.membership = opened.membership;

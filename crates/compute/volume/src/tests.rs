@@ -3,13 +3,13 @@
 mod abandoned;
 mod gathering;
 mod groups;
-mod heat;
 mod holder;
 mod marks;
 mod membership;
-mod opening;
-mod opening_groups;
 mod outright;
 mod placement;
+mod rebalancing;
+mod recovery;
+mod recovery_groups;
 mod shipper;
 mod tails;

@@ -21,7 +21,7 @@ use mariadb_messages::maintenance::FIRST_REQUEST;
 use mariadb_messages::{DATA, Setup, socket};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Lsn};
-use volume::{FlushParts, Opened};
+use volume::{FlushParts, RecoveredVolume};
 
 use crate::changes::Changes;
 use crate::config::{Config, LIBRARY};
@@ -186,7 +186,7 @@ impl Database for MariaDb {
         import::first_contents(&self.config).map_err(|error| broken("make the first database", &error))
     }
 
-    fn identifier_counter(opened: &Opened, catalog: &Catalog) -> Result<u32, Ended> {
+    fn identifier_counter(opened: &RecoveredVolume, catalog: &Catalog) -> Result<u32, Ended> {
         Ok(last_binlog_number(
             &directory_of(catalog)?,
             opened.descriptor.first_start,
@@ -269,7 +269,7 @@ impl Database for MariaDb {
     }
 
     fn hint(&self) -> &'static str {
-        "correct it, and MariaDB starts by itself; `borealis logs writer` shows more"
+        "correct it, and MariaDB starts automatically; `borealis logs writer` shows more"
     }
 
     async fn settings_changed(&self) {

@@ -1,4 +1,4 @@
-//! The skeleton on disk.
+//! The bootstrap data directory on disk.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,30 +7,30 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 use compute::files::{DirectoryError, at, make};
 use pg_datadir::control_file::CONTROL_FILE;
-use pg_datadir::{ControlFile, Skeleton};
+use pg_datadir::{BootstrapDirectory, ControlFile};
 use pg_wal::Marks;
 use units::{Lsn, Position, VolumeId};
-use volume::Opened;
+use volume::RecoveredVolume;
 use wire_format::broker::TABLESPACE_LOCATIONS;
-use wire_format::reign::{REIGN_FILE, Reign};
+use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
 use crate::config::InstanceConfig;
 use crate::derived_settings::wal_compression;
 use crate::memory::MemorySettings;
 use crate::{inheritance, user_settings};
 
-/// Writes the skeleton of a volume that was opened at `last`, the end of its last flush, around what stays of the data directory
-/// that was there, which refers to the settings that users made, with notes of the locations that they named for tablespaces.
+/// Writes the bootstrap data directory of a volume that was opened at `last`, the end of its last flush, around what stays of the data
+/// directory that was there, which refers to the settings that users made, with notes of the locations that they named for tablespaces.
 pub(crate) fn write<'a>(
     config: &InstanceConfig,
-    skeleton: &Skeleton,
+    bootstrap: &BootstrapDirectory,
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     (volume, last): (VolumeId, Position),
 ) -> Result<(), DirectoryError> {
-    let inheritance = inheritance::take(config, volume, last, &skeleton.unlogged)?;
+    let inheritance = inheritance::take(config, volume, last, &bootstrap.unlogged)?;
     fill(
         config,
-        skeleton,
+        bootstrap,
         locations,
         inheritance.unlogged_lsn,
         MemorySettings::of(config),
@@ -40,14 +40,14 @@ pub(crate) fn write<'a>(
 /// The same for a reader, which keeps nothing of its own.
 pub(crate) fn write_for_reader<'a>(
     config: &InstanceConfig,
-    skeleton: &Skeleton,
+    bootstrap: &BootstrapDirectory,
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
 ) -> Result<(), DirectoryError> {
     inheritance::take_as_reader(config)?;
     let readers = config.readers.names().map_err(at(&config.directory))?;
     fill(
         config,
-        skeleton,
+        bootstrap,
         locations,
         None,
         MemorySettings::of(config).shared_by(readers.len()),
@@ -55,32 +55,36 @@ pub(crate) fn write_for_reader<'a>(
 }
 
 /// Tells the library of the reign that begins where the volume was opened, with these marks.
-pub(crate) fn write_reign(config: &InstanceConfig, opened: &Opened, marks: &Marks) -> Result<(), DirectoryError> {
-    let reign = Reign {
+pub(crate) fn write_reign(
+    config: &InstanceConfig,
+    opened: &RecoveredVolume,
+    marks: &Marks,
+) -> Result<(), DirectoryError> {
+    let reign = WriterEpoch {
         epoch: opened.path.epoch().raw(),
         previous_epoch: opened.last.epoch.raw(),
         first_transaction: marks.state.next_transaction,
     };
-    let path = config.data_directory().join(REIGN_FILE);
+    let path = config.data_directory().join(WRITER_EPOCH_FILE);
     fs::write(&path, reign.to_text()).map_err(at(&path))
 }
 
 /// `unlogged_lsn` is known if the files of unlogged relations have stayed.
 fn fill<'a>(
     config: &InstanceConfig,
-    skeleton: &Skeleton,
+    bootstrap: &BootstrapDirectory,
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     unlogged_lsn: Option<Lsn>,
     memory: MemorySettings,
 ) -> Result<(), DirectoryError> {
     let data = config.data_directory();
-    for folder in &skeleton.directories {
+    for folder in &bootstrap.directories {
         make(&data.join(folder))?;
     }
-    for (name, bytes) in &skeleton.files {
+    for (name, bytes) in &bootstrap.files {
         let path = data.join(name);
         match unlogged_lsn {
-            Some(_) if skeleton.unlogged.contains(name) && path.exists() => {}
+            Some(_) if bootstrap.unlogged.contains(name) && path.exists() => {}
             Some(lsn) if name == CONTROL_FILE => {
                 let control = ControlFile::parse(bytes).map_err(|error| at(&path)(io::Error::other(error)))?;
                 fs::write(&path, control.with_unlogged_lsn(lsn)).map_err(at(&path))?;
@@ -94,7 +98,7 @@ fn fill<'a>(
         let path = notes.join(tablespace.to_string());
         fs::write(&path, location).map_err(at(&path))?;
     }
-    for piece in &skeleton.wal {
+    for piece in &bootstrap.wal {
         let path = data.join(&piece.path);
         let open = File::options().create(true).truncate(false).write(true).open(&path);
         let file = open.map_err(at(&path))?;

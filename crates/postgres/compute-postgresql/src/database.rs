@@ -12,10 +12,10 @@ use compute::pages::PageSource;
 use compute::system::now_us;
 use compute::topology::Topology;
 use compute::{Ended, broken};
-use pg_datadir::{Skeleton, blob};
+use pg_datadir::{BootstrapDirectory, blob};
 use telemetry::metrics::Scrape;
 use units::{EngineId, Position};
-use volume::{FlushParts, Opened};
+use volume::{FlushParts, RecoveredVolume};
 
 use crate::cache::Cache;
 use crate::catalog::tablespaces;
@@ -75,7 +75,7 @@ impl Database for PostgreSql {
         first_contents::read(&data).map_err(|error| broken("import the first cluster", &error))
     }
 
-    fn identifier_counter(opened: &Opened, _: &Catalog) -> Result<u32, Ended> {
+    fn identifier_counter(opened: &RecoveredVolume, _: &Catalog) -> Result<u32, Ended> {
         Ok(marks_of(opened)?.state.next_oid)
     }
 
@@ -91,21 +91,22 @@ impl Database for PostgreSql {
         );
         self.cache.borrow_mut().begin(memory, volume, epoch, base);
         let mut marks = marks_of(opened)?;
-        let inputs = state::skeleton_inputs(end.reader, end.catalog, marks, now_us() / 1_000_000).await;
+        let inputs = state::bootstrap_inputs(end.reader, end.catalog, marks, now_us() / 1_000_000).await;
         let mut inputs = inputs.map_err(|error| broken("the state at the end of the log", &error))?;
         let imported = end.catalog.blobs().get(blob::IMPORTED_LOG_END);
         inputs.last_page = log_end::last_page(&mut end.log, &marks, &inputs.control, imported).await;
         let wal_file_bytes = inputs.control.wal_file_bytes();
         let prepared_bytes = Vec::from_iter(inputs.prepared.iter().map(|(_, state)| state.len()));
-        let skeleton = Skeleton::build(inputs).map_err(|error| broken("the skeleton", &error))?;
+        let bootstrap =
+            BootstrapDirectory::build(inputs).map_err(|error| broken("the bootstrap data directory", &error))?;
         // Again: a writer before this one could change them until now.
         let settings = user_settings(config, self.accepted.take())?;
-        let begun = Position::new(epoch, skeleton.last.end);
-        data_directory::write(config, &skeleton, tablespaces(end.catalog), (volume, opened.last))
+        let begun = Position::new(epoch, bootstrap.last.end);
+        data_directory::write(config, &bootstrap, tablespaces(end.catalog), (volume, opened.last))
             .and_then(|()| inheritance::expect(config, volume, opened.last, begun))
             .and_then(|()| data_directory::write_reign(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
-        let flush = checkpoint_flush(&skeleton.last, &mut marks)?;
+        let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
         let data = config.data_directory();
         let restored = Restored {
             raised_limits: raised_limits(&config.postgresql_bin, &data, &prepared_bytes)
@@ -147,10 +148,10 @@ impl Database for PostgreSql {
         let directory = &self.config.directory;
         match SettingsThatWorked::read(directory) {
             Ok(Some(worked)) if !worked.are(directory, &SettingsFiles::read(directory)) => {
-                "correct it, and PostgreSQL starts by itself; `borealis settings` shows what has changed since it worked, `borealis \
+                "correct it, and PostgreSQL starts automatically; `borealis settings` shows what has changed since it worked, `borealis \
                  settings restore` puts that back"
             }
-            _ => "correct it, and PostgreSQL starts by itself; `borealis logs writer` shows more",
+            _ => "correct it, and PostgreSQL starts automatically; `borealis logs writer` shows more",
         }
     }
 

@@ -4,13 +4,13 @@ use compute::system::now_us;
 use compute::{Ended, broken};
 use pg_datadir::LastRecord;
 use pg_wal::{DecodedRecord, Marks};
-use volume::{FlushParts, Opened, Share};
+use volume::{FlushParts, RecoveredVolume, Share};
 use wire_format::Item;
 
 use crate::first_start::next_oid;
 
 /// The marks with which a writer continues at the end that was opened.
-pub(crate) fn marks_of(opened: &Opened) -> Result<Marks, Ended> {
+pub(crate) fn marks_of(opened: &RecoveredVolume) -> Result<Marks, Ended> {
     let mut marks = Marks::decode(&opened.marks).map_err(|error| broken("the marks at the end of the log", &error))?;
     if marks.end != opened.branch {
         let why = format!(

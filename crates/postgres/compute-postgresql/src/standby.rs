@@ -1,4 +1,4 @@
-//! One run of PostgreSQL as a reader: a hot standby on a skeleton.
+//! One run of PostgreSQL as a reader: a hot standby on a bootstrap data directory.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
@@ -17,12 +17,12 @@ use compute::task::Task;
 use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::control_file::CONTROL_FILE;
-use pg_datadir::{ControlFile, Skeleton, shutdown_checkpoint};
+use pg_datadir::{BootstrapDirectory, ControlFile, shutdown_checkpoint};
 use pg_wal::{
     DecodedRecord, Marks, Parameters, RecordHeader, StateChange, TransactionEnd, link_record, record_checksum,
 };
 use units::{Epoch, Lsn, Position, VolumeId};
-use volume::{FlushParts, Opened};
+use volume::{FlushParts, RecoveredVolume};
 use wire_format::CatalogEntry;
 use wire_format::broker::{READER_FILE, WITH_CACHE};
 
@@ -55,7 +55,7 @@ const FIRST_LOGINS: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy)]
 struct Seam {
     in_volume: Lsn,
-    in_skeleton: Lsn,
+    in_bootstrap: Lsn,
 }
 
 /// The reign that a reader begins.
@@ -97,7 +97,7 @@ impl HotStandby {
         let unfit = |error: &dyn Display| broken("the state at the starting point", error);
         let state = starting_point::decode(start.point).map_err(|error| unfit(&error))?;
         let marks = Marks::decode(&state.marks).map_err(|error| unfit(&error))?;
-        let inputs = state::skeleton_inputs(start.reader, start.catalog, marks, now_us() / 1_000_000).await;
+        let inputs = state::bootstrap_inputs(start.reader, start.catalog, marks, now_us() / 1_000_000).await;
         let inputs = inputs.map_err(|error| unfit(&error))?;
         let facts = LogFacts {
             timeline: marks.state.timeline,
@@ -105,15 +105,15 @@ impl HotStandby {
             wal_file_bytes: inputs.control.wal_file_bytes(),
         };
         let running = state.running.into_iter().map(Vec::from).collect();
-        let mut skeleton =
-            Skeleton::of_standby(inputs, running, state.oldest_running).map_err(|error| unfit(&error))?;
+        let mut bootstrap =
+            BootstrapDirectory::of_standby(inputs, running, state.oldest_running).map_err(|error| unfit(&error))?;
         // It is gone with the agent that started this process.
         let writers_cache = config.cache_memory.as_deref().and_then(|path| cache::open(path).ok());
         let path = writers_cache.as_ref().map(cache::path_of).unwrap_or_default();
-        skeleton.files.insert(0, (READER_FILE.to_owned(), path.into_bytes()));
+        bootstrap.files.insert(0, (READER_FILE.to_owned(), path.into_bytes()));
         postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
             .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
-        data_directory::write_for_reader(&config, &skeleton, tablespaces(start.catalog))
+        data_directory::write_for_reader(&config, &bootstrap, tablespaces(start.catalog))
             .map_err(|error| broken("write the data directory", &error))?;
 
         let listener = listen(&config.postgresql_socket(FEED_PORT))
@@ -146,11 +146,11 @@ impl HotStandby {
             began: Instant::now(),
             has_opened: Cell::new(false),
             is_reload_due: Cell::new(false),
-            chain: RefCell::new(Chain::behind(facts, skeleton.last.start, marks.end)),
+            chain: RefCell::new(Chain::behind(facts, bootstrap.last.start, marks.end)),
             awaited: Cell::new(Lsn::ZERO),
             seam: Cell::new(Some(Seam {
                 in_volume: marks.last_record,
-                in_skeleton: skeleton.last.start,
+                in_bootstrap: bootstrap.last.start,
             })),
             feed,
             _feeding: Task::spawn(async move { feeding.serve(listener).await }),
@@ -179,7 +179,8 @@ impl HotStandby {
         }
     }
 
-    /// Makes the first record of all follow the skeleton's last one. One that is not sound stays as it is, for the chain to refuse.
+    /// Makes the first record of all follow the bootstrap data directory's last one. One that is not sound stays as it is, for the chain to
+    /// refuse.
     fn sew(&self, records: &mut Records) {
         if let Some(first) = records.values_mut().next()
             && let Some(seam) = self.seam.take()
@@ -187,7 +188,7 @@ impl HotStandby {
             && (header.previous, header.checksum) == (seam.in_volume, record_checksum(first))
         {
             let mut record = first.to_vec();
-            link_record(&mut record, seam.in_skeleton);
+            link_record(&mut record, seam.in_bootstrap);
             *first = record.into();
         }
     }
@@ -276,7 +277,7 @@ impl Standby for HotStandby {
         }
     }
 
-    fn first_flush(&self, opened: &Opened) -> Result<(Promotion, FlushParts), Ended> {
+    fn first_flush(&self, opened: &RecoveredVolume) -> Result<(Promotion, FlushParts), Ended> {
         if opened.descriptor.first_start.is_some() {
             return Err(Ended::Backtracked);
         }

@@ -120,7 +120,7 @@ pub(super) fn volume_descriptor() -> Vec<u8> {
         zone: member.zone,
         kind: member.kind,
     };
-    let timeline = |epoch, parent: Position| descriptor::OpenedTimeline {
+    let timeline = |epoch, parent: Position| descriptor::TimelineDescriptor {
         epoch: Epoch::from_raw(epoch),
         parent: parent.epoch,
         branch: parent.lsn,

@@ -8,16 +8,16 @@ use segment::Segment;
 use units::{GroupId, Lsn, Position, SegmentKind, VolumeId};
 use volume::descriptor::MemberDescriptor;
 use volume::fleet::Fleet;
-use volume::placement::Wish;
+use volume::placement::DesiredState;
 use volume::{GroupMembers, Shipper, ShipperLimits, VolumeDescriptor, creation, growth};
 
 use super::{FAULTS_FROM, NODES, SPARES, World, storage_node};
 use crate::Broken;
 use crate::checker::Checker;
 use crate::disk::Disk;
+use crate::injected_bugs::Focus;
 use crate::layout::Layout;
 use crate::metadata::Metadata;
-use crate::mistakes::Focus;
 use crate::random::Random;
 use crate::tally::Tally;
 use crate::toy::{FLUSH_BYTES, Toy};
@@ -44,7 +44,7 @@ impl World {
             scheduled: 0,
             events: BTreeMap::new(),
             nodes: Vec::new(),
-            wishes: vec![Wish::Keep; nodes],
+            wishes: vec![DesiredState::Keep; nodes],
             homes: BTreeMap::new(),
             on_node: vec![Vec::new(); nodes],
             births: BTreeMap::new(),
@@ -65,7 +65,7 @@ impl World {
             replaced: 0,
             taken_back: 0,
             rebuilt: 0,
-            mended: 0,
+            repaired: 0,
             grown: 0,
             pages_read: 0,
             outdated_stops: 0,

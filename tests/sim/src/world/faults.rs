@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use segment::Segment;
 use units::{GroupId, SegmentId};
-use volume::placement::Wish;
+use volume::placement::DesiredState;
 
 use crate::Broken;
 use crate::disk::PowerCut;
@@ -45,7 +45,7 @@ impl World {
         let newest = self.writers.iter().rev().find(|writer| writer.alive());
         let holding = newest.and_then(|writer| writer.holding.as_deref());
         match newest.map(|writer| &writer.stage) {
-            Some(Stage::Opening(opening)) => match opening.activity().split_once(' ') {
+            Some(Stage::Recovering(opening)) => match opening.activity().split_once(' ') {
                 Some(("waiting", _)) => State::Promising,
                 Some(("bringing", _)) => State::Copying,
                 Some(("making", _)) => State::Rescuing,
@@ -175,15 +175,15 @@ impl World {
 
     /// The operator wants something of a node, or of a copy, or does not want it any more.
     fn wish(&mut self, fault: Fault, node: usize) {
-        if !self.weather.spares || (fault == Fault::WishCalledOff) == (self.wishes[node] == Wish::Keep) {
+        if !self.weather.spares || (fault == Fault::WishCalledOff) == (self.wishes[node] == DesiredState::Keep) {
             return;
         }
         self.note(fault, Some(node));
         let copies: BTreeSet<SegmentId> = self.nodes[node].segments.keys().copied().collect();
         self.wishes[node] = match fault {
-            Fault::CopyReplaced => Wish::Replace(copies),
-            Fault::NodeDrained => Wish::Drain,
-            _ => Wish::Keep,
+            Fault::CopyReplaced => DesiredState::Replace(copies),
+            Fault::NodeDrained => DesiredState::Drain,
+            _ => DesiredState::Keep,
         };
         if fault == Fault::NodeDrained {
             let pause = self.random.millis(300, 2500);
@@ -221,18 +221,18 @@ impl World {
         self.note(fault, Some(node));
     }
 
-    /// A disk loses something for good: it rots, writes where it should not, or comes back empty.
+    /// A disk loses something for good: it becomes corrupt, writes where it should not, or comes back empty.
     fn lose(&mut self, fault: Fault, node: usize) {
-        if self.nodes[node].disk.rots() && !self.weather.mends || !self.may_lose(node) {
+        if self.nodes[node].disk.corruptions() && !self.weather.repairs || !self.may_lose(node) {
             return;
         }
         let copy = self.copy_state(node);
         let happened = match fault {
-            Fault::BitFlippedAwake => self.nodes[node].disk.rot(&mut self.random),
+            Fault::BitFlippedAwake => self.nodes[node].disk.corruption(&mut self.random),
             Fault::WriteMisdirected => self.nodes[node].disk.misdirect(&mut self.random),
             Fault::BitFlipped => {
                 self.crash(node, true, 5, 200);
-                self.nodes[node].disk.rot(&mut self.random)
+                self.nodes[node].disk.corruption(&mut self.random)
             }
             _ => {
                 self.crash(node, true, 5, 200);
@@ -418,7 +418,7 @@ impl World {
 
     /// An opener dies, or a rival begins, if it is still opening.
     pub(crate) fn interrupt(&mut self, writer: WriterId, fault: Fault) {
-        if !matches!(self.writers[writer].stage, Stage::Opening(_)) || !self.faulty() {
+        if !matches!(self.writers[writer].stage, Stage::Recovering(_)) || !self.faulty() {
             return;
         }
         self.note(fault, None);

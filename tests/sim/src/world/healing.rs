@@ -33,7 +33,7 @@ impl World {
         if self.weather.spares {
             self.no_copy_moves()?;
         }
-        self.all_are_mended()?;
+        self.all_are_repaired()?;
         self.all_have_the_log(end)?;
         self.all_show_the_same(&path, durable)
     }
@@ -67,7 +67,7 @@ impl World {
         let members = descriptor.groups.iter().flat_map(GroupDescriptor::all_members);
         let listed: BTreeSet<SegmentId> = members.map(|member| member.segment).collect();
         let reign = self.living().map(|at| self.writers[at].epoch).max();
-        for node in self.nodes.iter().filter(|node| !node.disk.rots()) {
+        for node in self.nodes.iter().filter(|node| !node.disk.corruptions()) {
             // A group that was not made to its end before nothing was written any more waits until there is need of it. One
             // that promised an epoch of a store that had gone back in time listens only to a later one.
             let expected = |id: &SegmentId| listed.contains(id) || self.is_being_made(*id) || self.is_heir(*id);
@@ -104,14 +104,14 @@ impl World {
     }
 
     /// No copy still lacks what others could give to it.
-    fn all_are_mended(&self) -> Result<(), Violation> {
-        if !self.weather.mends {
+    fn all_are_repaired(&self) -> Result<(), Violation> {
+        if !self.weather.repairs {
             return Ok(());
         }
         for (at, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.up) {
             for id in node.disk.store().damaged() {
-                let lacks = node.segments.get(&id).is_some_and(Segment::is_to_be_mended);
-                if lacks && !self.is_heir(id) && node.disk.store().is_mendable(id) {
+                let lacks = node.segments.get(&id).is_some_and(Segment::is_to_be_repaired);
+                if lacks && !self.is_heir(id) && node.disk.store().is_repairable(id) {
                     let group = self.homes[&id].group;
                     let what = format!("the copy of {group} on storage-{} could be mended, and is not", at + 1);
                     return Err(Promise::CopiesBecomeEqual.broken(what));
@@ -267,7 +267,7 @@ impl World {
 
     fn stuck(&self) -> Violation {
         let openings = self.writers.iter().filter_map(|writer| match &writer.stage {
-            Stage::Opening(opening) => Some(format!("{}, without {:?}", opening.activity(), opening.missing())),
+            Stage::Recovering(opening) => Some(format!("{}, without {:?}", opening.activity(), opening.missing())),
             _ => None,
         });
         let openings: Vec<String> = openings.collect();

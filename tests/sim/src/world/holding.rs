@@ -1,5 +1,5 @@
 //! The shell around the real [`Holder`] and the real [`Rescue`]: it reports the nodes to them and carries out their effects. Planted
-//! mistakes are filters around them.
+//! injected bugs are filters around them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use volume::holder::{Holder, HolderEffect, Notice, WriterStanding};
 use volume::membership::Outcome;
 use volume::placement::StorageNode;
 use volume::rescue::Rescue;
-use volume::{Opening, Shipper, ShipperEffect, VolumeDescriptor};
+use volume::{Shipper, ShipperEffect, VolumeDescriptor, VolumeRecovery};
 use wire_format::{Member, Request};
 
 use crate::Broken;
@@ -82,7 +82,7 @@ impl World {
     }
 
     /// For an opening that has just begun.
-    pub(crate) fn new_rescue(&mut self, opening: &mut Opening, descriptor: VolumeDescriptor) -> Box<Rescue> {
+    pub(crate) fn new_rescue(&mut self, opening: &mut VolumeRecovery, descriptor: VolumeDescriptor) -> Box<Rescue> {
         self.ask_fleet();
         let identities = Identities::from_seed(self.new_identity().bytes());
         let mut rescue = Rescue::new(self.now, descriptor, self.pace(), identities);
@@ -98,8 +98,8 @@ impl World {
         let one = |(at, node): (usize, &Node)| {
             let down_for = node.down_since.map(|since| self.now.saturating_sub(since));
             StorageNode {
-                // An operator who finds that a disk rots gives it no further copy.
-                is_alive: node.up && node.frozen.is_none() && !node.disk.rots(),
+                // An operator who finds that a disk becomes corrupt gives it no further copy.
+                is_alive: node.up && node.frozen.is_none() && !node.disk.corruptions(),
                 is_overdue: self.weather.spares && Some(self.weather.replace_after) <= down_for,
                 wish: self.wishes[at].clone(),
                 ..storage_node(at)
@@ -138,7 +138,7 @@ impl World {
     pub(crate) fn rescue(&mut self, at: WriterId) -> Result<(), Violation> {
         self.ask_fleet();
         let writer = &mut self.writers[at];
-        let (Stage::Opening(opening), Some(rescue)) = (&mut writer.stage, &mut writer.rescue) else {
+        let (Stage::Recovering(opening), Some(rescue)) = (&mut writer.stage, &mut writer.rescue) else {
             return Ok(());
         };
         let mut effects = Vec::new();
@@ -284,7 +284,7 @@ impl World {
                     shipper.wake(group, effects);
                 })?;
             }
-            HolderEffect::Wish { node, wish } => self.wishes[node_named(&node)] = wish,
+            HolderEffect::SetDesiredState { node, wish } => self.wishes[node_named(&node)] = wish,
             HolderEffect::Notice(Notice::Ended(_, Outcome::Replaced)) => self.replaced += 1,
             HolderEffect::Notice(Notice::Ended(..)) => self.taken_back += 1,
             HolderEffect::Notice(_) => {}

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use units::{Epoch, Lsn, Position, SegmentId};
 use volume::rescue::Rescue;
-use volume::{Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperLimits, VolumeDescriptor};
+use volume::{
+    RecoveredVolume, RecoveryEffect, RecoveryError, Shipper, ShipperLimits, VolumeDescriptor, VolumeRecovery,
+};
 use wire_format::Item;
 use wire_format::message::Response;
 
@@ -53,7 +55,7 @@ pub(crate) enum News {
 
 #[derive(Debug)]
 pub(crate) enum Stage {
-    Opening(Box<Opening>),
+    Recovering(Box<VolumeRecovery>),
     Writing(Box<Shipper>),
     /// It died, gave up or was fenced.
     Over,
@@ -153,7 +155,7 @@ impl World {
         let now = self.now();
         let writer = &mut self.writers[at];
         match &mut writer.stage {
-            Stage::Opening(_) => self.tell_opener(at, news),
+            Stage::Recovering(_) => self.tell_opener(at, news),
             Stage::Writing(shipper) => {
                 let mut effects = Vec::new();
                 match news {
@@ -211,7 +213,7 @@ impl World {
     fn tell_opener(&mut self, at: WriterId, news: News) -> Result<(), Violation> {
         let now = self.now();
         let ticks = matches!(news, News::Tick);
-        let Stage::Opening(opening) = &mut self.writers[at].stage else {
+        let Stage::Recovering(opening) = &mut self.writers[at].stage else {
             return Ok(());
         };
         let mut effects = Vec::new();
@@ -274,7 +276,7 @@ impl World {
         self.writers[at].stage = Stage::Over;
         if !matches!(
             error,
-            OpeningError::DescriptorOutdated { .. } | OpeningError::Groups { .. }
+            RecoveryError::DescriptorOutdated { .. } | RecoveryError::Groups { .. }
         ) {
             return Ok(());
         }
@@ -286,14 +288,14 @@ impl World {
         Err(Promise::DescriptorLeads.broken(what))
     }
 
-    pub(crate) fn perform_opening(&mut self, at: WriterId, effects: Vec<OpeningEffect>) -> Result<(), Violation> {
+    pub(crate) fn perform_opening(&mut self, at: WriterId, effects: Vec<RecoveryEffect>) -> Result<(), Violation> {
         for effect in effects {
             if self.dies_here(at) {
                 return Ok(());
             }
             match effect {
-                OpeningEffect::Send { segment, request } => self.send(at, segment, request),
-                OpeningEffect::CompareAndSwap(descriptor) => {
+                RecoveryEffect::Send { segment, request } => self.send(at, segment, request),
+                RecoveryEffect::CompareAndSwap(descriptor) => {
                     let descriptor = match self.broken {
                         Some(Broken::BranchOffByOne) => broken::branched_too_low(descriptor),
                         Some(Broken::NewListFenced) => broken::with_groups_of(descriptor, self.metadata.newest()),
@@ -301,16 +303,16 @@ impl World {
                     };
                     self.ask_to_swap(at, descriptor);
                 }
-                OpeningEffect::Connect(_, members) => {
+                RecoveryEffect::Connect(_, members) => {
                     let segments = self.connected_of(at, &members);
                     self.tell(at, News::Connected { segments })?;
                 }
-                OpeningEffect::Create { request, .. } => {
+                RecoveryEffect::Create { request, .. } => {
                     if let Some(segment) = request.segment() {
                         self.call(at, segment, request);
                     }
                 }
-                OpeningEffect::Opened(opened) => self.begin_reign(at, *opened)?,
+                RecoveryEffect::Recovered(opened) => self.begin_reign(at, *opened)?,
             }
         }
         Ok(())
@@ -393,7 +395,7 @@ impl World {
         !self.writers[at].alive()
     }
 
-    fn begin_reign(&mut self, at: WriterId, opened: Opened) -> Result<(), Violation> {
+    fn begin_reign(&mut self, at: WriterId, opened: RecoveredVolume) -> Result<(), Violation> {
         let disks: Vec<_> = self.nodes.iter().map(|node| &node.disk).collect();
         self.checker.opened(&opened.path, opened.branch, opened.last, &disks)?;
         if opened.marks != shipping::marks(opened.last) {

@@ -3,19 +3,19 @@
 use super::*;
 
 impl World {
-    pub(super) fn perform_opening(&mut self, at: usize, effects: Vec<OpeningEffect>) -> Result<(), String> {
+    pub(super) fn perform_opening(&mut self, at: usize, effects: Vec<RecoveryEffect>) -> Result<(), String> {
         for effect in effects {
             match effect {
-                OpeningEffect::Send { segment, request } => self.post(at, segment, request),
-                OpeningEffect::Connect(_, members) => {
+                RecoveryEffect::Send { segment, request } => self.post(at, segment, request),
+                RecoveryEffect::Connect(_, members) => {
                     for member in members {
                         self.writers[at].links.remove(&member.segment);
                         self.connect(at, member.segment)?;
                     }
                 }
-                OpeningEffect::CompareAndSwap(descriptor) => self.swap(at, descriptor)?,
-                OpeningEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
-                OpeningEffect::Opened(opened) => {
+                RecoveryEffect::CompareAndSwap(descriptor) => self.swap(at, descriptor)?,
+                RecoveryEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
+                RecoveryEffect::Recovered(opened) => {
                     self.is_whole(opened.last)?;
                     let writer = &mut self.writers[at];
                     writer.last = opened.last;
@@ -47,7 +47,7 @@ impl World {
             self.descriptor = descriptor;
         }
         let mut effects = Vec::new();
-        if let Stage::Opening(opening) = &mut self.writers[at].stage
+        if let Stage::Recovering(opening) = &mut self.writers[at].stage
             && opening.recorded(swapped, &mut effects).is_err()
         {
             self.writers[at].stage = Stage::Over;
@@ -210,7 +210,7 @@ impl World {
         };
         let (mut opening, mut shipping) = (Vec::new(), Vec::new());
         match &mut self.writers[at].stage {
-            Stage::Opening(opener) => {
+            Stage::Recovering(opener) => {
                 if opener.response(self.now, segment, response, &mut opening).is_err() {
                     self.writers[at].stage = Stage::Over;
                 }

@@ -15,8 +15,8 @@ use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, VolumeId, Zone};
 use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::{
-    FlushParts, GroupMembers, Opening, OpeningEffect, Share, Shipper, ShipperEffect, ShipperLimits, VolumeDescriptor,
-    creation,
+    FlushParts, GroupMembers, RecoveryEffect, Share, Shipper, ShipperEffect, ShipperLimits, VolumeDescriptor,
+    VolumeRecovery, creation,
 };
 use wire_format::message::{Request, Response};
 use wire_format::{EncodedBatch, Item};
@@ -85,7 +85,7 @@ fn descriptor() -> VolumeDescriptor {
 }
 
 enum Stage {
-    Opening(Box<Opening>),
+    Recovering(Box<VolumeRecovery>),
     Writing(Box<Shipper>),
     Over,
 }
@@ -245,7 +245,7 @@ impl World {
             }
         }
         let what = match &self.writers[at].stage {
-            Stage::Opening(opening) => format!("it is {}", opening.activity()),
+            Stage::Recovering(opening) => format!("it is {}", opening.activity()),
             Stage::Writing(shipper) => format!("{} of {} is durable", shipper.durable(), shipper.sent_end()),
             Stage::Over => "it is over".to_owned(),
         };
@@ -255,8 +255,8 @@ impl World {
     fn new_writer(&mut self) {
         self.epoch = self.epoch.next();
         self.revision += 1;
-        let opening = Opening::new(self.epoch, self.descriptor.clone()).expect("a record with a path");
-        self.add_writer(self.epoch, self.revision, Stage::Opening(Box::new(opening)));
+        let opening = VolumeRecovery::new(self.epoch, self.descriptor.clone()).expect("a record with a path");
+        self.add_writer(self.epoch, self.revision, Stage::Recovering(Box::new(opening)));
     }
 
     fn kill_somebody(&mut self) {
@@ -291,7 +291,7 @@ impl World {
         }
         let (mut opening, mut shipping) = (Vec::new(), Vec::new());
         match &mut writer.stage {
-            Stage::Opening(opener) => opener.connected(segment, &mut opening),
+            Stage::Recovering(opener) => opener.connected(segment, &mut opening),
             Stage::Writing(shipper) => shipper.connected(segment, &mut shipping),
             Stage::Over => {}
         }
@@ -311,7 +311,7 @@ impl World {
         }
         let mut opening = Vec::new();
         match &mut self.writers[at].stage {
-            Stage::Opening(opener) => opener.disconnected(segment, &mut opening),
+            Stage::Recovering(opener) => opener.disconnected(segment, &mut opening),
             Stage::Writing(shipper) => shipper.disconnected(segment),
             Stage::Over => {}
         }
@@ -323,7 +323,7 @@ impl World {
         for at in 0..self.writers.len() {
             let (mut opening, mut shipping) = (Vec::new(), Vec::new());
             match &mut self.writers[at].stage {
-                Stage::Opening(opener) => {
+                Stage::Recovering(opener) => {
                     if opener.tick(self.now, &mut opening).is_err() {
                         self.writers[at].stage = Stage::Over;
                     }

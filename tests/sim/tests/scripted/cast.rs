@@ -4,7 +4,7 @@
 
 mod opener;
 
-pub use opener::Opener;
+pub use opener::RecoveringWriter;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +15,8 @@ use units::{EngineId, Epoch, Lsn, Position, SegmentId, VolumeId, Zone};
 use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::membership::{Change, ChangeEffect};
 use volume::{
-    FlushParts, Opened, Opening, OpeningEffect, OpeningError, Shipper, ShipperEffect, ShipperLimits, VolumeDescriptor,
-    creation,
+    FlushParts, RecoveredVolume, RecoveryEffect, RecoveryError, Shipper, ShipperEffect, ShipperLimits,
+    VolumeDescriptor, VolumeRecovery, creation,
 };
 use wire_format::EncodedBatch;
 use wire_format::message::{Promised, Refusal, Request, Response, VersionCursor, Versions};
@@ -96,13 +96,13 @@ impl Store {
     }
 
     /// Takes the next epoch, and begins to open the volume.
-    pub fn take(&mut self) -> Opener {
+    pub fn take(&mut self) -> RecoveringWriter {
         self.epoch = self.epoch.next();
         self.revision += 1;
-        Opener {
+        RecoveringWriter {
             epoch: self.epoch,
             revision: self.revision,
-            opening: Opening::new(self.epoch, self.descriptor.clone()).expect("a record with a path"),
+            opening: VolumeRecovery::new(self.epoch, self.descriptor.clone()).expect("a record with a path"),
             reached: BTreeSet::new(),
             effects: Vec::new(),
             lies: None,
@@ -376,7 +376,7 @@ impl Writer {
     }
 
     /// The writer of a reign that was opened, connected to all whom it can reach.
-    pub fn after(opened: Opened, six: &mut Six) -> Writer {
+    pub fn after(opened: RecoveredVolume, six: &mut Six) -> Writer {
         Writer::of(Shipper::of(opened, Writer::limits()), six)
     }
 

@@ -1,7 +1,7 @@
 //! A copy is replaced: the traces of `docs/internals/protocol.md` about memberships, with the segments, the shipper and the openings that
 //! ship. F leaves, G comes.
 
-use crate::cast::{ALL, EVERYBODY, Opener, Six, Store, Writer, begin, id, lsn, member};
+use crate::cast::{ALL, EVERYBODY, RecoveringWriter, Six, Store, Writer, begin, id, lsn, member};
 use units::Epoch;
 use volume::descriptor::GroupDescriptor;
 use volume::membership::Change;
@@ -109,7 +109,7 @@ fn hole_7_an_opener_waits_for_three_of_each_list() {
     let mut replacing = Replacing::joint();
     replacing.flush("ABCD");
     assert_eq!(replacing.writer.shipper.durable(), lsn(20));
-    let mut opener: Opener = replacing.store.take();
+    let mut opener: RecoveringWriter = replacing.store.take();
     opener
         .reach(&mut replacing.six, "EFG")
         .expect("nothing stands in its way");

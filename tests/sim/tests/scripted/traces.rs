@@ -9,12 +9,12 @@ use std::time::Duration;
 use crate::cast::{ALL, Six, Store, Writer, at, begin, id, lsn};
 use timeline::Path;
 use units::{EngineId, Epoch, Lsn, Position};
-use volume::{Opened, OpeningError};
+use volume::{RecoveredVolume, RecoveryError};
 use wire_format::message::{Refusal, Request, Response};
 use wire_format::{Batch, EncodedBatch, FlushHeader};
 
 /// The next opener, with these copies.
-fn open(store: &mut Store, six: &mut Six, names: &str) -> Opened {
+fn open(store: &mut Store, six: &mut Six, names: &str) -> RecoveredVolume {
     let mut opener = store.take();
     opener.reach(six, names).expect("nothing stands in its way");
     opener.descriptor(store, six).expect("nobody took an epoch meanwhile")
@@ -27,7 +27,7 @@ fn hole_1_a_step_that_is_not_tied_to_what_its_opener_read() {
     second.reach(&mut six, "ABCD").expect("the first to ask");
     let mut third = store.take();
     assert_eq!(second.candidate(), Some(lsn(10)));
-    assert_eq!(second.descriptor(&mut store, &mut six), Err(OpeningError::Conflict));
+    assert_eq!(second.descriptor(&mut store, &mut six), Err(RecoveryError::Conflict));
     third.reach(&mut six, "CDEF").expect("a later epoch");
     let opened = third.descriptor(&mut store, &mut six).expect("it holds the epoch");
     assert_eq!((opened.branch, opened.last), (lsn(10), at(1, 10)));
@@ -138,7 +138,7 @@ fn hole_3_a_part_of_a_flush_that_went_elsewhere_is_not_half_recovered() {
     };
     six.ask('A', &request);
     let outcome = store.take().reach(&mut six, "ABCD");
-    assert!(matches!(outcome, Err(OpeningError::Groups { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(RecoveryError::Groups { .. })), "{outcome:?}");
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn hole_13_a_metadata_store_from_an_old_copy() {
     store.descriptor = old_copy;
     let outcome = store.take().reach(&mut six, "ABC");
     assert!(
-        matches!(outcome, Err(OpeningError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
+        matches!(outcome, Err(RecoveryError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
         "{outcome:?}"
     );
 }
@@ -266,7 +266,7 @@ fn hole_13_an_old_copy_of_the_store_that_hands_out_an_epoch_again() {
     let mut again = store.take();
     let outcome = again.reach(&mut six, "DEF");
     assert!(
-        matches!(outcome, Err(OpeningError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
+        matches!(outcome, Err(RecoveryError::DescriptorOutdated { found, .. }) if found == Epoch::from_raw(2)),
         "{outcome:?}"
     );
     assert_eq!(again.candidate(), None);
@@ -289,7 +289,7 @@ fn hole_13_not_hearing_of_the_own_epoch_is_found() {
     again.lies = Some(|promised| promised.path = root(&promised.path));
     let outcome = again.reach(&mut six, ALL);
     assert!(
-        matches!(outcome, Err(OpeningError::DescriptorOutdated { .. })),
+        matches!(outcome, Err(RecoveryError::DescriptorOutdated { .. })),
         "their acknowledgements tell: {outcome:?}"
     );
     store.go_back(1, old_copy);

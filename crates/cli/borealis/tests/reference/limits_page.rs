@@ -29,122 +29,146 @@ type Setting = (&'static str, &'static str, &'static str);
 const STORAGE: &[Setting] = &[
     (
         "memory_bytes",
-        "memory of the node; at least 64 MiB",
-        "log waits until a table is written out",
+        "Memory of the node (at least 64 MiB)",
+        "Incoming WAL waits for a memtable flush.",
     ),
     (
         "journal_retained_bytes_max",
-        "journal that is kept for copies that are away",
-        "a copy further behind takes what it lacks from its peers' layers",
+        "Journal retained for unavailable segments",
+        "A segment that lags further catches up from its peers' layer files.",
     ),
     (
         "repair_bytes_per_second_busy",
-        "what copies that are behind, or made anew, take while log comes in",
-        "it takes longer",
+        "Rebuild and catch-up traffic while the node receives WAL",
+        "The work is throttled.",
     ),
     (
         "connections_max",
-        "connections of instances and other nodes, a few of each",
-        "further ones are refused",
+        "Connections from instances and peers, each of which opens several",
+        "Further connections are refused.",
     ),
+    ("scrub_interval_seconds", "Time between scrubs", ""),
     (
-        "scrub_interval_seconds",
-        "from one reading of everything at rest to the next",
-        "",
+        "scrub_bytes_per_second",
+        "Read rate of a scrub",
+        "The work is throttled.",
     ),
-    ("scrub_bytes_per_second", "how fast that reads", "it takes longer"),
 ];
 
 const CONTROL: &[Setting] = &[
     (
         "replace_after_seconds",
-        "silence of a storage node before its copies are made anew (`up --replace-after`)",
-        "a spare of its zone gets them, or, without one, `status` says what is missing",
+        "Time for which a storage node may be unreachable (`up --replace-after`)",
+        "Its segments are rebuilt on a spare node in its zone. Without a spare, `status` reports the missing segments.",
     ),
     (
         "heat.free_percent_min",
-        "free share of a disk (`up --heat off`: none of these)",
-        "its copies move, one after the other, to a disk of their zone that is clearly better; if there is none, nothing does",
+        "Minimum free disk space (`up --heat off` disables rebalancing)",
+        "The segments move one at a time to a clearly better disk in their zone, if there is one.",
     ),
     (
         "heat.slow_factor",
-        "syncs of a disk, in medians of the others', and at least 10 ms",
-        "the same, if they are so slow for long enough",
+        "Sync latency of a disk, as a multiple of the other disks' median (at least 10 ms)",
+        "The segments move if the latency persists.",
     ),
-    ("heat.slow_seconds", "for how long", ""),
+    ("heat.slow_seconds", "Time for which the latency must persist", ""),
     (
         "heat.pause_seconds",
-        "from the beginning of one such move to that of the next",
-        "it waits",
+        "Minimum time between the starts of two rebalancing moves",
+        "The next move waits.",
     ),
 ];
 
 const INSTANCE: &[Setting] = &[
     (
         "limits.window_bytes_max",
-        "log sent and not durable yet",
-        "PostgreSQL's commits wait",
+        "WAL that is sent but not durable yet",
+        "Commits wait.",
     ),
     (
         "limits.small_flushes_max",
-        "flushes below 32 KiB on their way",
-        "commits go with the next one",
+        "Flushes below 32 KiB in flight",
+        "Commits are grouped into the next flush.",
     ),
     (
         "limits.full_lag_ms_max",
-        "mean lag of the slowest full copy, while tails get small flushes every 50 ms",
-        "tails get every flush at once",
+        "Mean lag of the slowest full segment while small flushes to tail segments are batched for 50 ms",
+        "Tail segments receive every flush immediately.",
     ),
     (
         "limits.flush_bytes_max",
-        "log of one flush",
-        "a longer record travels in pieces",
+        "WAL in one flush",
+        "A longer record is split.",
     ),
     (
         "limits.retained_bytes_max",
-        "flushes kept for copies that lag",
-        "the copy asks its peers",
+        "Flushes retained for lagging segments",
+        "The segment catches up from its peers.",
     ),
     (
         "limits.readahead_pages_max",
-        "pages read ahead, not asked for yet",
-        "nothing more is read ahead",
+        "Pages read ahead and not requested yet",
+        "Read-ahead pauses.",
     ),
     (
         "limits.backends_max",
-        "backends at the page broker",
-        "further ones get an error",
+        "Backends connected to the page broker",
+        "Further backends get an error.",
     ),
-    ("limits.stop_ms_max", "PostgreSQL's clean stop", "it is killed"),
-    ("limits.opening_ms_max", "opening the volume", "it begins anew"),
+    (
+        "limits.stop_ms_max",
+        "Duration of a clean shutdown",
+        "The database server is killed.",
+    ),
+    (
+        "limits.opening_ms_max",
+        "Duration of volume recovery",
+        "Volume recovery restarts.",
+    ),
     (
         "limits.page_read_ms_max",
-        "one page read, all copies tried",
-        "the query fails with 58030",
+        "Duration of a page read, including retries on other segments",
+        "The query fails with SQLSTATE 58030.",
     ),
     (
         "limits.hedge_ms",
-        "one copy's time for a page",
-        "a second copy is asked as well; a second later if the first waits for a backup",
+        "Time for one segment to return a page",
+        "The read is also sent to a second segment (1 s later if the first is fetching from a backup).",
     ),
-    ("limits.hold_lease_ms", "silence of a reader", "it opens anew"),
-    ("limits.hold_bytes_max", "log that a reader lacks", "it opens anew"),
-    ("limits.promotion_ms_max", "a promotion", "PostgreSQL starts anew"),
+    (
+        "limits.hold_lease_ms",
+        "Time for which a reader may be unreachable",
+        "The reader restarts from the current state of the volume.",
+    ),
+    (
+        "limits.hold_bytes_max",
+        "Replica lag of a reader, in WAL",
+        "The reader restarts from the current state of the volume.",
+    ),
+    (
+        "limits.promotion_ms_max",
+        "Duration of a promotion",
+        "PostgreSQL restarts.",
+    ),
 ];
 
 const PROXY: &[Setting] = &[
     (
         "connections_max",
-        "clients of the cluster endpoint",
-        "refused with 53300",
+        "Client connections to the cluster endpoint",
+        "The connection is refused with SQLSTATE 53300.",
     ),
     (
         "hold_ms_max",
-        "a client held while there is no writer",
-        "refused with 57P03",
+        "Time for which a client waits for a writer",
+        "The connection is refused with SQLSTATE 57P03.",
     ),
-    ("wait_ms_max", "a client's wait for a backend", "closed with 53300"),
-    ("idle_ms_max", "a backend's time without a client", "it ends"),
+    (
+        "wait_ms_max",
+        "Time for which a client waits for a backend",
+        "The connection is closed with SQLSTATE 53300.",
+    ),
+    ("idle_ms_max", "Idle time of a pooled backend", "The backend exits."),
 ];
 
 /// The defaults of a configuration, by their keys; those of a part of it are `PART.KEY`.
@@ -166,7 +190,7 @@ fn defaults(config: &impl Serialize) -> BTreeMap<String, Value> {
 fn table(config: &impl Serialize, settings: &[Setting]) -> String {
     let mut defaults = defaults(config);
     defaults.retain(|_, value| value.is_number());
-    let mut table = "| setting | default | bounds | beyond it |\n|---|---|---|---|\n".to_owned();
+    let mut table = "| Setting | Default | What it limits | At the limit |\n|---|---|---|---|\n".to_owned();
     for (key, what, beyond) in settings {
         let default = defaults.remove(*key).and_then(|value| value.as_u64());
         let default = default.unwrap_or_else(|| panic!("{key} is no setting"));
@@ -174,7 +198,7 @@ fn table(config: &impl Serialize, settings: &[Setting]) -> String {
     }
     assert!(
         defaults.is_empty(),
-        "settings without a word in limits_page.rs: {defaults:?}"
+        "settings without a description in limits_page.rs: {defaults:?}"
     );
     table
 }
@@ -182,7 +206,7 @@ fn table(config: &impl Serialize, settings: &[Setting]) -> String {
 /// A number in the unit that the end of its name tells.
 fn quantity(name: &str, number: u64) -> String {
     if name.contains("bytes_per_second") {
-        format!("{} a second", size(number))
+        format!("{}/s", size(number))
     } else if name.contains("_bytes") {
         size(number)
     } else if name.contains("_ms") {
@@ -190,7 +214,7 @@ fn quantity(name: &str, number: u64) -> String {
     } else if name.contains("_seconds") {
         time(Duration::from_secs(number))
     } else if name.contains("_percent") {
-        format!("{number} %")
+        format!("{number}%")
     } else {
         number.to_string()
     }
@@ -235,42 +259,42 @@ fn library() -> String {
     let rows = [
         (
             "CACHE_SIZE",
-            "a quarter of the host's memory beyond 2 GiB".to_owned(),
-            "pages that were read or written, beside shared buffers",
-            "those that were not used for longest are forgotten",
+            "25% of the host's memory above 2 GiB".to_owned(),
+            "Page cache in memory, in addition to shared buffers",
+            "The least recently used pages are evicted.",
         ),
         (
             "CACHE_DISK_SIZE",
-            "0, or as `up --cache-disk` says".to_owned(),
-            "pages that the cache has no memory for",
-            "those that were not used for longest are forgotten",
+            "0, or the value of `up --cache-disk`".to_owned(),
+            "Page cache on disk",
+            "The least recently used pages are evicted.",
         ),
         (
             "OVERLAY_SIZE",
             size(u64::from(OVERLAY_KIB.default.unsigned_abs()) << 10),
-            "pages that the volume does not have yet",
-            "the spill file takes them",
+            "Overlay in memory for pages that are not in the volume yet",
+            "Pages are written to the spill file.",
         ),
         (
             "SPILL_SIZE_MAX",
             size(u64::from(SPILL_MIB.default.unsigned_abs()) << 20),
-            "that file",
-            "the writer waits for the volume, then fails with 53100",
+            "Spill file",
+            "The writer waits for the volume, then fails with SQLSTATE 53100.",
         ),
         (
             "RELATION_SIZES",
             format!("{} forks", RELATION_SIZES.default),
-            "the table of their sizes",
-            "sizes that the volume has are asked for again; full of ones that it does not have yet: 53200",
+            "Relation size cache",
+            "Sizes that the volume has are evicted. If there are none, the statement fails with SQLSTATE 53200.",
         ),
         (
             "READAHEAD_BLOCKS",
             READAHEAD_BLOCKS.default.to_string(),
-            "pages announced ahead of a scan",
-            "they are read when they are needed",
+            "Pages read ahead of a scan",
+            "Further pages are read on demand.",
         ),
     ];
-    let mut table = "| variable | default | bounds | beyond it |\n|---|---|---|---|\n".to_owned();
+    let mut table = "| Variable | Default | What it limits | At the limit |\n|---|---|---|---|\n".to_owned();
     for (name, default, what, beyond) in rows {
         writeln!(
             table,
@@ -290,89 +314,101 @@ fn fixed() -> String {
     let stripe = size(u64::from(Geometry::DEFAULT.stripe_blocks) * page);
     let rows = [
         (
-            "size of a group (`up --group-size`, for good)",
+            "Size of a protection group (`up --group-size`, fixed at creation)",
             group,
-            "the volume gets another one before",
+            "A protection group is added before the limit is reached.",
         ),
         (
-            "size of a stripe (`up --stripe-size`, for good)",
+            "Size of a stripe (`up --stripe-size`, fixed at creation)",
             stripe,
-            "the file goes on in another one",
+            "The file continues in another stripe.",
         ),
         (
-            "segments of a group (`up --segments`, for good)",
-            "three full, three tails".to_owned(),
-            "tails have log only, and keep what a full one lacks until it has it; with `full` all six have pages",
+            "Segments of a protection group (`up --segments`, fixed at creation)",
+            "3 full and 3 tail segments".to_owned(),
+            "Tail segments store only WAL, and retain it until every full segment has it. With `full`, all six store pages.",
         ),
         (
-            "stripes of a group, were all of them full",
+            "Total capacity of the stripes in a protection group",
             format!("{STRIPES_BEYOND_SIZE} times its size"),
-            "the next ones go to another group",
+            "Further stripes are placed in another protection group.",
         ),
         (
-            "copies that are made at once",
+            "Concurrent segment rebuilds",
             volume::holder::CHANGES_MAX.to_string(),
-            "the next ones wait",
+            "Further rebuilds wait.",
         ),
         (
-            "free bytes of a disk that may get another copy",
+            "Minimum free disk space for a new segment",
             size(volume::placement::DISK_FREE_BYTES_MIN),
-            "another node gets it",
+            "The segment is placed on another node.",
         ),
-        ("readers", READERS_MAX.to_string(), "refused"),
-        ("further clusters of a directory", CLUSTERS_MAX.to_string(), "refused"),
+        ("Readers", READERS_MAX.to_string(), "The request is refused."),
         (
-            "histories that backtracks have left",
-            metadata_store::LEFT_VOLUMES_MAX.to_string(),
-            "the oldest goes",
+            "Additional clusters in a directory",
+            CLUSTERS_MAX.to_string(),
+            "The request is refused.",
         ),
-        ("custom endpoints", ENDPOINTS_MAX.to_string(), "refused"),
         (
-            "log that the next writer lacks",
+            "Timelines abandoned by backtracks",
+            metadata_store::ABANDONED_VOLUMES_MAX.to_string(),
+            "The oldest is deleted.",
+        ),
+        ("Custom endpoints", ENDPOINTS_MAX.to_string(), "The request is refused."),
+        (
+            "Replica lag of a failover target, in WAL",
             size(BEHIND_MAX.0),
-            "that reader is passed over",
+            "The reader is not promoted.",
         ),
-        ("retention window", time(volume::retention::WINDOW_MAX), "refused"),
         (
-            "catalog entries of one record: a prepared transaction's state, or about 20 bytes for every fork it drops",
+            "Retention period",
+            time(volume::retention::WINDOW_MAX),
+            "The request is refused.",
+        ),
+        (
+            "Catalog entries of one WAL record (a prepared transaction's state, or about 20 bytes for each dropped relation fork)",
             size(wire_format::frame::FRAME_BYTES_MAX as u64),
-            "the writer starts anew without the record",
+            "The writer restarts without the record.",
         ),
         (
-            "indexes of layers in a storage node's memory, and 64 bytes for each 128 blocks of 16 KiB",
+            "Layer index cache of a storage node (plus 64 bytes for every 128 blocks of 16 KiB)",
             share(node.store().index_cache_bytes_max as u64),
-            "they are read again",
+            "Indexes are evicted and read again on demand.",
         ),
         (
-            "log that waits for a storage node's journal",
+            "WAL queued for a storage node's journal",
             share(node.waiting_log_bytes().into()),
-            "its connections are not read",
+            "The node stops reading from its connections.",
         ),
         (
-            "a caller's greeting to a storage node",
+            "Handshake with a storage node",
             format!(
-                "{}, and {} a message",
+                "{}, and {} per message",
                 time(storage_node::GREETING_LIMIT),
                 size(wire_format::frame::HELLO_BYTES_MAX as u64)
             ),
-            "the connection is closed",
+            "The connection is closed.",
         ),
         (
-            "connections to the control process",
+            "Connections to the control process",
             format!(
-                "{}, none silent for {}",
+                "{}, each idle for at most {}",
                 metadata_store::CONNECTIONS_MAX,
                 time(metadata_store::SILENCE_MAX)
             ),
-            "further ones wait",
+            "Further connections wait.",
         ),
         (
-            "orders to the agent at once",
-            format!("{}, of {}", agent::ORDERS_MAX, size(agent::ORDER_BYTES_MAX)),
-            "refused",
+            "Concurrent requests to the agent",
+            format!(
+                "{}, each of at most {}",
+                agent::ORDERS_MAX,
+                size(agent::ORDER_BYTES_MAX)
+            ),
+            "The request is refused.",
         ),
         (
-            "pause before a daemon that keeps dying is started again",
+            "Restart delay of a daemon that fails repeatedly",
             format!(
                 "{}, doubling to {}",
                 time(supervision::PAUSE_MIN),
@@ -381,34 +417,34 @@ fn fixed() -> String {
             "",
         ),
         (
-            "pause before a PostgreSQL that cannot start is tried again",
-            format!("growing to {}", time(compute::PAUSE_LONG_MAX)),
+            "Retry delay when PostgreSQL fails to start",
+            format!("up to {}", time(compute::PAUSE_LONG_MAX)),
             "",
         ),
         (
-            "a daemon's log (`BOREALIS_LOG` sets how much is logged)",
+            "Log files of a daemon (`BOREALIS_LOG` sets the log level)",
             format!(
                 "{} files of {}",
                 telemetry::FILES_KEPT + 1,
                 size(telemetry::FILE_BYTES_MAX)
             ),
-            "the oldest file goes",
+            "The oldest file is deleted.",
         ),
         (
-            "ports of the daemons, each takes two (`up --ports FIRST-LAST`)",
+            "Ports of the daemons, two for each (`up --ports FIRST-LAST`)",
             format!(
-                "from {} on, below those of outgoing connections",
+                "from {} up to the ephemeral port range",
                 cluster_config::setup::ports::PORT_MIN
             ),
-            "nothing more is started, and it says so",
+            "Starting another daemon fails with an error.",
         ),
         (
-            "length of the cluster's directory",
+            "Path length of the cluster directory",
             format!("{} bytes", DIRECTORY_BYTES_MAX),
-            "`up` refuses it: unix sockets have short names",
+            "`up` refuses the directory, because Unix socket paths are limited.",
         ),
     ];
-    let mut table = "| what | limit | beyond it |\n|---|---|---|\n".to_owned();
+    let mut table = "| Resource | Limit | At the limit |\n|---|---|---|\n".to_owned();
     for (what, limit, beyond) in rows {
         writeln!(table, "| {what} | {limit} | {beyond} |").expect("a string");
     }
@@ -417,7 +453,7 @@ fn fixed() -> String {
 
 /// What Borealis sets in PostgreSQL, one row for each reason.
 fn owned() -> String {
-    let mut table = "| setting | Borealis sets it: |\n|---|---|\n".to_owned();
+    let mut table = "| Setting | Why Borealis sets it |\n|---|---|\n".to_owned();
     for settings in OWNED.chunk_by(|one, next| one.reason == next.reason) {
         let names: Vec<String> = settings.iter().map(|setting| format!("`{}`", setting.name)).collect();
         writeln!(table, "| {} | {} |", names.join(", "), settings[0].reason).expect("a string");
@@ -441,7 +477,7 @@ fn renewed(page: &str, parts: &[(&str, String)]) -> String {
 }
 
 #[test]
-fn the_pages_tell_every_limit_and_every_owned_setting() {
+fn the_pages_list_every_limit_and_every_owned_setting() {
     let limits = [
         ("storage nodes", table(&storage(), STORAGE)),
         (
@@ -484,5 +520,5 @@ fn quantities_have_the_unit_of_their_name() {
         ("e_bytes_per_second", 1536),
     ]
     .map(|(name, number)| quantity(name, number));
-    assert_eq!(shown, ["64 MiB", "100 ms", "20 s", "10 min", "1536 bytes a second"]);
+    assert_eq!(shown, ["64 MiB", "100 ms", "20 s", "10 min", "1536 bytes/s"]);
 }

@@ -7,10 +7,10 @@ use units::{GroupId, Zone};
 use wire_format::{Member, Request};
 
 use crate::descriptor::VolumeDescriptor;
-use crate::heat::HeatMove;
 use crate::membership::{ChangeProgress, Outcome};
-use crate::opened::GroupMembers;
-use crate::placement::Wish;
+use crate::placement::DesiredState;
+use crate::rebalancing::RebalancingMove;
+use crate::recovered::GroupMembers;
 
 /// What the shell has to do, in this order.
 #[derive(Debug)]
@@ -39,15 +39,15 @@ pub enum HolderEffect {
     /// The descriptor names one more group: the shipper takes it on, and it gets stripes.
     AddGroup(GroupMembers),
     /// Tell the control process what is left of an operator's order for a node.
-    Wish {
+    SetDesiredState {
         /// The node's name.
         node: String,
         /// What is left.
-        wish: Wish,
+        wish: DesiredState,
     },
     /// Tell the operator.
     Notice(Notice),
-    /// End the reign.
+    /// End the writer epoch.
     Abdicate(Abdication),
 }
 
@@ -56,12 +56,12 @@ pub enum HolderEffect {
 pub enum Notice {
     /// A change of members begins.
     Began(ChangeProgress),
-    /// The holder goes on with a change that an earlier reign recorded.
+    /// The holder goes on with a change that an earlier writer epoch recorded.
     Resumed(ChangeProgress),
     /// A change is over.
     Ended(ChangeProgress, Outcome),
     /// A copy leaves a full or slow disk.
-    Heat(HeatMove),
+    Rebalancing(RebalancingMove),
     /// The group's copy on this node ought to be replaced, but no other node of the zone can take it.
     WithoutSpare(GroupId, String, Zone),
     /// No group could be made: those that there are grow beyond their size.
@@ -73,13 +73,13 @@ pub enum Notice {
     },
 }
 
-/// Why the holder ends its reign.
+/// Why the holder ends its writer epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Abdication {
     /// A swap failed.
     #[error("the volume's descriptor was changed by somebody else")]
     Superseded,
-    /// Only an opening can give this group a write quorum again.
+    /// Only a volume recovery can give this group a write quorum again.
     #[error("group {} has lost its write quorum for good: it gets new copies while the volume is opened anew", .0.raw())]
     QuorumLost(GroupId),
 }

@@ -12,7 +12,7 @@ use super::{Amendment, Holder};
 use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 use crate::fleet::Fleet;
 use crate::growth;
-use crate::opened::GroupMembers;
+use crate::recovered::GroupMembers;
 
 const HAS_PATH: &str = "the volume was opened along its path";
 

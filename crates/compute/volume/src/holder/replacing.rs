@@ -12,7 +12,7 @@ use crate::descriptor::MemberDescriptor;
 use crate::fleet::Fleet;
 use crate::membership::{Change, ChangeEffect, Outcome};
 use crate::outright::{outright, seems_useful, short_groups};
-use crate::placement::{self, Lost, Replacement, StorageNode, Wish, is_wished_away};
+use crate::placement::{self, DesiredState, Lost, Replacement, StorageNode, is_wished_away};
 use crate::shipper::CopyStanding;
 
 /// Copies that are being made at once.
@@ -95,7 +95,7 @@ impl Holder {
             .heat
             .decide(now, limits, &self.descriptor, nodes, &bytes, &lost.copies)
         {
-            effects.push(HolderEffect::Notice(Notice::Heat(chosen.clone())));
+            effects.push(HolderEffect::Notice(Notice::Rebalancing(chosen.clone())));
             let replacement = Replacement {
                 group: chosen.group,
                 leaving: chosen.leaving,
@@ -111,7 +111,7 @@ impl Holder {
         let is_drained = |copy: &MemberDescriptor| {
             nodes
                 .iter()
-                .any(|node| node.name == copy.node && node.wish == Wish::Drain)
+                .any(|node| node.name == copy.node && node.wish == DesiredState::Drain)
         };
         for entry in &self.descriptor.groups {
             let group = GroupId::from_raw(entry.group);
@@ -139,11 +139,11 @@ impl Holder {
     /// An order to replace copies is fulfilled when no list names any of them.
     fn withdraw_fulfilled_wishes(&self, nodes: &[StorageNode], effects: &mut Vec<HolderEffect>) {
         for node in nodes {
-            if let Wish::Replace(copies) = &node.wish
+            if let DesiredState::Replace(copies) = &node.wish
                 && !self.descriptor.listed().any(|member| copies.contains(&member.segment))
             {
-                let (node, wish) = (node.name.clone(), Wish::Keep);
-                effects.push(HolderEffect::Wish { node, wish });
+                let (node, wish) = (node.name.clone(), DesiredState::Keep);
+                effects.push(HolderEffect::SetDesiredState { node, wish });
             }
         }
     }
@@ -261,11 +261,11 @@ impl Holder {
         let mut nodes = fleet.control.iter().flat_map(|report| &report.nodes);
         if outcome == Outcome::TakenBack
             && let Some(node) = nodes.find(|node| node.name == leaving.node && node.is_alive)
-            && let Wish::Replace(copies) = &node.wish
+            && let DesiredState::Replace(copies) = &node.wish
         {
             let others = copies.iter().copied().filter(|copy| *copy != leaving.segment);
-            let (node, wish) = (node.name.clone(), Wish::Replace(others.collect()));
-            effects.push(HolderEffect::Wish { node, wish });
+            let (node, wish) = (node.name.clone(), DesiredState::Replace(others.collect()));
+            effects.push(HolderEffect::SetDesiredState { node, wish });
         }
     }
 }

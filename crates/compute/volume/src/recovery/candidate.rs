@@ -1,5 +1,5 @@
-//! Where the last reign ended: the chain of flushes from what is known to be durable to the first one of which nobody holds
-//! some part.
+//! Where the last writer epoch ended: the chain of flushes from what is known to be durable to the first one of which
+//! nobody holds some part.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use wire_format::message::{HeldFlush, Promised};
 /// The recovered end of the last opened timeline, as long as nobody else decides otherwise.
 #[derive(Debug)]
 pub(super) struct Candidate {
-    /// The last record end: the new reign begins here.
+    /// The last record end: the new writer epoch begins here.
     pub(super) branch: Position,
     /// The flushes from what is known to be durable up to there, oldest first.
     pub(super) chain: Vec<HeldFlush>,
@@ -45,7 +45,7 @@ impl Candidate {
         mut whole: impl FnMut(&HeldFlush) -> bool,
     ) -> Candidate {
         let reign = path.epoch();
-        // One reign is one stream: no two of its flushes follow the same one.
+        // One writer epoch is one stream: no two of its flushes follow the same one.
         let following: BTreeMap<Lsn, &HeldFlush> = promises
             .flat_map(|promised| &promised.held)
             .filter(|flush| flush.end.epoch == reign && known.lsn < flush.end.lsn)

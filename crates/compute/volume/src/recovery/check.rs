@@ -1,8 +1,8 @@
-//! The opening's invariants: every public step ends here.
+//! The recovery's invariants: every public step ends here.
 
-use super::{Opening, Phase};
+use super::{Phase, VolumeRecovery};
 
-impl Opening {
+impl VolumeRecovery {
     pub(super) fn check(&self) {
         assert!(
             self.path.start().lsn <= self.known.lsn,
@@ -41,7 +41,7 @@ impl Opening {
         );
     }
 
-    /// A planted mistake: the opener goes on in the next epoch, with the promises that it has.
+    /// A planted mistake: the recovering writer goes on in the next epoch, with the promises that it has.
     #[cfg(test)]
     pub(crate) fn skip_an_epoch(&mut self) {
         self.epoch = self.epoch.next();

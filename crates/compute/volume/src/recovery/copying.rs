@@ -10,16 +10,16 @@ use wire_format::{EncodedBatch, Member};
 
 use super::group::AskedGroup;
 use super::replacing::Birth;
-use super::{ANSWER_LIMIT, OpeningEffect, REFUSAL_PAUSE};
+use super::{ANSWER_LIMIT, REFUSAL_PAUSE, RecoveryEffect};
 
 /// Bytes of log asked of a source at once.
 const COPY_BYTES_MAX: u32 = 1 << 20;
 
-/// One of the six, as the opener sees it.
+/// One of the six, as the recovering writer sees it.
 #[derive(Debug)]
 pub(super) struct AskedCopy {
     pub(super) member: Member,
-    /// How it is made, if this opening makes it in the place of a lost one.
+    /// How it is made, if this recovery makes it in the place of a lost one.
     pub(super) birth: Option<Birth>,
     pub(super) connected: bool,
     pub(super) promised: Option<Promised>,
@@ -62,7 +62,7 @@ impl AskedCopy {
         self.connected && self.installed && self.member.kind == SegmentKind::Full
     }
 
-    /// Whether this opening makes it, and it is not whole yet.
+    /// Whether this recovery makes it, and it is not whole yet.
     pub(super) fn is_unborn(&self) -> bool {
         self.birth.is_some() && !self.counts()
     }
@@ -94,7 +94,7 @@ pub(super) struct Fetch {
     asked_at: Duration,
 }
 
-/// What the groups of one opening have in common.
+/// What the groups of one recovery have in common.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) now: Duration,
@@ -116,7 +116,7 @@ impl AskedGroup {
     }
 
     /// Each copy that is behind is brought further.
-    pub(super) fn bring_up(&mut self, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
+    pub(super) fn bring_up(&mut self, context: Context<'_>, effects: &mut Vec<RecoveryEffect>) {
         // A copy that does not vouch never becomes complete, and only takes the sources from those that do.
         let behind = self.copies.values().filter(|copy| {
             copy.connected
@@ -136,7 +136,7 @@ impl AskedGroup {
     }
 
     /// Asks another copy for what `target` lacks next.
-    fn fetch(&mut self, target: SegmentId, after: Position, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
+    fn fetch(&mut self, target: SegmentId, after: Position, context: Context<'_>, effects: &mut Vec<RecoveryEffect>) {
         let idle = |copy: &&AskedCopy| {
             copy.connected
                 && copy.again_at.is_none()
@@ -162,7 +162,7 @@ impl AskedGroup {
         if let Some(source) = source {
             let asked_at = context.now;
             self.fetching.insert(source, Fetch { target, asked_at });
-            effects.push(OpeningEffect::Send {
+            effects.push(RecoveryEffect::Send {
                 segment: source,
                 request: Request::FetchBatches {
                     segment: source,
@@ -175,7 +175,7 @@ impl AskedGroup {
         }
     }
 
-    /// Sources that have not answered for too long: the opener asks another.
+    /// Sources that have not answered for too long: the recovering writer asks another.
     pub(super) fn give_up_fetches(&mut self, now: Duration) {
         let copies = &mut self.copies;
         self.fetching.retain(|source, fetch| {
@@ -192,7 +192,7 @@ impl AskedGroup {
         source: SegmentId,
         batches: Vec<EncodedBatch>,
         context: Context<'_>,
-        effects: &mut Vec<OpeningEffect>,
+        effects: &mut Vec<RecoveryEffect>,
     ) {
         let Some(fetch) = self.fetching.remove(&source) else {
             return;
@@ -215,7 +215,7 @@ impl AskedGroup {
         segment: SegmentId,
         complete: Position,
         context: Context<'_>,
-        effects: &mut Vec<OpeningEffect>,
+        effects: &mut Vec<RecoveryEffect>,
     ) {
         if let Some(copy) = self.copies.get_mut(&segment) {
             let before = copy.complete;
@@ -234,7 +234,7 @@ impl AskedGroup {
     }
 
     /// Copies go one after the other: the answer to the last tells how far the target is.
-    fn send_next(&mut self, target: SegmentId, context: Context<'_>, effects: &mut Vec<OpeningEffect>) {
+    fn send_next(&mut self, target: SegmentId, context: Context<'_>, effects: &mut Vec<RecoveryEffect>) {
         let Some(copy) = self.copies.get_mut(&target) else {
             return;
         };
@@ -243,7 +243,7 @@ impl AskedGroup {
         }
         if let Some(batch) = copy.incoming.pop_front() {
             copy.awaiting = true;
-            effects.push(OpeningEffect::Send {
+            effects.push(RecoveryEffect::Send {
                 segment: target,
                 request: Request::Append {
                     segment: target,

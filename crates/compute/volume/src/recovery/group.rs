@@ -1,4 +1,4 @@
-//! One group that an opening has to look at: group 0, and those that flushes in flight name.
+//! One group that a volume recovery has to look at: group 0, and those that flushes in flight name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -5,18 +5,18 @@ use timeline::Branch;
 use units::{GroupId, Position, SegmentId};
 use wire_format::message::Request;
 
-use super::{ANSWER_LIMIT, Opened, Opening, OpeningEffect, OpeningError, Phase};
+use super::{ANSWER_LIMIT, Phase, RecoveredVolume, RecoveryEffect, RecoveryError, VolumeRecovery};
 use crate::GroupMembers;
 use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 
-impl Opening {
+impl VolumeRecovery {
     /// The outcome of the compare-and-swap, once it is known.
-    pub fn recorded(&mut self, swapped: bool, effects: &mut Vec<OpeningEffect>) -> Result<(), OpeningError> {
+    pub fn recorded(&mut self, swapped: bool, effects: &mut Vec<RecoveryEffect>) -> Result<(), RecoveryError> {
         if !matches!(self.phase, Phase::Recording) {
             return Ok(());
         }
         if !swapped {
-            return Err(OpeningError::Conflict);
+            return Err(RecoveryError::Conflict);
         }
         let descriptor = Box::new(self.next_descriptor());
         let branch = Branch {
@@ -59,7 +59,7 @@ impl Opening {
     }
 
     /// Asks a complete copy that knows the path for the marks.
-    pub(super) fn ask_marks(&mut self, effects: &mut Vec<OpeningEffect>) {
+    pub(super) fn ask_marks(&mut self, effects: &mut Vec<RecoveryEffect>) {
         let Phase::Installing { asked, .. } = &mut self.phase else {
             return;
         };
@@ -68,7 +68,7 @@ impl Opening {
         if let (None, Some(copy)) = (&asked, next) {
             let segment = copy.member.segment;
             *asked = Some((segment, self.now));
-            effects.push(OpeningEffect::Send {
+            effects.push(RecoveryEffect::Send {
                 segment,
                 request: Request::ReadFlushHeader {
                     segment,
@@ -79,12 +79,12 @@ impl Opening {
         }
     }
 
-    pub(super) fn read_marks(&mut self, end: Position, marks: Bytes, effects: &mut Vec<OpeningEffect>) {
+    pub(super) fn read_marks(&mut self, end: Position, marks: Bytes, effects: &mut Vec<RecoveryEffect>) {
         if !matches!(self.phase, Phase::Installing { .. }) {
             return;
         }
         if let Phase::Installing { path, descriptor, .. } = std::mem::replace(&mut self.phase, Phase::Done) {
-            effects.push(OpeningEffect::Opened(Box::new(Opened {
+            effects.push(RecoveryEffect::Recovered(Box::new(RecoveredVolume {
                 members: self.lead.members(),
                 membership: self.lead.membership.clone(),
                 others: self.others(&descriptor),

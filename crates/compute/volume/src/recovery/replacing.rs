@@ -1,5 +1,5 @@
-//! Step 4 where a group has lost its write quorum for good: lost copies are replaced outright (`docs/internals/protocol.md`, opening and
-//! hole 8).
+//! Step 4 where a group has lost its write quorum for good: lost copies are replaced outright
+//! (`docs/internals/protocol.md`, volume recovery and hole 8).
 //!
 //! A change of the membership needs a write quorum of the old list, which is not there any more. But the old list is fenced: a
 //! read quorum of it has promised, so that nobody acknowledges anything on it, and that quorum has everything acknowledged. New
@@ -9,11 +9,12 @@
 //! Invariants:
 //! - The old list, or both of a joint one, fences the group and tells its end; only then is it replaced. Also where no flush in
 //!   flight has a part of the group: what was acknowledged of it may lie on copies that are replaced.
-//! - A new segment is born with this opening's epoch as its promise (hole 9), and counts once it is whole and has everything up
+//! - A new segment is born with this recovery's epoch as its promise (hole 9), and counts once it is whole and has everything up
 //!   to the end.
 //! - Only a new segment that counts takes the place of an old one. The old one may merely be away, and what no list names is
 //!   removed: a copy that has the pages would go for one that has none (hole 33).
-//! - Until the descriptor is changed, the old list is what the next opener reads: dying here leaves segments that nobody knows.
+//! - Until the descriptor is changed, the old list is what the next recovering writer reads: dying here leaves segments
+//!   that nobody knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,14 +24,14 @@ use wire_format::message::Request;
 
 use super::copying::AskedCopy;
 use super::group::AskedGroup;
-use super::{Opening, OpeningEffect, Phase};
+use super::{Phase, RecoveryEffect, VolumeRecovery};
 use crate::descriptor::{DescriptorError, GroupDescriptor, MemberDescriptor, VolumeDescriptor};
 use crate::outright::Rebuilt;
 
 /// How long a node may take to have made a segment before it is asked again.
 const CREATE_PAUSE: Duration = Duration::from_secs(1);
 
-/// A segment that this opening makes.
+/// A segment that this recovery makes.
 #[derive(Debug)]
 pub(super) struct Birth {
     /// The copy whose place it is to take.
@@ -40,7 +41,7 @@ pub(super) struct Birth {
     asked_at: Duration,
 }
 
-/// A copy that an opening makes in the place of a lost one.
+/// A copy that a volume recovery makes in the place of a lost one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BeingMade {
     /// The group.
@@ -51,16 +52,16 @@ pub struct BeingMade {
     pub joining: MemberDescriptor,
 }
 
-impl Opening {
+impl VolumeRecovery {
     /// Also looks at this group, although no flush in flight may name it: it has lost its write quorum, and is to be given
     /// another one. To be called before anything is heard.
-    pub fn look_at(&mut self, id: GroupId, effects: &mut Vec<OpeningEffect>) {
+    pub fn look_at(&mut self, id: GroupId, effects: &mut Vec<RecoveryEffect>) {
         let Some(descriptor) = self.descriptor.group(id) else {
             return;
         };
         if id != GroupId::LEAD && matches!(self.phase, Phase::Promising) && self.looked_at.insert(id) {
             let group = AskedGroup::new(descriptor);
-            effects.push(OpeningEffect::Connect(id, group.members()));
+            effects.push(RecoveryEffect::Connect(id, group.members()));
             self.named.insert(id, group);
         }
         self.check();
@@ -86,8 +87,8 @@ impl Opening {
         short.map(|(id, _, counting)| (id, counting)).collect()
     }
 
-    /// Replaces copies of a group that is [`Opening::short`] of them, once. What does not fit its membership changes nothing.
-    pub fn replace(&mut self, rebuilt: &Rebuilt, effects: &mut Vec<OpeningEffect>) -> Result<(), DescriptorError> {
+    /// Replaces copies of a group that is [`VolumeRecovery::short`] of them, once. What does not fit its membership changes nothing.
+    pub fn replace(&mut self, rebuilt: &Rebuilt, effects: &mut Vec<RecoveryEffect>) -> Result<(), DescriptorError> {
         let id = rebuilt.group;
         let is_replaced = self.replaced.contains_key(&id);
         let Some(entry) = self
@@ -146,7 +147,7 @@ impl Opening {
             group.copies.insert(member.segment, copy);
         }
         self.replaced.insert(id, next);
-        effects.push(OpeningEffect::Connect(id, new));
+        effects.push(RecoveryEffect::Connect(id, new));
         self.check();
         Ok(())
     }
@@ -189,7 +190,7 @@ impl Opening {
     }
 
     /// Nodes that have not made their segment in time are asked once more.
-    pub(super) fn make_again(&mut self, effects: &mut Vec<OpeningEffect>) {
+    pub(super) fn make_again(&mut self, effects: &mut Vec<RecoveryEffect>) {
         let now = self.now;
         for copy in self.groups_mut().flat_map(|group| group.copies.values_mut()) {
             let is_made = copy.promised.is_some();
@@ -204,7 +205,7 @@ impl Opening {
         }
     }
 
-    /// The descriptor as this opening is to leave it: the new timeline, and the replaced memberships.
+    /// The descriptor as this recovery is to leave it: the new timeline, and the replaced memberships.
     pub(super) fn next_descriptor(&self) -> VolumeDescriptor {
         let opened = self.descriptor.opened_by(self.epoch, self.candidate.branch.lsn);
         self.replaced
@@ -228,8 +229,8 @@ impl AskedGroup {
 }
 
 impl Birth {
-    fn effect(&self) -> OpeningEffect {
-        OpeningEffect::Create {
+    fn effect(&self) -> RecoveryEffect {
+        RecoveryEffect::Create {
             node: self.node.clone(),
             request: self.request.clone(),
         }

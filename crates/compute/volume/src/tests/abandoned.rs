@@ -3,7 +3,7 @@
 use units::{Epoch, Position, SegmentKind, VolumeId};
 use wire_format::message::{Request, SegmentStatus};
 
-use super::opening::{descriptor, id, lsn, position};
+use super::recovery::{descriptor, id, lsn, position};
 use crate::VolumeDescriptor;
 use crate::abandoned::{Holdings, Upkeep, look};
 use crate::descriptor::MemberDescriptor;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::opening::id;
+use super::recovery::id;
 use super::shipper::{Writer, limits};
 use super::tails::kind;
 use crate::{SMALL_FLUSH_BYTES, ShipperLimits};

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use units::SegmentKind;
 use wire_format::message::{Refusal, Request, Response};
 
-use super::opening::{Opener, appended, batch, descriptor, id, lsn, position, promised};
-use crate::OpeningEffect;
+use super::recovery::{RecoveringWriter, appended, batch, descriptor, id, lsn, position, promised};
+use crate::RecoveryEffect;
 
 /// An opener of a volume whose record is changed: these copies know the path, and the first was asked for the marks.
-pub(super) fn recorded(installed: &[u8]) -> Opener {
-    let mut opener = Opener::new(4);
+pub(super) fn recorded(installed: &[u8]) -> RecoveringWriter {
+    let mut opener = RecoveringWriter::new(4);
     for copy in 1..=4 {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, 30, 0)))
@@ -52,7 +52,7 @@ fn the_marks_are_asked_of_another_copy() {
     let opened = opener
         .effects
         .iter()
-        .any(|effect| matches!(effect, OpeningEffect::Opened(opened) if opened.last == position(1, 30)));
+        .any(|effect| matches!(effect, RecoveryEffect::Recovered(opened) if opened.last == position(1, 30)));
     assert!(opened);
 }
 
@@ -67,7 +67,7 @@ fn a_copy_that_is_behind_is_brought_up_if_nobody_else_can_tell_the_marks() {
             member.kind = SegmentKind::Tail;
         }
     }
-    let mut opener = Opener::of(record, 5);
+    let mut opener = RecoveringWriter::of(record, 5);
     for copy in 1..=5 {
         let complete = if copy == 5 { 20 } else { 30 };
         opener

@@ -6,11 +6,11 @@ use std::time::Duration;
 use units::{GroupId, Position, SegmentId, Zone};
 use wire_format::message::{Promised, Request, Response};
 
-use super::opening::{LATER, Opener, appended, batch, descriptor, id, lsn, position, promised};
-use crate::OpeningEffect;
+use super::recovery::{LATER, RecoveringWriter, appended, batch, descriptor, id, lsn, position, promised};
+use crate::RecoveryEffect;
 use crate::descriptor::MemberDescriptor;
 use crate::outright::{Outright, Rebuilt, outright, short_groups};
-use crate::placement::{Lost, StorageNode, Wish};
+use crate::placement::{DesiredState, Lost, StorageNode};
 
 /// The list of a group in which copies 1, 2 and 3 are replaced by 11, 12 and 13: a zone and one more.
 fn rebuilt() -> Rebuilt {
@@ -27,8 +27,8 @@ fn rebuilt() -> Rebuilt {
 }
 
 /// Copies 4, 5 and 6 are left: they have everything up to 30, 30 and 20, and know that 10 is durable.
-fn three_are_left() -> Opener {
-    let mut opener = Opener::new(6);
+fn three_are_left() -> RecoveringWriter {
+    let mut opener = RecoveringWriter::new(6);
     for (copy, complete) in [(4, 30), (5, 30), (6, 20)] {
         let response = Response::Promised(promised(copy, 2, complete, 10));
         opener.hear(copy, response).expect("a promise");
@@ -36,9 +36,9 @@ fn three_are_left() -> Opener {
     opener
 }
 
-fn created(opener: &mut Opener) -> Vec<(String, Request)> {
+fn created(opener: &mut RecoveringWriter) -> Vec<(String, Request)> {
     let created = opener.effects.iter().filter_map(|effect| match effect {
-        OpeningEffect::Create { node, request } => Some((node.clone(), request.clone())),
+        RecoveryEffect::Create { node, request } => Some((node.clone(), request.clone())),
         _ => None,
     });
     created.collect()
@@ -60,7 +60,7 @@ fn told(copy: u8, vouches: bool, complete: u64) -> Response {
 
 #[test]
 fn a_zone_and_one_more_are_replaced_once_the_rest_is_fenced() {
-    let mut opener = Opener::new(6);
+    let mut opener = RecoveringWriter::new(6);
     opener
         .opening
         .replace(&rebuilt(), &mut opener.effects)
@@ -261,7 +261,7 @@ fn lost_copies_are_made_anew_in_their_zone_if_somebody_wants_it_or_in_time() {
     };
     let asked = |node: &mut StorageNode| {
         if node.name == "storage-3" {
-            node.wish = Wish::Replace([id(3)].into());
+            node.wish = DesiredState::Replace([id(3)].into());
         }
     };
     let (rebuilt, _) = done(&[1, 2, 3, 4, 5, 6], &wiped, asked);

@@ -6,7 +6,7 @@ use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
 use crate::descriptor::{MemberDescriptor, VolumeDescriptor};
-use crate::placement::{Lost, Plan, StorageNode, Wish, plan, strays};
+use crate::placement::{DesiredState, Lost, Plan, StorageNode, plan, strays};
 
 fn segment(number: u8) -> SegmentId {
     SegmentId::from_bytes([number; 16])
@@ -23,7 +23,7 @@ fn node(number: u8) -> StorageNode {
         address: format!("127.0.0.1:{number}"),
         is_alive: true,
         is_overdue: false,
-        wish: Wish::Keep,
+        wish: DesiredState::Keep,
         disk_used_bytes: 50 << 30,
         disk_total_bytes: 100 << 30,
         held_bytes: 0,
@@ -115,10 +115,10 @@ fn neither_a_full_disk_nor_a_node_that_is_away_or_leaves_takes_copies() {
     let unfit: [fn(&mut StorageNode); 3] = [
         |node| node.disk_used_bytes = 99 << 30,
         |node| node.is_alive = false,
-        |node| node.wish = Wish::Drain,
+        |node| node.wish = DesiredState::Drain,
     ];
     for make_unfit in unfit {
-        let mut all = nodes(&[7, 13], named("storage-2", |node| node.wish = Wish::Drain));
+        let mut all = nodes(&[7, 13], named("storage-2", |node| node.wish = DesiredState::Drain));
         make_unfit(&mut all[6]);
         let planned = plan(&volume(), &all, &Lost::default());
         assert_eq!(moves(&planned), [(segment(2), "storage-13")]);
@@ -149,20 +149,20 @@ fn a_node_that_lost_its_copy_gets_a_new_one_if_nobody_else_can() {
         moves(&plan(&volume(), &nodes(&[7], |_| ()), &overdue)),
         [(segment(2), "storage-7")]
     );
-    let wished = |wish: Wish| nodes(&[], named("storage-2", move |node| node.wish = wish.clone()));
-    let asked = wished(Wish::Replace(BTreeSet::from([segment(2)])));
+    let wished = |wish: DesiredState| nodes(&[], named("storage-2", move |node| node.wish = wish.clone()));
+    let asked = wished(DesiredState::Replace(BTreeSet::from([segment(2)])));
     assert_eq!(
         moves(&plan(&volume(), &asked, &lost)),
         [(segment(2), "storage-2")],
         "at once, since somebody asked"
     );
-    let of_others = wished(Wish::Replace(BTreeSet::from([segment(9)])));
+    let of_others = wished(DesiredState::Replace(BTreeSet::from([segment(9)])));
     assert_eq!(
         plan(&volume(), &of_others, &lost),
         Plan::default(),
         "that copy is replaced already"
     );
-    let drained = plan(&volume(), &wished(Wish::Drain), &lost);
+    let drained = plan(&volume(), &wished(DesiredState::Drain), &lost);
     assert!(
         drained.replacements.is_empty() && drained.without_spare.len() == 1,
         "it is to be empty"
@@ -180,7 +180,7 @@ fn one_copy_of_a_group_moves_at_a_time_and_copies_are_spread() {
     descriptor.groups.push(second);
     let both = nodes(&[7, 13], |node| {
         if node.zone == Zone::A && node.name.len() == "storage-1".len() && node.name != "storage-7" {
-            node.wish = Wish::Drain;
+            node.wish = DesiredState::Drain;
         }
     });
     let planned = plan(&descriptor, &both, &Lost::default());
@@ -196,7 +196,7 @@ fn one_copy_of_a_group_moves_at_a_time_and_copies_are_spread() {
 /// Until the new copy is whole the new list has no more votes than those that stay.
 #[test]
 fn a_replacement_waits_while_the_copies_that_stay_are_no_write_quorum() {
-    let wished = |node: &mut StorageNode| node.wish = Wish::Drain;
+    let wished = |node: &mut StorageNode| node.wish = DesiredState::Drain;
     let zone_c_away = |node: &mut StorageNode| {
         if ["storage-5", "storage-6"].contains(&node.name.as_str()) {
             node.is_alive = false;

@@ -8,10 +8,10 @@ use units::{EngineId, GroupId, SegmentId, VolumeId, Zone};
 
 use crate::creation;
 use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
-use crate::heat::{Heat, HeatLimits, HeatMove, HeatReason};
-use crate::placement::{StorageNode, Wish};
+use crate::placement::{DesiredState, StorageNode};
+use crate::rebalancing::{Rebalancer, RebalancingLimits, RebalancingMove, RebalancingReason};
 
-const LIMITS: HeatLimits = HeatLimits {
+const LIMITS: RebalancingLimits = RebalancingLimits {
     free_percent_min: 10,
     slow_factor: 5,
     slow_after: Duration::from_secs(120),
@@ -33,7 +33,7 @@ struct Fleet {
     descriptor: VolumeDescriptor,
     copy_bytes: BTreeMap<SegmentId, u64>,
     lost: BTreeSet<SegmentId>,
-    heat: Heat,
+    heat: Rebalancer,
 }
 
 impl Fleet {
@@ -44,7 +44,7 @@ impl Fleet {
             address: String::new(),
             is_alive: true,
             is_overdue: false,
-            wish: Wish::Keep,
+            wish: DesiredState::Keep,
             disk_used_bytes: (100 - free_gib) * GIB,
             disk_total_bytes: 100 * GIB,
             held_bytes: 0,
@@ -71,20 +71,20 @@ impl Fleet {
         Fleet {
             copy_bytes: members.map(|member| (member.segment, copy_gib * GIB)).collect(),
             lost: BTreeSet::new(),
-            heat: Heat::default(),
+            heat: Rebalancer::default(),
             nodes,
             descriptor,
         }
     }
 
-    fn decide(&mut self, now: Duration) -> Option<HeatMove> {
+    fn decide(&mut self, now: Duration) -> Option<RebalancingMove> {
         let (nodes, bytes) = (&self.nodes, &self.copy_bytes);
         self.heat
             .decide(now, &LIMITS, &self.descriptor, nodes, bytes, &self.lost)
     }
 
     /// The copy has moved.
-    fn carry_out(&mut self, chosen: &HeatMove) {
+    fn carry_out(&mut self, chosen: &RebalancingMove) {
         let bytes = self.copy_bytes[&chosen.leaving];
         let groups = self.descriptor.groups.iter_mut().flat_map(|group| &mut group.members);
         for member in groups.filter(|member| member.segment == chosen.leaving) {
@@ -108,7 +108,7 @@ fn the_largest_copy_leaves_a_full_disk_for_the_emptiest_of_its_zone() {
     assert_eq!((chosen.group, chosen.leaving), (GroupId::from_raw(1), segment(1, 0)));
     assert_eq!(
         (chosen.to.name.as_str(), chosen.reason),
-        ("storage-9", HeatReason::Full)
+        ("storage-9", RebalancingReason::Full)
     );
     assert_eq!(chosen.why, "the disk of storage-0 has 5120 MiB free of 102400 MiB");
     // One after the other, and none once it has room again.
@@ -141,9 +141,9 @@ fn nothing_moves_while_a_copy_is_lost_or_a_node_is_away() {
     fleet.nodes[4].is_alive = false;
     assert_eq!(fleet.decide(seconds(1)), None);
     fleet.nodes[4].is_alive = true;
-    fleet.nodes[6].wish = Wish::Drain;
+    fleet.nodes[6].wish = DesiredState::Drain;
     assert_eq!(fleet.decide(seconds(2)), None);
-    fleet.nodes[6].wish = Wish::Keep;
+    fleet.nodes[6].wish = DesiredState::Keep;
     assert!(fleet.decide(seconds(3)).is_some());
 }
 
@@ -166,7 +166,7 @@ fn a_disk_that_is_slow_for_minutes_loses_its_copies_group_0_first() {
     assert_eq!((chosen.group, chosen.leaving), (GroupId::LEAD, segment(0, 0)));
     assert_eq!(
         (chosen.to.name.as_str(), chosen.reason),
-        ("storage-6", HeatReason::Slow)
+        ("storage-6", RebalancingReason::Slow)
     );
     assert_eq!(
         chosen.why,
@@ -243,7 +243,7 @@ proptest! {
             been.push(chosen.to.name.clone());
             fleet.carry_out(&chosen);
             let free = |name: &str| fleet.nodes.iter().find(|node| node.name == name).and_then(StorageNode::free_bytes);
-            if chosen.reason == HeatReason::Full {
+            if chosen.reason == RebalancingReason::Full {
                 prop_assert!(free(&member.node) < free(&chosen.to.name));
                 prop_assert!(Some(20 * GIB) <= free(&chosen.to.name));
             }

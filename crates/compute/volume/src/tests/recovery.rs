@@ -9,7 +9,7 @@ use wire_format::{Batch, EncodedBatch};
 
 use super::marks::recorded;
 use crate::descriptor::MemberDescriptor;
-use crate::{Opening, OpeningEffect, OpeningError, VolumeDescriptor, creation};
+use crate::{RecoveryEffect, RecoveryError, VolumeDescriptor, VolumeRecovery, creation};
 
 /// Late enough that no further answer is waited for.
 pub(super) const LATER: Duration = Duration::from_secs(1);
@@ -69,19 +69,19 @@ pub(super) fn promised(copy: u8, epoch: u64, complete: u64, durable: u64) -> Pro
     }
 }
 
-pub(super) struct Opener {
-    pub(super) opening: Opening,
-    pub(super) effects: Vec<OpeningEffect>,
+pub(super) struct RecoveringWriter {
+    pub(super) opening: VolumeRecovery,
+    pub(super) effects: Vec<RecoveryEffect>,
 }
 
-impl Opener {
-    pub(super) fn new(copies: u8) -> Opener {
-        Opener::of(descriptor(), copies)
+impl RecoveringWriter {
+    pub(super) fn new(copies: u8) -> RecoveringWriter {
+        RecoveringWriter::of(descriptor(), copies)
     }
 
-    pub(super) fn of(descriptor: VolumeDescriptor, copies: u8) -> Opener {
-        let mut opener = Opener {
-            opening: Opening::new(Epoch::from_raw(2), descriptor).expect("a record with a path"),
+    pub(super) fn of(descriptor: VolumeDescriptor, copies: u8) -> RecoveringWriter {
+        let mut opener = RecoveringWriter {
+            opening: VolumeRecovery::new(Epoch::from_raw(2), descriptor).expect("a record with a path"),
             effects: Vec::new(),
         };
         for copy in 1..=copies {
@@ -90,7 +90,7 @@ impl Opener {
         opener
     }
 
-    pub(super) fn hear(&mut self, copy: u8, response: Response) -> Result<(), OpeningError> {
+    pub(super) fn hear(&mut self, copy: u8, response: Response) -> Result<(), RecoveryError> {
         self.opening
             .response(Duration::ZERO, id(copy), response, &mut self.effects)
     }
@@ -124,14 +124,14 @@ impl Opener {
 
     pub(super) fn swapped(&self) -> Option<&VolumeDescriptor> {
         self.effects.iter().find_map(|effect| match effect {
-            OpeningEffect::CompareAndSwap(descriptor) => Some(descriptor),
+            RecoveryEffect::CompareAndSwap(descriptor) => Some(descriptor),
             _ => None,
         })
     }
 
     pub(super) fn sent(&mut self) -> Vec<(SegmentId, Request)> {
         let sent = self.effects.drain(..).filter_map(|effect| match effect {
-            OpeningEffect::Send { segment, request } => Some((segment, request)),
+            RecoveryEffect::Send { segment, request } => Some((segment, request)),
             _ => None,
         });
         sent.collect()
@@ -166,7 +166,7 @@ pub(super) fn appended(copy: u8, complete: Position) -> Response {
 #[test]
 fn the_first_flush_of_a_volume_is_found_without_a_known_durable_position() {
     for durable in [0, 20] {
-        let mut opener = Opener::new(4);
+        let mut opener = RecoveringWriter::new(4);
         for copy in 1..=4 {
             opener
                 .hear(copy, Response::Promised(promised(copy, 2, 30, durable)))
@@ -184,7 +184,7 @@ fn the_first_flush_of_a_volume_is_found_without_a_known_durable_position() {
 
 #[test]
 fn two_promises_open_nothing() {
-    let mut opener = Opener::new(6);
+    let mut opener = RecoveringWriter::new(6);
     for copy in 1..=2 {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, 30, 0)))
@@ -203,7 +203,7 @@ fn two_promises_open_nothing() {
 /// `docs/internals/protocol.md`, opening, step 4: three copies have the end, the fourth gets it before anything is recorded.
 #[test]
 fn a_fourth_copy_is_made_before_the_descriptor_changes() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     for (copy, complete) in [(1, 30), (2, 30), (3, 30), (4, 10)] {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, complete, 0)))
@@ -225,13 +225,13 @@ fn a_fourth_copy_is_made_before_the_descriptor_changes() {
 
 #[test]
 fn a_later_epoch_ends_an_opening() {
-    let mut opener = Opener::new(6);
+    let mut opener = RecoveringWriter::new(6);
     let refusal = Refusal::StaleEpoch {
         asked: Epoch::from_raw(2),
         promised: Epoch::from_raw(3),
     };
     let error = opener.hear(1, Response::Refused(refusal));
-    assert_eq!(error, Err(OpeningError::Superseded { by: Epoch::from_raw(3) }));
+    assert_eq!(error, Err(RecoveryError::Superseded { by: Epoch::from_raw(3) }));
 }
 
 /// protocol.md, hole 13.
@@ -245,8 +245,8 @@ fn a_copy_that_knows_more_than_the_descriptor_stops_the_opening() {
         .path()
         .and_then(|path: Path| Ok(path.extended(branch)?))
         .expect("a path");
-    let mut opener = Opener::new(6);
-    opener.opening = Opening::new(Epoch::from_raw(3), descriptor()).expect("a record with a path");
+    let mut opener = RecoveringWriter::new(6);
+    opener.opening = VolumeRecovery::new(Epoch::from_raw(3), descriptor()).expect("a record with a path");
     let knows_more = Promised {
         path,
         ..promised(1, 3, 30, 0)
@@ -267,7 +267,7 @@ fn a_copy_that_knows_more_than_the_descriptor_stops_the_opening() {
 /// A damaged copy may say that anything is durable: the end of the log is where those end that vouch.
 #[test]
 fn what_a_damaged_copy_believes_to_be_durable_counts_for_nothing() {
-    let mut opener = Opener::new(5);
+    let mut opener = RecoveringWriter::new(5);
     for copy in 1..=4 {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, 30, 10)))
@@ -287,7 +287,7 @@ fn what_a_damaged_copy_believes_to_be_durable_counts_for_nothing() {
 /// out to be damaged. The new timeline began below, without log that was acknowledged.
 #[test]
 fn what_a_copy_told_while_it_vouched_stays_known() {
-    let mut opener = Opener::new(5);
+    let mut opener = RecoveringWriter::new(5);
     opener
         .hear(1, Response::Promised(promised(1, 2, 30, 30)))
         .expect("a promise");
@@ -321,7 +321,7 @@ fn what_a_copy_told_while_it_vouched_stays_known() {
 /// A node that lost its breath for a moment is asked again; nobody else may be able to answer.
 #[test]
 fn a_copy_that_refused_is_asked_again() {
-    let mut opener = Opener::new(3);
+    let mut opener = RecoveringWriter::new(3);
     opener.sent();
     let stopped = Refusal::Stopped {
         what: "the sync failed".to_owned(),
@@ -339,7 +339,7 @@ fn a_copy_that_refused_is_asked_again() {
 /// The copy with most of the log promises, and never gives any of it.
 #[test]
 fn a_copy_that_does_not_give_its_batches_is_given_up() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     for (copy, complete) in [(1, 30), (2, 20), (3, 30), (4, 30)] {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, complete, 0)))
@@ -369,7 +369,7 @@ fn a_copy_that_does_not_give_its_batches_is_given_up() {
 /// It would never become complete, and keep the sources from those that can.
 #[test]
 fn a_copy_that_does_not_vouch_is_not_brought_up() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     for (copy, complete) in [(1, 30), (2, 30), (3, 30), (4, 10)] {
         let promised = Promised {
             vouches: copy != 4,
@@ -399,12 +399,12 @@ fn a_copy_that_knows_the_own_epoch_before_it_was_told_stops_the_opening() {
         })
     };
     let outdated = |found: u64| {
-        Err(OpeningError::DescriptorOutdated {
+        Err(RecoveryError::DescriptorOutdated {
             found: Epoch::from_raw(found),
             recorded: Epoch::from_raw(1),
         })
     };
-    assert_eq!(Opener::new(6).hear(1, knows(1, 30)), outdated(2));
+    assert_eq!(RecoveringWriter::new(6).hear(1, knows(1, 30)), outdated(2));
     // Told by this opening itself, it may know, but not another history of the same reign.
     let mut opener = recorded(&[1, 2]);
     assert_eq!(opener.hear(1, knows(1, 30)), Ok(()));
@@ -415,7 +415,7 @@ fn a_copy_that_knows_the_own_epoch_before_it_was_told_stops_the_opening() {
 /// epoch between its promise and its copies.
 #[test]
 fn a_copy_that_is_complete_on_another_path_does_not_count() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     for (copy, complete) in [(1, 30), (2, 30), (3, 30), (4, 10)] {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, complete, 0)))
@@ -425,7 +425,7 @@ fn a_copy_that_is_complete_on_another_path_does_not_count() {
     let elsewhere = appended(4, position(2, 40));
     let error = opener.hear(4, elsewhere);
     assert!(
-        matches!(error, Err(OpeningError::DescriptorOutdated { .. })),
+        matches!(error, Err(RecoveryError::DescriptorOutdated { .. })),
         "{error:?}"
     );
     assert_eq!(opener.swapped(), None);
@@ -434,7 +434,7 @@ fn a_copy_that_is_complete_on_another_path_does_not_count() {
 /// It was damaged after its promise, and acknowledges nothing any more.
 #[test]
 fn a_copy_that_what_it_is_sent_does_not_help_is_left_alone_for_a_while() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     for (copy, complete) in [(1, 30), (2, 30), (3, 30), (4, 10)] {
         opener
             .hear(copy, Response::Promised(promised(copy, 2, complete, 0)))
@@ -457,7 +457,7 @@ fn a_copy_that_what_it_is_sent_does_not_help_is_left_alone_for_a_while() {
 #[test]
 #[should_panic(expected = "only promises to this opener count")]
 fn a_promise_to_another_epoch_is_found_by_the_next_step() {
-    let mut opener = Opener::new(4);
+    let mut opener = RecoveringWriter::new(4);
     opener
         .hear(1, Response::Promised(promised(1, 2, 30, 0)))
         .expect("a promise");

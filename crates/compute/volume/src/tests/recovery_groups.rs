@@ -8,7 +8,7 @@ use wire_format::{Batch, EncodedBatch};
 
 use crate::descriptor::{GroupDescriptor, MemberDescriptor};
 use crate::outright::Rebuilt;
-use crate::{Opening, OpeningEffect, VolumeDescriptor, creation};
+use crate::{RecoveryEffect, VolumeDescriptor, VolumeRecovery, creation};
 
 fn lsn(raw: u64) -> Lsn {
     Lsn::from_raw(raw)
@@ -80,17 +80,17 @@ fn promised(flushes: Flushes<'_>, group: u32, copy: u8, count: usize, durable: u
     })
 }
 
-struct Opener {
-    opening: Opening,
-    effects: Vec<OpeningEffect>,
+struct RecoveringWriter {
+    opening: VolumeRecovery,
+    effects: Vec<RecoveryEffect>,
     now: Duration,
 }
 
-impl Opener {
+impl RecoveringWriter {
     /// Four copies of group 0 hold all the flushes; the first is known to be durable.
-    fn new(flushes: Flushes<'_>) -> Opener {
-        let mut opener = Opener {
-            opening: Opening::new(Epoch::from_raw(2), descriptor()).expect("a record with a path"),
+    fn new(flushes: Flushes<'_>) -> RecoveringWriter {
+        let mut opener = RecoveringWriter {
+            opening: VolumeRecovery::new(Epoch::from_raw(2), descriptor()).expect("a record with a path"),
             effects: Vec::new(),
             now: Duration::ZERO,
         };
@@ -121,7 +121,7 @@ impl Opener {
     /// The groups whose copies are to be connected to.
     fn wanted(&mut self) -> Vec<SegmentId> {
         let connects = self.effects.iter().filter_map(|effect| match effect {
-            OpeningEffect::Connect(_, members) => Some(members[0].segment),
+            RecoveryEffect::Connect(_, members) => Some(members[0].segment),
             _ => None,
         });
         connects.collect()
@@ -129,14 +129,14 @@ impl Opener {
 
     fn branch(&self) -> Option<Lsn> {
         self.effects.iter().find_map(|effect| match effect {
-            OpeningEffect::CompareAndSwap(descriptor) => descriptor.last().map(|last| last.branch),
+            RecoveryEffect::CompareAndSwap(descriptor) => descriptor.last().map(|last| last.branch),
             _ => None,
         })
     }
 
     fn sent(&mut self) -> Vec<(SegmentId, Request)> {
         let sent = self.effects.drain(..).filter_map(|effect| match effect {
-            OpeningEffect::Send { segment, request } => Some((segment, request)),
+            RecoveryEffect::Send { segment, request } => Some((segment, request)),
             _ => None,
         });
         sent.collect()
@@ -145,7 +145,7 @@ impl Opener {
 
 #[test]
 fn groups_that_no_flush_in_flight_names_are_left_alone() {
-    let mut opener = Opener::new(&[&[1, 2], &[], &[]]);
+    let mut opener = RecoveringWriter::new(&[&[1, 2], &[], &[]]);
     assert_eq!(opener.wanted(), [], "what is durable needs no look");
     assert_eq!(opener.branch(), Some(lsn(30)));
 }
@@ -154,7 +154,7 @@ fn groups_that_no_flush_in_flight_names_are_left_alone() {
 #[test]
 fn the_log_ends_before_a_flush_of_which_a_part_is_nowhere() {
     let flushes: Flushes<'_> = &[&[], &[1], &[], &[1, 2], &[]];
-    let mut opener = Opener::new(flushes);
+    let mut opener = RecoveringWriter::new(flushes);
     assert_eq!(opener.wanted(), [id(1, 1), id(2, 1)], "each group that a flush names");
     for copy in 1..=4 {
         opener.connect(1, copy);
@@ -174,7 +174,7 @@ fn the_log_ends_before_a_flush_of_which_a_part_is_nowhere() {
 #[test]
 fn a_named_group_is_fenced_by_three_promises_before_its_parts_are_counted() {
     let flushes: Flushes<'_> = &[&[], &[1]];
-    let mut opener = Opener::new(flushes);
+    let mut opener = RecoveringWriter::new(flushes);
     for copy in 1..=2 {
         opener.connect(1, copy);
         opener.hear(1, copy, promised(flushes, 1, copy, 2, 0));
@@ -192,7 +192,7 @@ fn a_named_group_is_fenced_by_three_promises_before_its_parts_are_counted() {
 #[test]
 fn the_parts_of_every_named_group_are_brought_to_four_copies() {
     let flushes: Flushes<'_> = &[&[1], &[1]];
-    let mut opener = Opener::new(flushes);
+    let mut opener = RecoveringWriter::new(flushes);
     for copy in 1..=4 {
         opener.connect(1, copy);
         opener.hear(1, copy, promised(flushes, 1, copy, if copy == 1 { 2 } else { 1 }, 0));
@@ -257,7 +257,7 @@ fn the_parts_of_every_named_group_are_brought_to_four_copies() {
     };
     opener.hear(0, 1, header);
     let opened = opener.effects.iter().find_map(|effect| match effect {
-        OpeningEffect::Opened(opened) => Some(opened),
+        RecoveryEffect::Recovered(opened) => Some(opened),
         _ => None,
     });
     let others: Vec<_> = opened
@@ -278,7 +278,7 @@ fn the_parts_of_every_named_group_are_brought_to_four_copies() {
 #[test]
 fn a_replaced_group_without_a_part_of_the_end_gets_what_it_had() {
     let flushes: Flushes<'_> = &[&[], &[1], &[]];
-    let mut opener = Opener::new(flushes);
+    let mut opener = RecoveringWriter::new(flushes);
     assert_eq!(opener.wanted(), [id(1, 1)]);
     opener.connect(0, 5);
     opener.hear(0, 5, promised(flushes, 0, 5, 3, 30));

@@ -3,7 +3,7 @@
 use units::{Lsn, Position, SegmentId, SegmentKind};
 use wire_format::message::{Refusal, Request, Response};
 
-use super::opening::{Opener, appended, descriptor, id, position, promised};
+use super::recovery::{RecoveringWriter, appended, descriptor, id, position, promised};
 use super::shipper::{Writer, limits};
 use crate::descriptor::MemberDescriptor;
 use crate::membership::Change;
@@ -13,7 +13,7 @@ fn mixed() -> VolumeDescriptor {
     creation::with_segments(descriptor(), SegmentKinds::FullAndTail)
 }
 
-fn promise(opener: &mut Opener, copies: &[(u8, u64)]) {
+fn promise(opener: &mut RecoveringWriter, copies: &[(u8, u64)]) {
     for (copy, complete) in copies {
         let promised = promised(*copy, 2, *complete, 0);
         opener.hear(*copy, Response::Promised(promised)).expect("a promise");
@@ -23,7 +23,7 @@ fn promise(opener: &mut Opener, copies: &[(u8, u64)]) {
 /// Who has to make a page of it is not there: the end of the log is known, and nothing can be read.
 #[test]
 fn three_tails_open_nothing() {
-    let mut opener = Opener::of(mixed(), 6);
+    let mut opener = RecoveringWriter::of(mixed(), 6);
     promise(&mut opener, &[(2, 30), (4, 30), (6, 30)]);
     opener.later();
     assert_eq!(
@@ -40,7 +40,7 @@ fn three_tails_open_nothing() {
 /// Three tails and the full copy 3 had acknowledged 30; 3 is gone. The end is found, and 1 gets what only tails have.
 #[test]
 fn a_full_copy_gets_what_only_tails_have() {
-    let mut opener = Opener::of(mixed(), 6);
+    let mut opener = RecoveringWriter::of(mixed(), 6);
     promise(&mut opener, &[(1, 10), (2, 30), (4, 30), (6, 30)]);
     opener.later();
     assert_eq!(opener.swapped(), None, "no full copy is complete");
@@ -70,7 +70,7 @@ fn a_full_copy_gets_what_only_tails_have() {
 
 #[test]
 fn three_full_copies_open_the_volume_without_a_tail() {
-    let mut opener = Opener::of(mixed(), 6);
+    let mut opener = RecoveringWriter::of(mixed(), 6);
     promise(&mut opener, &[(1, 30), (3, 30)]);
     opener.later();
     assert_eq!(opener.swapped(), None);
@@ -82,7 +82,7 @@ fn three_full_copies_open_the_volume_without_a_tail() {
 /// No journal has what a copy lacks: it takes that from layers by itself, and is asked again how far it is.
 #[test]
 fn a_copy_that_no_journal_can_help_is_asked_how_far_it_got() {
-    let mut opener = Opener::of(mixed(), 6);
+    let mut opener = RecoveringWriter::of(mixed(), 6);
     promise(&mut opener, &[(1, 10), (2, 30), (4, 30)]);
     opener.later();
     let sources = opener.asked_for_batches();

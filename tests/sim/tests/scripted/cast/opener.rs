@@ -3,22 +3,22 @@
 use super::*;
 
 /// Somebody who opens the volume.
-pub struct Opener {
+pub struct RecoveringWriter {
     pub(super) epoch: Epoch,
     pub(super) revision: u64,
-    pub opening: Opening,
+    pub opening: VolumeRecovery,
     pub(super) reached: BTreeSet<char>,
-    pub(super) effects: Vec<OpeningEffect>,
+    pub(super) effects: Vec<RecoveryEffect>,
     /// What becomes of every promise on its way, if a rule is broken.
     pub lies: Option<fn(&mut Promised)>,
     pub(super) swap: Option<VolumeDescriptor>,
-    pub(super) opened: Option<Opened>,
+    pub(super) opened: Option<RecoveredVolume>,
     pub(super) now: Duration,
 }
 
-impl Opener {
+impl RecoveringWriter {
     /// Reaches these copies and hears them, for as long as there is anything to say.
-    pub fn reach(&mut self, six: &mut Six, names: &str) -> Result<(), OpeningError> {
+    pub fn reach(&mut self, six: &mut Six, names: &str) -> Result<(), RecoveryError> {
         for name in names.chars() {
             self.reached.insert(name);
             self.opening.connected(id(name), &mut self.effects);
@@ -34,7 +34,7 @@ impl Opener {
         }
     }
 
-    fn go_on(&mut self, six: &mut Six) -> Result<(), OpeningError> {
+    fn go_on(&mut self, six: &mut Six) -> Result<(), RecoveryError> {
         // Two ticks: long enough that no further answer is waited for, and that who refused is asked again.
         for _ in 0..2 {
             self.hear(six)?;
@@ -44,24 +44,24 @@ impl Opener {
         self.hear(six)
     }
 
-    fn hear(&mut self, six: &mut Six) -> Result<(), OpeningError> {
+    fn hear(&mut self, six: &mut Six) -> Result<(), RecoveryError> {
         for _ in 0..MESSAGES_MAX {
             if self.effects.is_empty() {
                 return Ok(());
             }
             match self.effects.remove(0) {
-                OpeningEffect::Send { segment, request } if self.reached.contains(&name(segment)) => {
+                RecoveryEffect::Send { segment, request } if self.reached.contains(&name(segment)) => {
                     let mut response = six.ask(name(segment), &request);
                     if let (Some(lies), Response::Promised(promised)) = (self.lies, &mut response) {
                         lies(promised);
                     }
                     self.opening.response(self.now, segment, response, &mut self.effects)?;
                 }
-                OpeningEffect::Send { .. } => {}
-                OpeningEffect::CompareAndSwap(descriptor) => self.swap = Some(descriptor),
-                OpeningEffect::Connect(..) => unreachable!("there is one group"),
-                OpeningEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
-                OpeningEffect::Opened(opened) => self.opened = Some(*opened),
+                RecoveryEffect::Send { .. } => {}
+                RecoveryEffect::CompareAndSwap(descriptor) => self.swap = Some(descriptor),
+                RecoveryEffect::Connect(..) => unreachable!("there is one group"),
+                RecoveryEffect::Create { .. } => unreachable!("nobody replaces copies outright"),
+                RecoveryEffect::Recovered(opened) => self.opened = Some(*opened),
             }
         }
         panic!("there is no end of messages");
@@ -75,7 +75,7 @@ impl Opener {
     }
 
     /// Changes the descriptor, if it is still what was read; then the reign begins.
-    pub fn descriptor(&mut self, store: &mut Store, six: &mut Six) -> Result<Opened, OpeningError> {
+    pub fn descriptor(&mut self, store: &mut Store, six: &mut Six) -> Result<RecoveredVolume, RecoveryError> {
         let descriptor = self.swap.take().expect("there is a candidate on a write quorum");
         let swapped = (store.epoch, store.revision) == (self.epoch, self.revision);
         if swapped {
