@@ -1,96 +1,15 @@
-//! What daemons tell their operators: logs, one line an event, rotated by size; and [`mod@metrics`].
-//!
-//! `BOREALIS_LOG` sets what is logged, as `info` (the default) or `debug,page_store=warn`.
+//! What a daemon reports to its operator: a log, [`mod@metrics`] served over [`mod@http`], and panics.
 
+pub mod http;
+mod logging;
 pub mod metrics;
 
 use std::cell::Cell;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
 use std::panic::AssertUnwindSafe;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 
-use tracing_subscriber::filter::{LevelFilter, Targets};
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
-
-/// Bytes after which a log file is put aside.
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Log files kept besides the current one: `NAME.log.1` is the newest of them.
-pub const FILES_KEPT: u32 = 4;
-
-struct Rotated {
-    path: PathBuf,
-    file: File,
-    bytes: u64,
-}
-
-impl Rotated {
-    fn open(path: &Path) -> io::Result<Rotated> {
-        let file = OpenOptions::new().create(true).append(true).open(path)?;
-        let bytes = file.metadata()?.len();
-        Ok(Rotated {
-            path: path.to_owned(),
-            file,
-            bytes,
-        })
-    }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        let numbered = |number: u32| {
-            let mut name = self.path.clone().into_os_string();
-            name.push(format!(".{number}"));
-            PathBuf::from(name)
-        };
-        for number in (1..FILES_KEPT).rev() {
-            // A gap in the numbers is no error.
-            let _ = std::fs::rename(numbered(number), numbered(number + 1));
-        }
-        std::fs::rename(&self.path, numbered(1))?;
-        *self = Rotated::open(&self.path)?;
-        Ok(())
-    }
-}
-
-/// A log file shared by all threads.
-#[derive(Clone)]
-struct LogFile(Arc<Mutex<Rotated>>);
-
-impl Write for LogFile {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if FILE_BYTES_MAX < log.bytes {
-            log.rotate()?;
-        }
-        log.file.write_all(line)?;
-        log.bytes += line.len() as u64;
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Logs to a file from now on, panics included. Call once, at the start of a daemon.
-pub fn log_to(path: &Path) -> io::Result<()> {
-    let log = LogFile(Arc::new(Mutex::new(Rotated::open(path)?)));
-    let wanted = std::env::var("BOREALIS_LOG")
-        .ok()
-        .and_then(|wanted| wanted.parse().ok());
-    let wanted: Targets = wanted.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-    let lines = tracing_subscriber::fmt::layer()
-        .with_ansi(false)
-        .with_writer(move || log.clone());
-    tracing_subscriber::registry().with(lines).with(wanted).init();
-    let to_standard_error = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!(panic = %panic.to_string().replace('\n', " "), "process.panic");
-        to_standard_error(panic);
-    }));
-    Ok(())
-}
+pub use logging::{
+    FILE_BYTES_MAX, FILES_KEPT, InvalidVariable, LogFormat, UnknownLogFormat, check_environment, log_to, set_format,
+};
 
 thread_local! {
     /// Whether a panic of this thread is caught by [`contain`].
@@ -125,6 +44,8 @@ pub fn contain<R>(body: impl FnOnce() -> R) -> Result<R, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     /// Set in the process that shall end.
@@ -161,18 +82,5 @@ mod tests {
             "{log}"
         );
         std::fs::remove_file(&path).expect("the file is ours");
-    }
-
-    #[test]
-    fn a_full_log_file_is_put_aside() {
-        let folder = std::env::temp_dir().join(format!("borealis-telemetry-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a temporary folder");
-        let path = folder.join("storage-1.log");
-        let mut log = LogFile(Arc::new(Mutex::new(Rotated::open(&path).expect("a log file"))));
-        log.0.lock().expect("nobody panicked").bytes = FILE_BYTES_MAX + 1;
-        log.write_all(b"new\n").expect("room");
-        assert_eq!(std::fs::read(&path).expect("the new file"), b"new\n");
-        assert!(folder.join("storage-1.log.1").exists());
-        std::fs::remove_dir_all(&folder).expect("the folder is ours");
     }
 }

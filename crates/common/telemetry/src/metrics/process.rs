@@ -5,15 +5,15 @@ use std::fs;
 use super::{Sampled, Scrape};
 
 crate::metrics! {
-    /// What every daemon tells.
+    /// The metrics of every daemon.
     pub PROCESS;
-    /// Memory that the process has just now.
+    /// Resident memory of the process.
     RESIDENT_BYTES: Sampled = Sampled::gauge("process_resident_memory_bytes", &[]);
-    /// The most memory that the process ever had.
+    /// Peak resident memory of the process.
     RESIDENT_BYTES_MAX: Sampled = Sampled::gauge("process_resident_memory_max_bytes", &[]);
-    /// Files, sockets and pipes that the process has open.
+    /// Open file descriptors.
     OPEN_FILES: Sampled = Sampled::gauge("process_open_fds", &[]);
-    /// Files, sockets and pipes that the process may have open.
+    /// Limit on open file descriptors.
     OPEN_FILES_MAX: Sampled = Sampled::gauge("process_max_fds", &[]);
     /// Threads of the process.
     THREADS: Sampled = Sampled::gauge("process_threads", &[]);

@@ -1,251 +1,228 @@
-//! `GET /metrics`, over HTTP/1.1, on a loopback address: nothing else is served, and nobody else is let in.
+//! The metrics endpoint: `GET /metrics` on a loopback address.
 //!
-//! There is no secret: any program that reaches loopback may read counts. Everything is bounded: connections at once, bytes of a
-//! request, the time one may take. A connection is closed after its answer.
+//! The endpoint has no authentication, so any local process can read the metrics.
 
 use std::convert::Infallible;
-use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
 
 use super::process::{self, PROCESS};
 use super::{Scrape, Table, exposition};
+use crate::http::{self, Limits};
 
-/// Connections at once; any more are closed without a word.
-const CONNECTIONS_MAX: usize = 8;
-/// Bytes of a request's head.
-const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// How long one may take to ask, and to take the answer.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause after an address could not be listened on, or nobody be let in.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const LIMITS: Limits = Limits {
+    connections_max: 8,
+    header_timeout: Duration::from_secs(5),
+    connection_timeout: Duration::from_secs(10),
+};
+/// The pause after the address could not be bound.
+const BIND_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The media type of Prometheus' text format.
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What a request comes to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Asked {
-    /// More of it is needed.
-    Incomplete,
-    Metrics,
-    NotFound,
-    NotAllowed,
-    Malformed,
-    TooLong,
-}
+/// The queue through which connections ask the task that owns the daemon's state for the current metrics.
+type Scrapes = mpsc::Sender<oneshot::Sender<String>>;
 
-/// Why an address is not served on.
+/// An address on which metrics must not be served.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("metrics are told on loopback only, and {0} is no such address and port")]
+#[error("metrics are served on loopback only, and {0} is not a loopback address with a port")]
 pub struct AddressError(String);
 
-/// Reads where metrics are served, such as `127.0.0.1:15001`.
+/// Parses the address of a metrics endpoint, such as `127.0.0.1:15001`.
 pub fn address(text: &str) -> Result<SocketAddr, AddressError> {
     let address: Option<SocketAddr> = text.parse().ok();
     let loopback = address.filter(|address| address.ip().is_loopback());
     loopback.ok_or_else(|| AddressError(text.to_owned()))
 }
 
-/// Serves the table, and what every process tells, until it is dropped; never, without an address. `look_up` is called on
-/// the task that polls this, so it may look at what belongs to that thread. An address that is taken is tried again: nobody
-/// dies of not being measured.
+/// Serves the metrics of `table` and of the process until the future is dropped. Without an address it only waits.
+///
+/// `look_up` runs in the task that polls this future, so it may read state that belongs to that thread. If the address is in
+/// use, binding is retried, because a daemon must not fail for lack of monitoring.
 pub async fn serve(address: Option<SocketAddr>, table: &'static Table, look_up: impl Fn(&mut Scrape)) -> Infallible {
     let Some(address) = address else {
         return std::future::pending().await;
     };
     let listener = listen(address).await;
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let (ask, mut asked) = mpsc::channel::<oneshot::Sender<String>>(CONNECTIONS_MAX);
+    let (scrapes, mut requested): (Scrapes, _) = mpsc::channel(LIMITS.connections_max);
+    let service = service_fn(move |request| respond(request, scrapes.clone()));
+    let mut server = std::pin::pin!(http::serve(listener, LIMITS, service));
     loop {
         tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _)) => {
-                    let Ok(place) = places.clone().try_acquire_owned() else { continue };
-                    let ask = ask.clone();
-                    tokio::spawn(async move {
-                        if let Err(error) = converse(stream, ask).await {
-                            tracing::debug!(%error, "metrics.answer");
-                        }
-                        drop(place);
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "metrics.accept");
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-            },
-            Some(answer) = asked.recv() => {
+            never = &mut server => return never,
+            Some(reply) = requested.recv() => {
                 let text = exposition(&[table, PROCESS], |scrape| {
                     process::look_up(scrape);
                     look_up(scrape);
                 });
-                // The collector may have gone.
-                let _ = answer.send(text);
+                // The client may have disconnected.
+                let _ = reply.send(text);
             }
         }
     }
 }
 
 async fn listen(address: SocketAddr) -> TcpListener {
-    let mut told = false;
+    let mut reported = false;
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => return listener,
-            Err(error) if !told => {
-                tracing::warn!(%address, %error, "metrics.listen: tried again until it works");
-                told = true;
+            Err(error) if !reported => {
+                tracing::warn!(%address, %error, "metrics.listen: retrying until the address is free");
+                reported = true;
             }
             Err(_) => {}
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(BIND_RETRY_PAUSE).await;
     }
 }
 
-async fn converse(mut stream: TcpStream, ask: mpsc::Sender<oneshot::Sender<String>>) -> io::Result<()> {
-    let asked = timeout(PATIENCE, read_request(&mut stream)).await??;
-    let (status, body) = match asked {
-        Asked::Metrics => {
-            let (answer, text) = oneshot::channel();
-            // The process ends, if nobody takes it.
-            let taken = ask.send(answer).await;
-            taken.map_err(|_| io::ErrorKind::BrokenPipe)?;
-            ("200 OK", text.await.map_err(|_| io::ErrorKind::BrokenPipe)?)
-        }
-        Asked::NotFound => ("404 Not Found", "only /metrics is here\n".to_owned()),
-        Asked::NotAllowed => ("405 Method Not Allowed", "only GET is understood\n".to_owned()),
-        Asked::TooLong => (
-            "431 Request Header Fields Too Large",
-            "the request is too long\n".to_owned(),
-        ),
-        Asked::Malformed | Asked::Incomplete => ("400 Bad Request", "the request cannot be understood\n".to_owned()),
+async fn respond(request: Request<hyper::body::Incoming>, scrapes: Scrapes) -> Result<Response<String>, Infallible> {
+    let (status, body) = if request.uri().authority().is_some() {
+        (
+            StatusCode::BAD_REQUEST,
+            "the request target must be a path\n".to_owned(),
+        )
+    } else if request.uri().path() != "/metrics" {
+        (StatusCode::NOT_FOUND, "only /metrics is served\n".to_owned())
+    } else if request.method() != Method::GET {
+        (StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed\n".to_owned())
+    } else if let Some(text) = scrape(&scrapes).await {
+        (StatusCode::OK, text)
+    } else {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the process is shutting down\n".to_owned(),
+        )
     };
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {}\r\n\
-         Allow: GET\r\nConnection: close\r\n\r\n",
-        body.len()
-    );
-    timeout(PATIENCE, async {
-        stream.write_all(head.as_bytes()).await?;
-        stream.write_all(body.as_bytes()).await?;
-        stream.shutdown().await
-    })
-    .await?
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
+    headers.insert(ALLOW, HeaderValue::from_static("GET"));
+    Ok(response)
 }
 
-/// Reads until the request's head is whole, cannot be, or ends. A body is not read: none is expected.
-async fn read_request(stream: &mut TcpStream) -> io::Result<Asked> {
-    let mut head = Vec::with_capacity(1 << 10);
-    loop {
-        match parse(&head) {
-            Asked::Incomplete => {}
-            asked => return Ok(asked),
-        }
-        let mut part = [0; 1 << 10];
-        match stream.read(&mut part).await? {
-            0 => return Ok(Asked::Incomplete),
-            bytes => head.extend_from_slice(&part[..bytes]),
-        }
-    }
-}
-
-/// What the bytes so far ask for (RFC 9112, sections 3 and 5). Header fields are checked to be lines, and passed over.
-fn parse(head: &[u8]) -> Asked {
-    let Some(end) = head.windows(4).position(|window| window == b"\r\n\r\n") else {
-        return if REQUEST_BYTES_MAX <= head.len() {
-            Asked::TooLong
-        } else {
-            Asked::Incomplete
-        };
-    };
-    if REQUEST_BYTES_MAX < end {
-        return Asked::TooLong;
-    }
-    let Ok(head) = std::str::from_utf8(&head[..end]) else {
-        return Asked::Malformed;
-    };
-    let mut lines = head.split("\r\n");
-    let request: Vec<&str> = lines.next().unwrap_or_default().split(' ').collect();
-    let [method, target, "HTTP/1.1" | "HTTP/1.0"] = request.as_slice() else {
-        return Asked::Malformed;
-    };
-    let is_field = |line: &str| line.split_once(':').is_some_and(|(name, _)| is_token(name));
-    if !is_token(method) || !target.starts_with('/') || !lines.all(is_field) {
-        return Asked::Malformed;
-    }
-    let path = target.split_once('?').map_or(*target, |(path, _)| path);
-    match (*method, path) {
-        (_, path) if path != "/metrics" => Asked::NotFound,
-        ("GET", _) => Asked::Metrics,
-        _ => Asked::NotAllowed,
-    }
-}
-
-/// `token` of RFC 9110, section 5.6.2.
-fn is_token(text: &str) -> bool {
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    !text.is_empty() && text.bytes().all(is_token)
+/// Returns `None` if the future of [`serve`] has been dropped.
+async fn scrape(scrapes: &Scrapes) -> Option<String> {
+    let (reply, text) = oneshot::channel();
+    scrapes.send(reply).await.ok()?;
+    text.await.ok()
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
 
     use super::*;
+    use crate::http::HEADER_BYTES_MAX;
     use crate::metrics::Sampled;
 
     crate::metrics! {
-        /// What this test tells.
+        /// The metrics of this test.
         TEST;
-        /// Questions.
+        /// Scrapes so far.
         QUESTIONS: Sampled = Sampled::gauge("test_questions", &[]);
+    }
+
+    /// Sends the parts over one connection in memory and closes it. Returns the status of the response, if there is one.
+    fn status_of(parts: &[&[u8]]) -> Option<u16> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        runtime.expect("a runtime").block_on(async {
+            let (mut client, server) = tokio::io::duplex(4 * HEADER_BYTES_MAX);
+            let (scrapes, mut requested): (Scrapes, _) = mpsc::channel(1);
+            tokio::spawn(async move { requested.recv().await.map(|reply| reply.send(String::new())) });
+            let service = service_fn(move |request| respond(request, scrapes.clone()));
+            let mut response = String::new();
+            let exchange = async {
+                for part in parts {
+                    client.write_all(part).await.expect("the request is sent");
+                    tokio::task::yield_now().await;
+                }
+                client.shutdown().await.expect("the request ends");
+                client.read_to_string(&mut response).await.expect("a response");
+            };
+            // The server reports a malformed request as an error, after it has responded.
+            let (_served, ()) = tokio::join!(http::serve_connection(server, LIMITS, service), exchange);
+            response
+                .split(' ')
+                .nth(1)
+                .map(|status| status.parse().expect("a status"))
+        })
     }
 
     #[test]
     fn a_request_for_the_metrics_is_understood_however_it_is_cut() {
         let request = b"GET /metrics?name=x HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\n\r\n";
         for cut in 0..request.len() {
-            assert_eq!(parse(&request[..cut]), Asked::Incomplete, "{cut} bytes");
+            assert_eq!(status_of(&[&request[..cut]]), None, "{cut} bytes");
+            assert_eq!(status_of(&[&request[..cut], &request[cut..]]), Some(200), "{cut} bytes");
         }
-        assert_eq!(parse(request), Asked::Metrics);
-        assert_eq!(parse(b"GET /metrics HTTP/1.0\r\n\r\n"), Asked::Metrics);
+        assert_eq!(status_of(&[b"GET /metrics HTTP/1.0\r\n\r\n"]), Some(200));
     }
 
     #[test]
     fn everything_else_is_refused() {
-        let check = |request: &[u8], expected: Asked| {
-            assert_eq!(parse(request), expected, "{}", String::from_utf8_lossy(request));
+        let check = |request: &[u8], expected: u16| {
+            assert_eq!(
+                status_of(&[request]),
+                Some(expected),
+                "{}",
+                String::from_utf8_lossy(request)
+            );
         };
-        check(b"GET / HTTP/1.1\r\n\r\n", Asked::NotFound);
-        check(b"GET /metrics/../x HTTP/1.1\r\n\r\n", Asked::NotFound);
-        check(b"POST /metrics HTTP/1.1\r\n\r\n", Asked::NotAllowed);
-        check(b"GET /metrics\r\n\r\n", Asked::Malformed);
-        check(b"GET  /metrics HTTP/1.1\r\n\r\n", Asked::Malformed);
-        check(b"GET http://x/metrics HTTP/1.1\r\n\r\n", Asked::Malformed);
-        check(b"GET /metrics HTTP/2\r\n\r\n", Asked::Malformed);
-        check(b"GET /metrics HTTP/1.1\r\nno field\r\n\r\n", Asked::Malformed);
-        check(b"GET /metrics HTTP/1.1\r\n: empty\r\n\r\n", Asked::Malformed);
-        check(b"GET /metrics HTTP/1.1\r\nfolded: 1\r\n 2\r\n\r\n", Asked::Malformed);
-        check(b"\r\n\r\n", Asked::Malformed);
-        check(b"GET /\xff HTTP/1.1\r\n\r\n", Asked::Malformed);
-        check(&[b'a'; REQUEST_BYTES_MAX], Asked::TooLong);
-        let mut long = vec![b'a'; REQUEST_BYTES_MAX + 1];
+        check(b"GET / HTTP/1.1\r\n\r\n", 404);
+        check(b"GET /metrics/../x HTTP/1.1\r\n\r\n", 404);
+        check(b"POST /metrics HTTP/1.1\r\n\r\n", 405);
+        check(b"GET /metrics\r\n\r\n", 400);
+        check(b"GET  /metrics HTTP/1.1\r\n\r\n", 400);
+        check(b"GET http://x/metrics HTTP/1.1\r\n\r\n", 400);
+        check(b"GET /metrics HTTP/2\r\n\r\n", 400);
+        check(b"GET /metrics HTTP/1.1\r\nno field\r\n\r\n", 400);
+        check(b"GET /metrics HTTP/1.1\r\n: empty\r\n\r\n", 400);
+        check(b"GET /metrics HTTP/1.1\r\nfolded: 1\r\n 2\r\n\r\n", 400);
+        check(b"GET /\xff HTTP/1.1\r\n\r\n", 400);
+        check(&[b'a'; HEADER_BYTES_MAX], 431);
+        let mut long = vec![b'a'; HEADER_BYTES_MAX + 1];
         long.extend_from_slice(b"\r\n\r\n");
-        check(&long, Asked::TooLong);
+        check(&long, 431);
+        // Empty lines before a request are ignored (RFC 9112, section 2.2), so this is not yet a request.
+        assert_eq!(status_of(&[b"\r\n\r\n"]), None);
+    }
+
+    #[tokio::test]
+    async fn a_silent_client_is_disconnected() {
+        let limits = Limits {
+            header_timeout: Duration::from_millis(1),
+            connection_timeout: Duration::from_secs(60),
+            ..LIMITS
+        };
+        let (_client, server) = tokio::io::duplex(HEADER_BYTES_MAX);
+        let (scrapes, _requested) = mpsc::channel(1);
+        let service = service_fn(move |request| respond(request, scrapes.clone()));
+        let error = http::serve_connection(server, limits, service)
+            .await
+            .expect_err("a timeout");
+        assert!(error.downcast::<hyper::Error>().is_ok_and(|error| error.is_timeout()));
     }
 
     proptest! {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-            parse(&bytes);
+            status_of(&[&bytes]);
         }
 
         #[test]
         fn requests_that_are_almost_right_never_panic(text in "(GET|PUT)? ?/?[a-z/?]{0,9} HTTP/1.[01](\r\n[a-z:]{0,4}){0,3}\r\n\r\n") {
-            parse(text.as_bytes());
+            status_of(&[text.as_bytes()]);
         }
     }
 
@@ -307,7 +284,7 @@ mod tests {
                 assert!(text.starts_with("HTTP/1.1 404 "), "{text}");
                 // Seven that say nothing, and one that is served; the ninth has no place.
                 let mut silent = Vec::new();
-                for _ in 1..CONNECTIONS_MAX {
+                for _ in 1..LIMITS.connections_max {
                     silent.push(TcpStream::connect(address).await.expect("it listens"));
                 }
                 let text = answer(address, b"GET /metrics HTTP/1.1\r\n\r\n").await;
