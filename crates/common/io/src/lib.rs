@@ -8,10 +8,12 @@ mod direct;
 mod disk;
 mod memory;
 mod real;
+mod replace;
 mod syncing;
 
 pub use at_once::at_once;
 pub use disk::Disk;
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
+pub use replace::{Access, replace_file};
 pub use syncing::sync_tree;
