@@ -1,5 +1,5 @@
 # One line a target; what they do is in xtask/ (Rust) and printed while it runs.
-.PHONY: linker build up down package fresh test test-long sim mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
+.PHONY: linker build up down package fresh test test-long sim injected-bugs mistakes oracle check bench bench-redo bench-repair bench-full soak chaos differential fuzz regression extensions drivers metrics limits dependencies
 
 # xtask installs what is missing, but for the linker that it is built with itself.
 linker:
@@ -16,7 +16,7 @@ fresh: ; @cargo xtask fresh
 check: dependencies ; @cargo xtask check
 test test-long: dependencies ; @cargo xtask $@ $(if $(AREA),--area $(AREA)) $(if $(TEST),--test $(TEST))
 sim: ; @cargo xtask sim $(if $(SEEDS),--seeds $(SEEDS)) $(if $(MINUTES),--minutes $(MINUTES)) $(ARGUMENTS)
-mistakes: ; @cargo xtask sim mistakes $(ARGUMENTS)
+injected-bugs mistakes: ; @cargo xtask sim injected-bugs $(ARGUMENTS)
 oracle: dependencies ; @cargo xtask oracle $(ARGUMENTS)
 bench: dependencies ; @cargo xtask bench $(ARGUMENTS)
 bench-redo: dependencies ; @cargo xtask bench-redo

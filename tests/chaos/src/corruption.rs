@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::fault::{Files, Rot};
+use crate::fault::{Corruption, Files};
 
 /// Layout of a journal's entry: docs/internals/formats/journal.md.
 const ENTRY_MAGIC: [u8; 4] = [0x17, 0xA1, 0x4E, 0xB0];
@@ -20,10 +20,10 @@ const JOURNAL_NAME_BYTES: usize = 20;
 const BLOCK_BYTES: u64 = 4096;
 
 /// Flips one bit in the folder of a storage node. What it hit, for people; `None`: there is nothing yet that it could hit.
-pub fn flip(folder: &Path, rot: &Rot) -> Result<Option<String>> {
-    let target = match rot.files {
-        Files::Journal => in_journal(&folder.join("journal"), rot.place)?,
-        Files::Layer => in_layers(&folder.join("layers"), rot.place)?,
+pub fn flip(folder: &Path, corruption: &Corruption) -> Result<Option<String>> {
+    let target = match corruption.files {
+        Files::Journal => in_journal(&folder.join("journal"), corruption.place)?,
+        Files::Layer => in_layers(&folder.join("layers"), corruption.place)?,
         Files::All => None,
     };
     let Some((path, at)) = target else {
@@ -36,7 +36,7 @@ pub fn flip(folder: &Path, rot: &Rot) -> Result<Option<String>> {
         .with_context(|| format!("open {}", path.display()))?;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
-    let bit = rot.place % 8;
+    let bit = corruption.place % 8;
     file.write_all_at(&[byte[0] ^ (1 << bit)], at)?;
     file.sync_data()?;
     Ok(Some(format!("bit {bit} of byte {at} of {}", path.display())))

@@ -71,7 +71,7 @@ pub enum Files {
 
 /// One bit, wherever it falls: the file, the byte and the bit are parts of what there is then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rot {
+pub struct Corruption {
     /// Which files.
     pub files: Files,
     /// Decides which one, and where in it.
@@ -119,8 +119,8 @@ pub enum Fault {
     SyncsFail(Node),
     /// Every sync takes much longer, for a while.
     DiskSlow(Node),
-    /// A bit is another one, or all files are gone. Nothing ends it but mending.
-    BitFlipped(Node, Rot),
+    /// A bit is another one, or all files are gone. Nothing ends it but a repair.
+    BitFlipped(Node, Corruption),
 }
 
 impl Fault {
@@ -145,7 +145,7 @@ impl Fault {
             Fault::DiskReadOnly(_) => "disk read-only",
             Fault::SyncsFail(_) => "syncs fail",
             Fault::DiskSlow(_) => "disk slow",
-            Fault::BitFlipped(_, Rot { files: Files::All, .. }) => "disk lost",
+            Fault::BitFlipped(_, Corruption { files: Files::All, .. }) => "disk lost",
             Fault::BitFlipped(..) => "bit flipped",
         }
     }
@@ -191,7 +191,9 @@ impl fmt::Display for Fault {
         f.write_str(self.kind())?;
         match self {
             Fault::ZoneFailed(zone) => write!(f, ": {}", zone.name()),
-            Fault::BitFlipped(node, rot) => write!(f, ": {node}, {:?}, place {:x}", rot.files, rot.place),
+            Fault::BitFlipped(node, corruption) => {
+                write!(f, ": {node}, {:?}, place {:x}", corruption.files, corruption.place)
+            }
             Fault::Everything => Ok(()),
             other => {
                 let names: Vec<String> = other.nodes().iter().map(Node::to_string).collect();

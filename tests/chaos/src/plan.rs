@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::fault::{Fault, Files, Node, Rot, Zone, seconds};
+use crate::fault::{Corruption, Fault, Files, Node, Zone, seconds};
 use crate::random::Random;
 
 /// Nodes away without which writes go on: a zone.
@@ -164,12 +164,12 @@ impl Draft {
         (self.writer_busy, self.control_busy, self.agent_busy) = Default::default();
         self.busy.clear();
         let mut faults = Vec::new();
-        let rot_at = length.mul_f64(0.3) + self.random.duration(Duration::ZERO..length.mul_f64(0.5));
+        let corruption_at = length.mul_f64(0.3) + self.random.duration(Duration::ZERO..length.mul_f64(0.5));
         let mut at = self.random.duration(PAUSE / 4..PAUSE);
         while at < length {
-            if rot_at <= at
+            if corruption_at <= at
                 && self.damaged.is_none()
-                && let Some(fault) = self.rot(at)
+                && let Some(fault) = self.corruption(at)
             {
                 faults.push(self.planned(at, Duration::ZERO, fault));
             }
@@ -296,7 +296,7 @@ impl Draft {
     }
 
     /// A bit flips on a node that nothing else has happened to just now.
-    fn rot(&mut self, at: Duration) -> Option<Fault> {
+    fn corruption(&mut self, at: Duration) -> Option<Fault> {
         let free: Vec<Node> = Node::all().filter(|node| self.is_free(*node, at)).collect();
         let node = *self.random.pick(&free)?;
         if AWAY_MAX <= self.away(at) {
@@ -309,7 +309,7 @@ impl Draft {
         let (place, while_down) = (self.random.number(), self.random.percent(50));
         Some(Fault::BitFlipped(
             node,
-            Rot {
+            Corruption {
                 files,
                 place,
                 while_down,

@@ -17,7 +17,7 @@ use crate::machine::Machine;
 use crate::plan::{Plan, Round, WRITES_GO_ON_WITHOUT};
 use crate::random::Random;
 use crate::rewinds::{self, Compared, Rewinds, Scene};
-use crate::strike::{Hand, Mended, Strike};
+use crate::strike::{Hand, Repaired, Strike};
 use crate::summary::Summary;
 use crate::{bank, client, grower, onlooker};
 
@@ -360,10 +360,10 @@ impl Course<'_> {
     fn quiet_point(&mut self, url: &str) -> Result<()> {
         println!("{:>8}  quiet", seconds(self.book.now()));
         self.hand.join_up()?;
-        for (node, how, took) in self.hand.mend()? {
+        for (node, how, took) in self.hand.repair()? {
             let what = match how {
-                Mended::InPlace => "everything is sound again",
-                Mended::Anew => "its copies are made anew",
+                Repaired::InPlace => "everything is sound again",
+                Repaired::Anew => "its copies are made anew",
             };
             println!("{:>8}  {node}: {what}, in {}", seconds(self.book.now()), seconds(took));
         }

@@ -1,7 +1,7 @@
 //! The hand that strikes: carries the faults of a plan out on a real cluster, and ends them.
 
 mod disks;
-mod orders;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -19,7 +19,7 @@ use crate::book::Book;
 use crate::fault::{Fault, Files, Node, Zone, seconds};
 use crate::machine::{Machine, Trace};
 use crate::plan::{Planned, WRITES_GO_ON_WITHOUT};
-pub use disks::Mended;
+pub use disks::Repaired;
 
 /// How long something that is to be killed may be away already, because something else was faster.
 const VICTIM_LIMIT: Duration = Duration::from_secs(4);
@@ -39,7 +39,7 @@ pub struct Strike {
     pub fault: Fault,
     /// When, from the begin of the run.
     pub began: Duration,
-    /// When it was over: mended, if it damaged something.
+    /// When it was over: repaired, if it damaged something.
     pub ended: Option<Duration>,
     /// What was done, in words; empty if the fault's name says it all.
     pub how: String,
@@ -69,8 +69,8 @@ pub struct Hand<'a> {
     pub strikes: Vec<Strike>,
     undo: BTreeMap<usize, Undo>,
     up: Option<Child>,
-    /// Nodes that lost something, and of what, until they are mended.
-    rotten: BTreeMap<Node, Files>,
+    /// Nodes that lost something, and of what, until they are repaired.
+    corrupted: BTreeMap<Node, Files>,
 }
 
 impl<'a> Hand<'a> {
@@ -84,7 +84,7 @@ impl<'a> Hand<'a> {
             strikes: Vec::new(),
             undo: BTreeMap::new(),
             up: None,
-            rotten: BTreeMap::new(),
+            corrupted: BTreeMap::new(),
         }
     }
 
@@ -211,7 +211,7 @@ impl<'a> Hand<'a> {
             Fault::DiskReadOnly(node) => self.make_read_only(number, *node),
             Fault::SyncsFail(node) => self.trace(number, *node, FAILING_SYNC),
             Fault::DiskSlow(node) => self.trace(number, *node, SLOW_SYNC),
-            Fault::BitFlipped(node, rot) => self.flip(*node, rot),
+            Fault::BitFlipped(node, corruption) => self.flip(*node, corruption),
         }
     }
 

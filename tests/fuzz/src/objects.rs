@@ -1,10 +1,10 @@
-//! The objects of an archive, and what a reader makes of a list.
+//! The objects of an archive, and what a reader makes of a manifest.
 
 use std::fmt::Debug;
 
 use archive::{
-    Catalog, Cut, Cuts, Damage, Fault, Head, List, Object, ObjectName, Part, Parts, Plan, Round, Settings, Shape,
-    Share, Snapshot,
+    Catalog, Cut, Cuts, Damage, Fault, Head, Increment, Manifest, Object, ObjectName, Part, Parts, Plan, Settings,
+    Shape, Share, Snapshot,
 };
 use bytes::Bytes;
 use timeline::{Branch, Path};
@@ -15,13 +15,13 @@ use wire_format::versions::{BlockName, Origin, Run};
 /// Any bytes, sealed, as an object of every kind.
 pub(crate) fn object(data: &[u8]) {
     let sealed: Bytes = [data, &crc32c::crc32c(data).to_le_bytes()].concat().into();
-    if let Some(list) = read::<List>(&sealed) {
+    if let Some(manifest) = read::<Manifest>(&sealed) {
         let catalog = Catalog {
-            list,
+            manifest,
             ..Catalog::default()
         };
-        assert!(catalog.spans().len() <= catalog.rounds().len());
-        assert!(catalog.bytes() == 0 || !catalog.rounds().is_empty());
+        assert!(catalog.spans().len() <= catalog.increments().len());
+        assert!(catalog.bytes() == 0 || !catalog.increments().is_empty());
     }
     for part in read::<Parts>(&sealed).iter().flat_map(|parts| &parts.parts) {
         assert_eq!(part.versions().content, part.content);
@@ -54,7 +54,7 @@ fn position(epoch: u64, lsn: u64) -> Position {
 
 fn name(random: u64) -> ObjectName {
     ObjectName {
-        list: 1,
+        manifest: 1,
         random,
         bytes: 100,
         digest: [7; 32],
@@ -62,12 +62,12 @@ fn name(random: u64) -> ObjectName {
     }
 }
 
-fn round(number: u64, after: Position, through: Position) -> Round {
+fn increment(number: u64, after: Position, through: Position) -> Increment {
     let branch = |(epoch, parent)| Branch {
         epoch: Epoch::from_raw(epoch),
         parent,
     };
-    Round {
+    Increment {
         number,
         level: 0,
         volume: VolumeId::from_bytes([1; 16]),
@@ -97,8 +97,8 @@ fn round(number: u64, after: Position, through: Position) -> Round {
 /// A sound object of each kind, without its checksum.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let (base, next) = (
-        round(3, Position::ZERO, position(1, 10)),
-        round(16, position(1, 10), position(2, 30)),
+        increment(3, Position::ZERO, position(1, 10)),
+        increment(16, position(1, 10), position(2, 30)),
     );
     let plan = Plan {
         shape: next.shape.clone(),
@@ -114,12 +114,12 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         bytes: 100,
         plan: name(4),
     };
-    let list = List {
+    let manifest = Manifest {
         number: 16,
         first: 2,
-        rounds: vec![base, next],
+        increments: vec![base, next],
         snapshots: vec![snapshot],
-        ..List::default()
+        ..Manifest::default()
     };
     let block = BlockName {
         first_key: Bytes::from("k"),
@@ -138,7 +138,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     }];
     let files = vec![("postgresql.conf".to_owned(), Bytes::from("work_mem = 8MB"))];
     let sealed = [
-        list.encode(),
+        manifest.encode(),
         Parts { parts }.encode(),
         Cuts(vec![(Lsn::from_raw(12), 50), (Lsn::from_raw(30), 40)]).encode(),
         Settings { files }.encode(),

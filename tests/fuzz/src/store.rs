@@ -36,13 +36,13 @@ const KEY: PageKey = RelationKey {
 
 fn config() -> StoreConfig {
     StoreConfig {
-        table_bytes_max: 16 << 10,
+        memtable_bytes_max: 16 << 10,
         cache_bytes_max: 64 << 10,
         index_cache_bytes_max: 64 << 10,
         page_cache_bytes_max: 64 << 10,
         journal_file_bytes: 32 << 10,
         journal_retained_bytes_max: 64 << 10,
-        merge_layers: 2,
+        compaction_layers: 2,
         ..StoreConfig::default()
     }
 }
@@ -72,7 +72,7 @@ fn open(disk: &MemoryDisk) -> Option<Opened> {
         },
     );
     // Tables become layers, folded; what was read must read again.
-    let _ = store.write_tables();
+    let _ = store.write_memtables();
     ask(store, &path);
     Some(opened)
 }

@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::ops::Range;
 
-use pg_session::layout::{Area, SLATE_BYTES};
+use pg_session::layout::{Area, SHARED_STATE_BYTES};
 use pg_session::record::{self, ALERT, APPLICATION_DATA, Content, HANDSHAKE};
-use pg_session::{Board, Conversation, Number, Secrets, Slate, message};
+use pg_session::{Channel, Conversation, Number, Secrets, SharedState, message};
 
 use crate::input::Input;
 
@@ -28,7 +28,7 @@ struct Socket {
     output: Vec<u8>,
 }
 
-impl Board for Socket {
+impl Channel for Socket {
     fn area(&mut self, area: Area) -> &mut [u8] {
         &mut self.memory[area.range()]
     }
@@ -59,27 +59,27 @@ pub(crate) fn records(data: &[u8]) -> Vec<u8> {
     let read_bytes_max = 1 << (input.u8() % 16);
     let (stream, sent) = client_stream(&secrets, input);
     let socket = Socket {
-        memory: vec![0; SLATE_BYTES],
+        memory: vec![0; SHARED_STATE_BYTES],
         input: stream.into(),
         read_bytes_max,
         output: Vec::new(),
     };
-    let mut slate = Slate::take_up(socket, Conversation::default());
-    slate.encrypt(&secrets, Number(0), Number(0));
+    let mut shared_state = SharedState::take_up(socket, Conversation::default());
+    shared_state.encrypt(&secrets, Number(0), Number(0));
     let (mut received, mut buffer) = (Vec::new(), [0; 8192]);
     let has_failed = loop {
-        match slate.read(&mut buffer) {
+        match shared_state.read(&mut buffer) {
             Ok(count @ 1..) => received.extend(&buffer[..count]),
             end => break end.is_err(),
         }
-        assert!(slate.put(message::COMPLETE, &[], &mut 0));
-        slate.release();
-        slate.send().expect("the connection is open");
+        assert!(shared_state.put(message::COMPLETE, &[], &mut 0));
+        shared_state.release();
+        shared_state.send().expect("the connection is open");
     };
-    slate.say_goodbye().expect("the socket has room");
+    shared_state.say_goodbye().expect("the socket has room");
     assert!(sent.starts_with(&received));
     assert_eq!(
-        ends_with_fatal_alert(&secrets, &mut slate.into_board().output),
+        ends_with_fatal_alert(&secrets, &mut shared_state.into_channel().output),
         has_failed
     );
     received.split_off(ENDLESS_MESSAGE.len())

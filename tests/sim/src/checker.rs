@@ -39,16 +39,16 @@ pub(crate) struct Flush {
 
 /// A copy that counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Seat {
+struct Slot {
     segment: SegmentId,
     node: usize,
     is_full: bool,
 }
 
 /// One list of copies that count.
-type List = Vec<Seat>;
+type List = Vec<Slot>;
 
-impl Seat {
+impl Slot {
     fn keeps(&self, at: Position, disks: &[&Disk]) -> bool {
         disks[self.node].keeps(self.segment, at)
     }
@@ -132,12 +132,12 @@ impl Checker {
         disks: &[&Disk],
     ) -> Result<(), Violation> {
         let list = |members: &Vec<MemberDescriptor>| -> List {
-            let seat = |member: &MemberDescriptor| Seat {
+            let slot = |member: &MemberDescriptor| Slot {
                 segment: member.segment,
                 node: node_named(&member.node),
                 is_full: member.kind == SegmentKind::Full,
             };
-            members.iter().map(seat).collect()
+            members.iter().map(slot).collect()
         };
         let epoch = record.last().map(|last| last.epoch);
         let by_opening = std::mem::replace(&mut self.listed_in, epoch) != epoch;
@@ -182,7 +182,7 @@ impl Checker {
         disks: &[&Disk],
     ) -> Result<(), Violation> {
         let listed = self.lists[&id].iter().flatten();
-        let is_old = |copy: &Seat| old.iter().any(|list| list.contains(copy));
+        let is_old = |copy: &Slot| old.iter().any(|list| list.contains(copy));
         let newcomers = listed.filter(|copy| !is_old(copy) && !wiped.contains(&copy.segment));
         for copy in newcomers {
             let needed = self.before_change.get(&id).into_iter().flatten();
@@ -264,7 +264,7 @@ impl Checker {
     fn lies_on_quorums(&self, at: Position, group: GroupId, of_both: bool, disks: &[&Disk]) -> Result<(), Violation> {
         let lists = self.lists.get(&group).into_iter().flatten();
         for list in lists.take(if of_both { usize::MAX } else { 1 }) {
-            let keeps = |copy: &&Seat| copy.keeps(at, disks);
+            let keeps = |copy: &&Slot| copy.keeps(at, disks);
             let copies = list.iter().filter(keeps).count();
             let full = || list.iter().filter(|copy| copy.is_full);
             let has_tails = full().count() < list.len();
@@ -284,8 +284,8 @@ impl Checker {
 
     /// Which copies of a group count, each with its node.
     pub(crate) fn copies_of(&self, group: GroupId) -> impl Iterator<Item = (SegmentId, usize)> {
-        let seats = self.lists.get(&group).into_iter().flatten().flatten();
-        seats.map(|copy| (copy.segment, copy.node))
+        let slots = self.lists.get(&group).into_iter().flatten().flatten();
+        slots.map(|copy| (copy.segment, copy.node))
     }
 
     /// The flushes from `end` back to the first.

@@ -31,7 +31,7 @@ pub(crate) struct Disk {
     /// Names of the batches that those took since: they count once nothing is lost any more.
     withheld: BTreeMap<SegmentId, BTreeSet<Position>>,
     /// A bit flipped, somewhere. What that costs, the store finds out: a vote, pages, or nothing where nothing was kept.
-    rots: bool,
+    corruptions: bool,
     /// There is no room for a while.
     full: bool,
     /// Which segment named which layer at the last look; only a broken rule looks.
@@ -71,9 +71,9 @@ impl fmt::Debug for Disk {
 
 /// Limits so small that tables are written, layers merged and files recycled all the time; every seed has its own.
 fn config(random: &mut Random) -> StoreConfig {
-    let table_bytes_max = 1500 + random.below(8000) as usize;
+    let memtable_bytes_max = 1500 + random.below(8000) as usize;
     StoreConfig {
-        table_bytes_max,
+        memtable_bytes_max,
         cache_bytes_max: 16 << 10,
         index_cache_bytes_max: 1 << 10,
         page_cache_bytes_max: random.below(60 << 10) as usize,
@@ -81,8 +81,8 @@ fn config(random: &mut Random) -> StoreConfig {
         journal_retained_bytes_max: 3000 + random.below(20_000),
         chain_deltas_max: 2 + random.below(8) as usize,
         chain_bytes_max: 100 + random.below(2000) as usize,
-        block_bytes: 64 << (table_bytes_max % 9),
-        merge_layers: 2 + random.below(3) as usize,
+        block_bytes: 64 << (memtable_bytes_max % 9),
+        compaction_layers: 2 + random.below(3) as usize,
         ..StoreConfig::default()
     }
 }
@@ -98,7 +98,7 @@ impl Disk {
             kept: BTreeMap::new(),
             unsound: BTreeSet::new(),
             withheld: BTreeMap::new(),
-            rots: false,
+            corruptions: false,
             full: false,
             named: BTreeSet::new(),
             changes_before: 0,
@@ -116,20 +116,20 @@ impl Disk {
         let mut opened = match opened {
             _ if interrupted => return Err(NotStarted::Yet),
             Ok(opened) => opened,
-            // What rotted may be what a start needs.
-            Err(_) if self.full || self.rots => return Err(NotStarted::Yet),
+            // What became corrupt may be what a start needs.
+            Err(_) if self.full || self.corruptions => return Err(NotStarted::Yet),
             Err(error) => return Err(NotStarted::Damaged(error.to_string())),
         };
         self.store = Some(opened.store);
         for recovered in &mut opened.segments {
             let id = recovered.segment;
-            if !recovered.vouches && !self.rots {
+            if !recovered.vouches && !self.corruptions {
                 return Err(NotStarted::Damaged(format!("it finds that {id} lost something")));
             }
             match recovered.vouches {
                 false => drop(self.unsound.insert(id)),
                 // What it had lost was in its place again before the node stopped.
-                true if self.rots => self.has_all_again(id),
+                true if self.corruptions => self.has_all_again(id),
                 true => {}
             }
             recovered.vouches |= broken == Some(Broken::RotForgotten);
@@ -140,9 +140,9 @@ impl Disk {
         Ok(Segments::recover(opened.segments, engines()).expect("a journaled state reads back as it was written"))
     }
 
-    /// Whether something on it rotted, or was overwritten.
-    pub(crate) fn rots(&self) -> bool {
-        self.rots
+    /// Whether something on it became corrupt, or was overwritten.
+    pub(crate) fn corruptions(&self) -> bool {
+        self.corruptions
     }
 
     /// The store of a node that runs.
@@ -193,7 +193,7 @@ impl Disk {
     /// Nothing on it is lost any more, and nothing that it was about to write elsewhere will be.
     pub(crate) fn is_sound_again(&mut self) {
         self.memory.calm();
-        self.rots = false;
+        self.corruptions = false;
     }
 
     /// Whether the journal is longer than it should be.
@@ -306,12 +306,12 @@ impl Disk {
     }
 
     /// Rot: one bit, where something was synced long ago. `false`: there is no such place.
-    pub(crate) fn rot(&mut self, random: &mut Random) -> bool {
+    pub(crate) fn corruption(&mut self, random: &mut Random) -> bool {
         let Some((file, at)) = self.old_place(random) else {
             return false;
         };
         self.memory.flip_bit(&file, at);
-        self.rots = true;
+        self.corruptions = true;
         true
     }
 
@@ -321,7 +321,7 @@ impl Disk {
             return false;
         };
         self.memory.misdirect_next_write("layers", &file, at);
-        self.rots = true;
+        self.corruptions = true;
         true
     }
 
@@ -344,7 +344,7 @@ impl Disk {
         self.memory = MemoryDisk::new();
         self.named.clear();
         self.full = false;
-        self.rots = false;
+        self.corruptions = false;
         self.unsound.extend(self.kept.keys());
         self.withheld.clear();
     }

@@ -5,7 +5,7 @@
 
 use crate::outcome::Promise;
 
-/// What the histories have in common in which a mistake is looked for.
+/// What the histories have in common in which an injected bug is looked for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Focus {
     Anything,
@@ -13,13 +13,14 @@ pub(crate) enum Focus {
     Groups,
     Growth,
     Replacements,
-    Rot,
+    Corruption,
     Forks,
     Window,
     Archive,
+    Planner,
 }
 
-macro_rules! mistakes {
+macro_rules! injected_bugs {
     ($($(#[doc = $words:literal])+ $variant:ident: $($promise:ident)|+,)*) => {
         /// A rule that is broken on purpose.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -52,14 +53,14 @@ macro_rules! mistakes {
                     | Broken::ReplacedBeforeCopied
                     | Broken::ReplacedTooEarly => Focus::Replacements,
                     Broken::StripesBeforeSegments | Broken::StripesBeforeDescriptor => Focus::Growth,
-                    Broken::MendsFromLaggards | Broken::LostLogLeftOut => Focus::Rot,
+                    Broken::MendsFromLaggards | Broken::LostLogLeftOut => Focus::Corruption,
                     Broken::ForkBelowFolded
                     | Broken::ForkOfLaggard
                     | Broken::SharedLayerRemoved
                     | Broken::TwoCountersOfEpochs => Focus::Forks,
                     Broken::WindowEndsWithReign => Focus::Window,
                     Broken::FloorPassesArchive
-                    | Broken::RemovedBeforeList
+                    | Broken::RemovedBeforeManifest
                     | Broken::LeaseIgnored
                     | Broken::UnlistedLeaseTrusted
                     | Broken::PlanOlderThanLease => Focus::Archive,
@@ -67,6 +68,10 @@ macro_rules! mistakes {
                     | Broken::OtherGroupNotFenced
                     | Broken::NoListOfParts
                     | Broken::OneCopyTellsTheEnd => Focus::Groups,
+                    Broken::SilentNodeCounted
+                    | Broken::StalePlanCommitted
+                    | Broken::SlowWriterFailedOver
+                    | Broken::PromotionWithoutQuorum => Focus::Planner,
                     _ => Focus::Anything,
                 }
             }
@@ -81,7 +86,7 @@ macro_rules! mistakes {
     };
 }
 
-mistakes! {
+injected_bugs! {
     /// A node answers what a power cut can still take away.
     AnswerBeforeSync: QuorumKeeps | PowerTakesNothing,
     /// A promise is not journaled (hole 4).
@@ -181,11 +186,19 @@ mistakes! {
     /// The floor passes the archive, and the archiver does not hear of it.
     FloorPassesArchive: ArchivesAreExact,
     /// Objects are removed before the list that does without them is in the store.
-    RemovedBeforeList: NamedObjectsStay,
+    RemovedBeforeManifest: NamedObjectsStay,
     /// A sweep does not look for leases.
     LeaseIgnored: RestoresKeepTheirObjects,
     /// A restore relies on a lease that the store does not list yet.
     UnlistedLeaseTrusted: RestoresKeepTheirObjects,
     /// A restore does not look whether the archive has given its plan up before the lease was there.
     PlanOlderThanLease: RestoresKeepTheirObjects,
+    /// Before it restarts a storage node, the planner counts the nodes that did not answer towards the quorum.
+    SilentNodeCounted: PlannedStepsKeepQuorums,
+    /// A plan is committed although another one was committed after its observations began.
+    StalePlanCommitted: PlannedStepsKeepQuorums,
+    /// The failure detector takes a writer that does not answer health checks for a frozen one.
+    SlowWriterFailedOver: CommittingWriterStays,
+    /// A reader is promoted although no write quorum has answered.
+    PromotionWithoutQuorum: ServingReadersStay,
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use sim::{Broken, Fault, Tally, shown_count};
 
 const USAGE: &str = "\
-usage: sim mistakes [--seconds S] [--renew]
+usage: sim injected-bugs [--seconds S] [--renew]
                                finds every rule that is broken on purpose, each within S seconds (300); --renew: writes the seeds down
        sim [OPTION…]           histories of fresh seeds until it is stopped, or has done what the options say
   --seed N [--broken NAME]     only this history; what happened in it, perhaps with a rule broken on purpose
@@ -21,12 +21,12 @@ usage: sim mistakes [--seconds S] [--renew]
   --threads T                  on so many cores (all)
   --coverage FILE              write the table of which faults hit which states of the protocol there";
 
-/// Where the seeds that find mistakes are written down.
-const MISTAKES_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/mistakes.txt");
+/// Where the seeds that find injected bugs are written down.
+const INJECTED_BUGS_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/injected-bugs.txt");
 /// With this begins what stands below the coverage report.
 const BELOW_COVERAGE: &str = "# Which test belongs to which trace";
-/// A mistake has to be found within this.
-const MISTAKE_LIMIT: Duration = Duration::from_secs(300);
+/// An injected bug has to be found within this.
+const INJECTED_BUG_LIMIT: Duration = Duration::from_secs(300);
 /// Failing seeds that are shown; beyond it something is wrong with everything.
 const FAILURES_MAX: usize = 10;
 const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
 const TICKS_PER_SECOND: f64 = 100.0;
 /// Fresh seeds begin at a number of nanoseconds, cut to so many bits: short enough to read out.
 const SEED_BITS: u32 = 40;
-/// One of so many fresh histories has forks, one is of an archive, and one has a retention window.
+/// One of so many fresh histories has forks, one is of an archive, one has a retention window, and one runs the planner.
 const KINDS_EVERY: u64 = 8;
 
 #[derive(Default)]
@@ -93,7 +93,7 @@ struct Total {
     replaced: u64,
     taken_back: u64,
     rebuilt: u64,
-    mended: u64,
+    repaired: u64,
     grown: u64,
     heirs: u64,
     past_pages: u64,
@@ -116,7 +116,7 @@ impl Total {
                 self.replaced += report.replaced;
                 self.taken_back += report.taken_back;
                 self.rebuilt += report.rebuilt;
-                self.mended += report.mended;
+                self.repaired += report.repaired;
                 self.grown += report.grown;
                 self.heirs += report.heirs;
                 self.past_pages += report.past_pages;
@@ -157,7 +157,7 @@ impl Total {
             self.layered,
             self.replaced,
             self.taken_back,
-            self.mended,
+            self.repaired,
             self.rebuilt,
             self.grown,
             self.heirs,
@@ -211,6 +211,7 @@ fn run(options: &Options) -> ExitCode {
                     (None, 0) => sim::WITH_FORKS,
                     (None, 1) => sim::OF_ARCHIVE,
                     (None, 2) => sim::WITH_WINDOW,
+                    (None, 3) => sim::OF_PLANNER,
                     _ => 0,
                 };
                 let seed = first.wrapping_add(seed) | kind;
@@ -278,8 +279,8 @@ fn coverage(total: &Total) -> String {
     )
 }
 
-/// Finds every mistake, from the first seed on.
-fn mistakes(limit: Duration, renew: bool) -> ExitCode {
+/// Finds every injected bug, from the first seed on.
+fn injected_bugs(limit: Duration, renew: bool) -> ExitCode {
     panic::set_hook(Box::new(|_| {}));
     let mut pinned = String::new();
     let mut missed = 0;
@@ -309,9 +310,9 @@ fn mistakes(limit: Duration, renew: bool) -> ExitCode {
             }
         }
     }
-    println!("{} mistakes, {missed} of them not found", Broken::ALL.len());
-    if renew && let Err(error) = std::fs::write(MISTAKES_FILE, pinned) {
-        eprintln!("{MISTAKES_FILE}: {error}");
+    println!("{} injected bugs, {missed} of them not found", Broken::ALL.len());
+    if renew && let Err(error) = std::fs::write(INJECTED_BUGS_FILE, pinned) {
+        eprintln!("{INJECTED_BUGS_FILE}: {error}");
         return ExitCode::FAILURE;
     }
     if missed == 0 {
@@ -324,8 +325,8 @@ fn mistakes(limit: Duration, renew: bool) -> ExitCode {
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if let ["mistakes", rest @ ..] = &words[..] {
-        let (mut limit, mut renew) = (MISTAKE_LIMIT, false);
+    if let ["injected-bugs" | "mistakes", rest @ ..] = &words[..] {
+        let (mut limit, mut renew) = (INJECTED_BUG_LIMIT, false);
         let mut rest = rest.iter();
         while let Some(word) = rest.next() {
             match *word {
@@ -340,7 +341,7 @@ fn main() -> ExitCode {
                 }
             }
         }
-        return mistakes(limit, renew);
+        return injected_bugs(limit, renew);
     }
     let Some(options) = options() else {
         eprintln!("{USAGE}");

@@ -40,6 +40,14 @@ pub enum Promise {
     AssertionsHold,
     /// Once faults have stopped, the volume opens and its copies become equal.
     CopiesBecomeEqual,
+    /// No restart of a storage node costs a protection group its write quorum.
+    PlannedStepsKeepQuorums,
+    /// No automatic failover replaces a writer that is committing.
+    CommittingWriterStays,
+    /// No reader that serves reads is promoted or restarted without a write quorum.
+    ServingReadersStay,
+    /// Once faults have stopped, every failover and restart ends, one writer commits, and all readers serve.
+    PlansEnd,
 }
 
 impl Promise {
@@ -72,7 +80,7 @@ pub struct Report {
     /// Groups that were given new copies while the volume was opened.
     pub rebuilt: u64,
     /// Copies that got back what they had lost, and their vote with it.
-    pub mended: u64,
+    pub repaired: u64,
     /// Groups that were added under load.
     pub grown: u64,
     /// Full copies of forks that were found exact in the end.
@@ -83,8 +91,35 @@ pub struct Report {
     pub restores: u64,
     /// The most gaps that an archive had at once.
     pub gaps: u64,
+    /// What the planner did, if it ran.
+    pub planner: PlannerReport,
     /// What went wrong, how often, and in which states.
     pub tally: Tally,
     /// A hash over every event: equal seeds give equal histories.
     pub history: u64,
+}
+
+/// What the planner did in a history, and what it had to cope with.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct PlannerReport {
+    /// Readers that became the writer.
+    pub promotions: u64,
+    /// New instances that became the writer.
+    pub new_instances: u64,
+    /// Failovers that did not take place for lack of a write quorum.
+    pub failovers_withheld: u64,
+    /// Interrupted failovers that were completed from the name in the metadata store.
+    pub failovers_completed_later: u64,
+    /// Names that the metadata store recorded without the agent learning of it.
+    pub unknown_outcomes: u64,
+    /// Instances that the failure detector had killed.
+    pub failures_detected: u64,
+    /// Restarts of instances and storage nodes.
+    pub restarts: u64,
+    /// Restarts that were refused for lack of a quorum.
+    pub restarts_refused: u64,
+    /// Plans that were not committed because another one came first.
+    pub stale_plans: u64,
+    /// Times that the agent died.
+    pub agent_deaths: u64,
 }

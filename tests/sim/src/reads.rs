@@ -1,4 +1,4 @@
-//! What a simulated node reads from its store, with the mistakes that are planted around that.
+//! What a simulated node reads from its store, with the injected bugs that are planted around that.
 
 use node_core::reads::take_versions;
 use page_store::{Horizon, PageStore};

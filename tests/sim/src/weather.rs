@@ -8,7 +8,7 @@ use std::time::Duration;
 use volume::SegmentKinds;
 use volume::stripes::Geometry;
 
-use crate::mistakes::Focus;
+use crate::injected_bugs::Focus;
 use crate::random::Random;
 use crate::tally::Fault;
 
@@ -48,7 +48,7 @@ pub(crate) struct Weather {
     /// A node that is down for so long, or a copy that is lost for so long, is replaced without anybody's asking.
     pub(crate) replace_after: Duration,
     /// Nodes look for what they have lost, and take it from others.
-    pub(crate) mends: bool,
+    pub(crate) repairs: bool,
 }
 
 impl Weather {
@@ -60,9 +60,9 @@ impl Weather {
             _ => 4,
         });
         let mut strengths: Vec<u64> = strengths.collect();
-        if focus == Focus::Rot {
-            for rot in [Fault::BitFlipped, Fault::BitFlippedAwake, Fault::WriteMisdirected] {
-                strengths[rot as usize] = 8;
+        if focus == Focus::Corruption {
+            for corruption in [Fault::BitFlipped, Fault::BitFlippedAwake, Fault::WriteMisdirected] {
+                strengths[corruption as usize] = 8;
             }
         }
         let worst = random.below(WORST_OF) == 0;
@@ -110,7 +110,7 @@ impl Weather {
         let worst = worst || spares && random.fork().chance(WORST_REPLACED);
         // With another copy less nobody might have the pages any more.
         let worst = worst && segments == SegmentKinds::Full;
-        let mends = focus == Focus::Rot || random.fork().chance(500);
+        let repairs = focus == Focus::Corruption || random.fork().chance(500);
         Weather {
             segments,
             groups,
@@ -118,13 +118,19 @@ impl Weather {
             geometry,
             blocks,
             spares,
-            mends,
+            repairs,
             replace_after: random.millis(60, 900),
             strengths,
             crowded: random.chance(500),
             losses_max: LOSSES_MAX + u64::from(worst),
             calm_from,
         }
+    }
+
+    /// Switches these faults off, and loses no more copies than a writer can do without.
+    pub(crate) fn keep_survivable_without(&mut self, faults: &[Fault]) {
+        faults.iter().for_each(|fault| self.strengths[*fault as usize] = 0);
+        self.losses_max = LOSSES_MAX;
     }
 
     pub(crate) fn strength(&self, fault: Fault) -> u64 {

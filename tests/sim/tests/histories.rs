@@ -8,9 +8,9 @@ use sim::{Broken, Fault};
 const SEEDS: std::ops::Range<u64> = 0..400;
 /// Seeds in which something was once wrong, each with what it was.
 const REGRESSIONS: &str = include_str!("../seeds/regressions.txt");
-/// The seed that finds each mistake, as `make mistakes ARGUMENTS=--renew` writes it.
-const MISTAKES: &str = include_str!("../seeds/mistakes.txt");
-/// A mistake whose seed no longer finds it, since histories have changed, has to be found among so many.
+/// The seed that finds each injected bug, as `make injected-bugs ARGUMENTS=--renew` writes it.
+const INJECTED_BUGS: &str = include_str!("../seeds/injected-bugs.txt");
+/// An injected bug whose seed no longer finds it, since histories have changed, has to be found among so many.
 const SEEDS_UNTIL_FOUND: u64 = 2000;
 
 #[test]
@@ -84,15 +84,15 @@ fn finds(seed: u64, broken: Broken) -> bool {
 }
 
 #[test]
-fn every_mistake_is_found() {
+fn every_injected_bug_is_found() {
     for broken in Broken::ALL {
         let name = format!("{broken:?} ");
-        let pinned = MISTAKES.lines().find_map(|line| line.strip_prefix(&name));
+        let pinned = INJECTED_BUGS.lines().find_map(|line| line.strip_prefix(&name));
         let pinned = pinned.and_then(|seed| seed.parse().ok());
         if pinned.is_some_and(|seed| finds(seed, *broken)) {
             continue;
         }
-        println!("{broken:?}: its seed finds nothing any more; `make mistakes ARGUMENTS=--renew`");
+        println!("{broken:?}: its seed finds nothing any more; `make injected-bugs ARGUMENTS=--renew`");
         let found = (0..SEEDS_UNTIL_FOUND).find(|seed| finds(*seed, *broken));
         found.inspect(|seed| println!("{name}{seed}"));
         assert!(

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::descriptor::Membership;
-use crate::names::{Epoch, Flush, Lsn, Seat};
+use crate::names::{Epoch, Flush, Lsn, Slot};
 
 /// One step of one actor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,16 +15,16 @@ pub enum Action {
     /// An opener takes the next epoch and reads the descriptor.
     Take,
     /// A segment promises the epoch and answers with what it holds.
-    Promise { epoch: Epoch, seat: Seat },
+    Promise { epoch: Epoch, slot: Slot },
     /// A segment answers without a promise.
-    Look { epoch: Epoch, seat: Seat },
+    Look { epoch: Epoch, slot: Slot },
     /// An opener has answers enough; it may replace a lost segment.
     Decide {
         epoch: Epoch,
-        replaced: Option<(Seat, Seat)>,
+        replaced: Option<(Slot, Slot)>,
     },
     /// An older batch is brought to a segment.
-    Copy { epoch: Epoch, seat: Seat, flush: Flush },
+    Copy { epoch: Epoch, slot: Slot, flush: Flush },
     /// The compare-and-swap of an opener succeeds; it may go back to an earlier point.
     Open {
         epoch: Epoch,
@@ -33,17 +33,17 @@ pub enum Action {
     /// A writer sends its next flush, with or without a part in group 1.
     Send { epoch: Epoch, wide: bool },
     /// A segment receives a writer's batch.
-    Receive { seat: Seat, flush: Flush },
+    Receive { slot: Slot, flush: Flush },
     /// A segment syncs its journal.
-    Sync { seat: Seat },
+    Sync { slot: Slot },
     /// A segment loses power and comes back.
-    Restart { seat: Seat },
+    Restart { slot: Slot },
     /// A segment's disk comes back empty.
-    Wipe { seat: Seat },
+    Wipe { slot: Slot },
     /// A writer acknowledges its next flush.
     Acknowledge { epoch: Epoch },
     /// A tail discards what a writer says to be on every full copy.
-    Discard { epoch: Epoch, seat: Seat },
+    Discard { epoch: Epoch, slot: Slot },
     /// A writer makes the new member and counts by both lists.
     CountJointly { epoch: Epoch },
     /// A writer records both lists.
@@ -61,19 +61,19 @@ pub enum Action {
     /// A fork takes an epoch, and chooses its cut.
     Fork { timeline: Epoch, cut: Lsn },
     /// A segment folds its records into images, as far as it may.
-    Fold { seat: Seat },
+    Fold { slot: Slot },
     /// A segment tells the fork how much it has below the cut.
-    Reach { seat: Seat },
-    /// A segment shares its layers with its heir, which begins.
-    Share { seat: Seat },
+    Reach { slot: Slot },
+    /// A segment shares its layers with its child segment, which begins.
+    Share { slot: Slot },
 }
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Action::Take => write!(f, "the next epoch is taken, and the descriptor read"),
-            Action::Promise { epoch, seat } => write!(f, "{seat:?} promises {epoch:?} and says what it holds"),
-            Action::Look { epoch, seat } => write!(f, "{seat:?} tells {epoch:?} what it holds, without a promise"),
+            Action::Promise { epoch, slot } => write!(f, "{slot:?} promises {epoch:?} and says what it holds"),
+            Action::Look { epoch, slot } => write!(f, "{slot:?} tells {epoch:?} what it holds, without a promise"),
             Action::Decide { epoch, replaced: None } => write!(f, "opener {epoch:?} has answers enough and decides"),
             Action::Decide {
                 epoch,
@@ -84,7 +84,7 @@ impl fmt::Display for Action {
                     "opener {epoch:?} has answers enough, decides, and replaces {leaving:?} by {coming:?}"
                 )
             }
-            Action::Copy { epoch, seat, flush } => write!(f, "epoch {epoch:?} has {flush:?} copied to {seat:?}"),
+            Action::Copy { epoch, slot, flush } => write!(f, "epoch {epoch:?} has {flush:?} copied to {slot:?}"),
             Action::Open { epoch, back_to: None } => write!(f, "opener {epoch:?} records its timeline"),
             Action::Open {
                 epoch,
@@ -102,15 +102,15 @@ impl fmt::Display for Action {
                     if wide { " and group 1" } else { "" }
                 )
             }
-            Action::Receive { seat, flush } => write!(f, "{seat:?} receives {flush:?}"),
-            Action::Sync { seat } => write!(f, "{seat:?} syncs its journal"),
-            Action::Restart { seat } => write!(f, "{seat:?} restarts"),
-            Action::Wipe { seat } => write!(f, "{seat:?} comes back with an empty disk"),
+            Action::Receive { slot, flush } => write!(f, "{slot:?} receives {flush:?}"),
+            Action::Sync { slot } => write!(f, "{slot:?} syncs its journal"),
+            Action::Restart { slot } => write!(f, "{slot:?} restarts"),
+            Action::Wipe { slot } => write!(f, "{slot:?} comes back with an empty disk"),
             Action::Acknowledge { epoch } => write!(f, "writer {epoch:?} acknowledges its next flush"),
-            Action::Discard { epoch, seat } => {
+            Action::Discard { epoch, slot } => {
                 write!(
                     f,
-                    "{seat:?} lets go what writer {epoch:?} says that every full copy has"
+                    "{slot:?} lets go what writer {epoch:?} says that every full copy has"
                 )
             }
             Action::CountJointly { epoch } => {
@@ -128,9 +128,9 @@ impl fmt::Display for Action {
             Action::Fork { timeline, cut } => {
                 write!(f, "a fork takes an epoch, to leave timeline {timeline:?} at {cut:?}")
             }
-            Action::Fold { seat } => write!(f, "{seat:?} folds what is acknowledged"),
-            Action::Reach { seat } => write!(f, "{seat:?} tells the fork how much it has"),
-            Action::Share { seat } => write!(f, "{seat:?} shares its layers, and its heir begins"),
+            Action::Fold { slot } => write!(f, "{slot:?} folds what is acknowledged"),
+            Action::Reach { slot } => write!(f, "{slot:?} tells the fork how much it has"),
+            Action::Share { slot } => write!(f, "{slot:?} shares its layers, and its heir begins"),
         }
     }
 }

@@ -1,36 +1,36 @@
 //! Rules of `docs/internals/protocol.md` that a model breaks on purpose, to show that the properties notice.
 
 use crate::configuration::{Configuration, PLAIN};
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::properties::{
     ACKNOWLEDGED_STAYS, EVERY_FENCE_CAN_GIVE, FORK_IS_AS_OF_ITS_CUT, HISTORY_IS_WHOLE, LATE_FENCE_SEES_THE_LAST_BATCH,
     Property,
 };
 
-impl Mistake {
+impl InjectedBug {
     /// All of them.
-    pub const ALL: [Mistake; 21] = [
-        Mistake::NoCheckOfDescriptor,
-        Mistake::OnePromiseFewer,
-        Mistake::LinksByLsnAlone,
-        Mistake::CandidateOfAnyEpoch,
-        Mistake::DurableLsnOfAnyEpoch,
-        Mistake::NoListOfParts,
-        Mistake::LookBeforeFencing,
-        Mistake::SkippedCopying,
-        Mistake::ForgottenPromise,
-        Mistake::AcknowledgeBeforeSync,
-        Mistake::EmptyDiskUnderItsOldName,
-        Mistake::OrFence,
-        Mistake::ControlDrivenMembership,
-        Mistake::UnboundMembershipChange,
-        Mistake::LastStepTooEarly,
-        Mistake::CompletenessKeptOverUndo,
-        Mistake::NoLateFence,
-        Mistake::DiscardTooEarly,
-        Mistake::TwoCountersOfEpochs,
-        Mistake::FloorAskedBeforeSharing,
-        Mistake::OneReachFewer,
+    pub const ALL: [InjectedBug; 21] = [
+        InjectedBug::NoCheckOfDescriptor,
+        InjectedBug::OnePromiseFewer,
+        InjectedBug::LinksByLsnAlone,
+        InjectedBug::CandidateOfAnyEpoch,
+        InjectedBug::DurableLsnOfAnyEpoch,
+        InjectedBug::NoListOfParts,
+        InjectedBug::LookBeforeFencing,
+        InjectedBug::SkippedCopying,
+        InjectedBug::ForgottenPromise,
+        InjectedBug::AcknowledgeBeforeSync,
+        InjectedBug::EmptyDiskUnderItsOldName,
+        InjectedBug::OrFence,
+        InjectedBug::ControlDrivenMembership,
+        InjectedBug::UnboundMembershipChange,
+        InjectedBug::LastStepTooEarly,
+        InjectedBug::CompletenessKeptOverUndo,
+        InjectedBug::NoLateFence,
+        InjectedBug::DiscardTooEarly,
+        InjectedBug::TwoCountersOfEpochs,
+        InjectedBug::FloorAskedBeforeSharing,
+        InjectedBug::OneReachFewer,
     ];
 
     /// As it is called on the command line: `NoCheckOfDescriptor` is `no-check-of-descriptor`.
@@ -45,7 +45,7 @@ impl Mistake {
         name
     }
 
-    /// The smallest configuration of the real quorum, or of a smaller one, in which the mistake shows.
+    /// The smallest configuration of the real quorum, or of a smaller one, in which the injected bug shows.
     pub fn shows_in(self) -> Configuration {
         let six = Configuration {
             copies: 6,
@@ -54,34 +54,34 @@ impl Mistake {
             ..PLAIN
         };
         match self {
-            Mistake::NoCheckOfDescriptor => Configuration {
+            InjectedBug::NoCheckOfDescriptor => Configuration {
                 epochs: 3,
                 flushes: [0, 1, 0, 0],
                 ..PLAIN
             },
-            Mistake::LinksByLsnAlone => Configuration {
+            InjectedBug::LinksByLsnAlone => Configuration {
                 flushes: [1, 2, 0, 0],
                 epochs: 3,
                 ..PLAIN
             },
-            Mistake::CandidateOfAnyEpoch => Configuration {
+            InjectedBug::CandidateOfAnyEpoch => Configuration {
                 epochs: 3,
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
             },
-            Mistake::DurableLsnOfAnyEpoch => Configuration {
+            InjectedBug::DurableLsnOfAnyEpoch => Configuration {
                 epochs: 3,
                 flushes: [2, 0, 0, 0],
                 announcements: true,
                 backtrack: true,
                 ..PLAIN
             },
-            Mistake::NoListOfParts => Configuration {
+            InjectedBug::NoListOfParts => Configuration {
                 groups: 2,
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
             },
-            Mistake::NoLateFence => Configuration {
+            InjectedBug::NoLateFence => Configuration {
                 copies: 3,
                 write: 2,
                 groups: 2,
@@ -89,32 +89,34 @@ impl Mistake {
                 flushes: [2, 1, 0, 0],
                 ..PLAIN
             },
-            Mistake::DiscardTooEarly => Configuration {
+            InjectedBug::DiscardTooEarly => Configuration {
                 tails: 2,
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
             },
-            Mistake::ForgottenPromise | Mistake::AcknowledgeBeforeSync => Configuration {
+            InjectedBug::ForgottenPromise | InjectedBug::AcknowledgeBeforeSync => Configuration {
                 restarts: true,
                 flushes: [1, 0, 0, 0],
                 ..PLAIN
             },
-            Mistake::TwoCountersOfEpochs => Configuration { fork: true, ..PLAIN },
-            Mistake::FloorAskedBeforeSharing | Mistake::OneReachFewer => Configuration {
+            InjectedBug::TwoCountersOfEpochs => Configuration { fork: true, ..PLAIN },
+            InjectedBug::FloorAskedBeforeSharing | InjectedBug::OneReachFewer => Configuration {
                 fork: true,
                 flushes: [2, 0, 0, 0],
                 ..PLAIN
             },
-            Mistake::OnePromiseFewer => six,
-            Mistake::LookBeforeFencing | Mistake::SkippedCopying | Mistake::EmptyDiskUnderItsOldName => Configuration {
-                flushes: [1, 0, 0, 0],
-                ..six
-            },
-            Mistake::OrFence
-            | Mistake::ControlDrivenMembership
-            | Mistake::UnboundMembershipChange
-            | Mistake::LastStepTooEarly
-            | Mistake::CompletenessKeptOverUndo => Configuration {
+            InjectedBug::OnePromiseFewer => six,
+            InjectedBug::LookBeforeFencing | InjectedBug::SkippedCopying | InjectedBug::EmptyDiskUnderItsOldName => {
+                Configuration {
+                    flushes: [1, 0, 0, 0],
+                    ..six
+                }
+            }
+            InjectedBug::OrFence
+            | InjectedBug::ControlDrivenMembership
+            | InjectedBug::UnboundMembershipChange
+            | InjectedBug::LastStepTooEarly
+            | InjectedBug::CompletenessKeptOverUndo => Configuration {
                 joint: true,
                 flushes: [1, 0, 0, 0],
                 ..six
@@ -125,13 +127,13 @@ impl Mistake {
     /// The worst that it does. A forgotten promise goes back, too, but what matters is what is lost by it.
     pub fn violates(self) -> Property {
         match self {
-            Mistake::CandidateOfAnyEpoch
-            | Mistake::DurableLsnOfAnyEpoch
-            | Mistake::NoListOfParts
-            | Mistake::SkippedCopying => HISTORY_IS_WHOLE,
-            Mistake::NoLateFence => LATE_FENCE_SEES_THE_LAST_BATCH,
-            Mistake::DiscardTooEarly => EVERY_FENCE_CAN_GIVE,
-            Mistake::TwoCountersOfEpochs | Mistake::FloorAskedBeforeSharing | Mistake::OneReachFewer => {
+            InjectedBug::CandidateOfAnyEpoch
+            | InjectedBug::DurableLsnOfAnyEpoch
+            | InjectedBug::NoListOfParts
+            | InjectedBug::SkippedCopying => HISTORY_IS_WHOLE,
+            InjectedBug::NoLateFence => LATE_FENCE_SEES_THE_LAST_BATCH,
+            InjectedBug::DiscardTooEarly => EVERY_FENCE_CAN_GIVE,
+            InjectedBug::TwoCountersOfEpochs | InjectedBug::FloorAskedBeforeSharing | InjectedBug::OneReachFewer => {
                 FORK_IS_AS_OF_ITS_CUT
             }
             _ => ACKNOWLEDGED_STAYS,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::names::{EPOCHS_MAX, Epoch, Seat, Seats};
+use crate::names::{EPOCHS_MAX, Epoch, Slot, Slots};
 
 /// A model's size and what can happen in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,51 +59,51 @@ pub const PLAIN: Configuration = Configuration {
 };
 
 impl Configuration {
-    /// Seats that are empty in the beginning: one for a joint change, one for each opener that may replace.
+    /// Slots that are empty in the beginning: one for a joint change, one for each opener that may replace.
     fn spares(&self) -> u8 {
         u8::from(self.joint) + if self.replacements { self.epochs - 1 } else { 0 }
     }
 
     /// The first members of group 0.
-    pub fn group_0(&self) -> Seats {
-        Seats::range(0, self.copies)
+    pub fn group_0(&self) -> Slots {
+        Slots::range(0, self.copies)
     }
 
     /// Those members of group 0 that keep log only: the last ones.
-    pub fn tails(&self) -> Seats {
-        Seats::range(self.copies - self.tails, self.copies)
+    pub fn tails(&self) -> Slots {
+        Slots::range(self.copies - self.tails, self.copies)
     }
 
     /// Whether what these members have is durable by this list: enough of them, or all that have pages.
-    pub fn is_durable(&self, list: Seats, complete: Seats) -> bool {
+    pub fn is_durable(&self, list: Slots, complete: Slots) -> bool {
         let full = list.without(self.tails());
         self.write <= list.count_among(complete) || full.without(complete).is_empty()
     }
 
     /// Whether so many of these members promised, of whom one has pages.
-    pub fn is_fence(&self, list: Seats, promised: Seats, fence: u8) -> bool {
+    pub fn is_fence(&self, list: Slots, promised: Slots, fence: u8) -> bool {
         let full = list.without(self.tails());
         fence <= list.count_among(promised) && 0 < full.count_among(promised)
     }
 
     /// Everybody who is or may become a member of group 0.
-    pub fn group_0_and_spares(&self) -> Seats {
-        Seats::range(0, self.copies + self.spares())
+    pub fn group_0_and_spares(&self) -> Slots {
+        Slots::range(0, self.copies + self.spares())
     }
 
-    /// Whether the seat belongs to group 0.
-    pub fn in_group_0(&self, seat: Seat) -> bool {
-        self.group_0_and_spares().contains(seat)
+    /// Whether the slot belongs to group 0.
+    pub fn in_group_0(&self, slot: Slot) -> bool {
+        self.group_0_and_spares().contains(slot)
     }
 
     /// The members of group 1; none if there is no such group.
-    pub fn group_1(&self) -> Seats {
+    pub fn group_1(&self) -> Slots {
         let first = self.copies + self.spares();
-        Seats::range(first, first + (self.groups - 1) * self.copies)
+        Slots::range(first, first + (self.groups - 1) * self.copies)
     }
 
-    /// All seats.
-    pub fn every_seat(&self) -> Seats {
+    /// All slots.
+    pub fn every_slot(&self) -> Slots {
         self.group_0_and_spares().union(self.group_1())
     }
 
@@ -118,31 +118,31 @@ impl Configuration {
     }
 
     /// The member that leaves in a joint change, and the one that comes.
-    pub fn joining_seats(&self) -> (Seat, Seat) {
-        (Seat(self.copies - 1), Seat(self.copies))
+    pub fn joining_slots(&self) -> (Slot, Slot) {
+        (Slot(self.copies - 1), Slot(self.copies))
     }
 
     /// The old and the new list of a joint change, if there is one.
-    pub fn change(&self) -> Option<(Seats, Seats)> {
-        let (leaving, coming) = self.joining_seats();
+    pub fn change(&self) -> Option<(Slots, Slots)> {
+        let (leaving, coming) = self.joining_slots();
         let change = || (self.group_0(), self.group_0().with_replaced(leaving, coming));
         self.joint.then(change)
     }
 
     /// Whom an opener may replace by whom. Names do not matter: the member that the second epoch replaces is called the last
     /// one, the one that the third replaces the last but one.
-    pub fn replacement(&self, epoch: Epoch) -> Option<(Seat, Seat)> {
+    pub fn replacement(&self, epoch: Epoch) -> Option<(Slot, Slot)> {
         let openers_before = epoch.index().checked_sub(1)? as u8;
-        let seats = || {
+        let slots = || {
             (
-                Seat(self.copies - 1 - openers_before),
-                Seat(self.copies + openers_before),
+                Slot(self.copies - 1 - openers_before),
+                Slot(self.copies + openers_before),
             )
         };
-        self.replacements.then(seats)
+        self.replacements.then(slots)
     }
 
-    /// Runs of seats that only differ in their names.
+    /// Runs of slots that only differ in their names.
     pub fn interchangeable(&self) -> impl Iterator<Item = Range<usize>> {
         let alike = self.copies - self.spares().min(self.copies);
         let group_1 = usize::from(self.copies + self.spares());

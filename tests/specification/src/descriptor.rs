@@ -4,36 +4,36 @@
 //! A compare-and-swap whose outcome is unknown is read again before the next step. In the model that is one step which takes
 //! long: a writer that does not know yet does nothing.
 
-use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Seats};
+use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Slots};
 
 /// The lists of segments that count: one, or two while a member is being replaced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Membership {
     /// The list that counts.
-    pub current: Seats,
+    pub current: Slots,
     /// The list that counts as well.
-    pub joining: Option<Seats>,
+    pub joining: Option<Slots>,
 }
 
 impl Membership {
     /// One list.
-    pub fn with_one_list(current: Seats) -> Membership {
+    pub fn with_one_list(current: Slots) -> Membership {
         Membership { current, joining: None }
     }
 
     /// Everybody on either list.
-    pub fn everybody(self) -> Seats {
+    pub fn everybody(self) -> Slots {
         self.current.union(self.joining.unwrap_or_default())
     }
 
     /// Whether this is true of **each** list (`docs/internals/protocol.md`).
-    pub fn each(self, is_enough: impl Fn(Seats) -> bool) -> bool {
+    pub fn each(self, is_enough: impl Fn(Slots) -> bool) -> bool {
         is_enough(self.current) && self.joining.is_none_or(is_enough)
     }
 
-    /// Whether at least `count` of **some** list are among these seats: the Aurora paper's rule for reading, and a mistake.
-    pub fn has_of_either(self, count: u8, among: Seats) -> bool {
-        let enough = |list: Seats| count <= list.count_among(among);
+    /// Whether at least `count` of **some** list are among these slots: the Aurora paper's rule for reading, and an injected bug.
+    pub fn has_of_either(self, count: u8, among: Slots) -> bool {
+        let enough = |list: Slots| count <= list.count_among(among);
         enough(self.current) || self.joining.is_some_and(enough)
     }
 }
@@ -64,7 +64,7 @@ pub struct Descriptor {
 
 impl Descriptor {
     /// A new volume: epoch 1 has opened its first timeline.
-    pub fn new(members: Seats) -> Descriptor {
+    pub fn new(members: Slots) -> Descriptor {
         let mut timelines = [None; EPOCHS_MAX];
         timelines[Epoch::FIRST.index()] = Some(Timeline {
             parent: Epoch::NONE,
@@ -124,7 +124,7 @@ impl Descriptor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::Seat;
+    use crate::names::Slot;
 
     fn opened(parent: Epoch, branch: u8, backtracks: bool) -> Option<Timeline> {
         Some(Timeline {
@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn a_history_follows_the_path_to_the_root() {
         let [one, two, four] = [Epoch::FIRST, Epoch::FIRST.next(), Epoch::FIRST.next().next().next()];
-        let mut descriptor = Descriptor::new(Seats::range(0, 4));
+        let mut descriptor = Descriptor::new(Slots::range(0, 4));
         descriptor.taken = four;
         descriptor.timelines[two.index()] = opened(one, 2, false);
         // Epoch 3 was used up. Epoch 4 goes back below the branch of epoch 2.
@@ -154,15 +154,15 @@ mod tests {
     /// protocol.md, hole 7: one of the lists is not enough.
     #[test]
     fn both_lists_count() {
-        let old = Seats::range(0, 6);
+        let old = Slots::range(0, 6);
         let joint = Membership {
             current: old,
-            joining: Some(old.with_replaced(Seat(5), Seat(6))),
+            joining: Some(old.with_replaced(Slot(5), Slot(6))),
         };
-        let with_the_new_one: Seats = [Seat(3), Seat(4), Seat(6)].into_iter().collect();
-        let has_three = |of: Seats| move |list: Seats| 3 <= list.count_among(of);
+        let with_the_new_one: Slots = [Slot(3), Slot(4), Slot(6)].into_iter().collect();
+        let has_three = |of: Slots| move |list: Slots| 3 <= list.count_among(of);
         assert!(!joint.each(has_three(with_the_new_one)));
         assert!(joint.has_of_either(3, with_the_new_one));
-        assert!(joint.each(has_three(Seats::range(2, 5))));
+        assert!(joint.each(has_three(Slots::range(2, 5))));
     }
 }

@@ -2,7 +2,7 @@
 
 /// One broken rule. The numbers are those of the holes in `docs/internals/protocol.md`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mistake {
+pub enum InjectedBug {
     /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).
     NoCheckOfDescriptor,
     /// An opener is content with one promise fewer.

@@ -3,7 +3,7 @@
 //! Small state machines follow the opening and the change of a membership in `docs/internals/protocol.md` step by step: segments,
 //! openers, writers, the volume's descriptor, a network that loses, delays, reorders and repeats. They are abstract on purpose
 //! and share no code with what ships: a rule that is wrong in both would hold in both. [`explore`] visits **every** state of
-//! a small configuration and asks eight sentences of each; [`Mistake`]s break one rule each, and have to be found. What it
+//! a small configuration and asks eight sentences of each; [`InjectedBug`]s break one rule each, and have to be found. What it
 //! takes for granted and what it leaves out stands in `docs/internals/specification.md`.
 //!
 //! Read [`names`], [`descriptor`], [`segment`], [`opener`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
@@ -13,14 +13,14 @@
 //! - Nobody dies: openers and writers that were overtaken go on as zombies, for ever.
 
 mod action;
+mod bug_scenarios;
 mod catalogue;
 mod configuration;
 pub mod descriptor;
 mod explorer;
 mod fingerprint;
+mod injected_bug;
 pub mod membership;
-mod mistake;
-mod mistakes;
 mod model;
 pub mod names;
 pub mod properties;
@@ -31,5 +31,5 @@ pub use action::Action;
 pub use catalogue::{EVERYDAY, LARGE};
 pub use configuration::{Configuration, PLAIN};
 pub use explorer::{Exploration, Limits, explore};
-pub use mistake::Mistake;
+pub use injected_bug::InjectedBug;
 pub use model::{Model, State, forks, opener, segment, writer};

@@ -1,23 +1,23 @@
-//! Explores the specification and prints what was found: `specification [--large] [--mistake NAME] [CONFIGURATION…]`.
+//! Explores the specification and prints what was found: `specification [--large] [--bug NAME] [CONFIGURATION…]`.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
-use specification::{Configuration, EVERYDAY, Exploration, LARGE, Limits, Mistake, Model, explore};
+use specification::{Configuration, EVERYDAY, Exploration, InjectedBug, LARGE, Limits, Model, explore};
 
 /// Where a large configuration is cut off: some gigabytes are full by then.
 const STATES_MAX: usize = 20_000_000;
 
-const USAGE: &str = "usage: specification [--large | --mistake NAME] [PART OF A CONFIGURATION'S NAME]
+const USAGE: &str = "usage: specification [--large | --bug NAME] [PART OF A CONFIGURATION'S NAME]
   without arguments   the configurations of every test run, to the end
   --large             the large ones: some minutes and gigabytes
-  --mistake NAME      the shortest history in which a broken rule does harm; `--mistake all` for all of them";
+  --bug NAME          the shortest history in which a broken rule does harm; `--bug all` for all of them";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let holds = match arguments[..] {
-        ["--mistake", name] => return show_mistakes(name),
+        ["--bug" | "--mistake", name] => return show_bugs(name),
         ["--large"] => table(&LARGE, ""),
         ["--large", part] => table(&LARGE, part),
         [] => table(&EVERYDAY, ""),
@@ -91,27 +91,25 @@ fn result(found: &Exploration) -> String {
     }
 }
 
-/// Prints the shortest history in which each of the named mistakes does harm.
-fn show_mistakes(name: &str) -> ExitCode {
-    let chosen = Mistake::ALL.into_iter();
-    let chosen: Vec<Mistake> = chosen
-        .filter(|mistake| name == "all" || mistake.name() == name)
-        .collect();
+/// Prints the shortest history in which each of the named injected bugs does harm.
+fn show_bugs(name: &str) -> ExitCode {
+    let chosen = InjectedBug::ALL.into_iter();
+    let chosen: Vec<InjectedBug> = chosen.filter(|bug| name == "all" || bug.name() == name).collect();
     if chosen.is_empty() {
-        let names: Vec<String> = Mistake::ALL.iter().map(|mistake| mistake.name()).collect();
-        eprintln!("there is no mistake {name}; there are: all {}", names.join(" "));
+        let names: Vec<String> = InjectedBug::ALL.iter().map(|bug| bug.name()).collect();
+        eprintln!("there is no injected bug {name}; there are: all {}", names.join(" "));
         return ExitCode::from(2);
     }
     let mut found_all = true;
-    for mistake in chosen {
-        let properties = [mistake.violates()];
+    for bug in chosen {
+        let properties = [bug.violates()];
         let limits = Limits {
             properties: &properties,
             by_name: true,
             ..Limits::default()
         };
-        let found = explore(&Model::with(mistake), limits);
-        println!("{}: {}, after {} states", mistake.name(), result(&found), found.states);
+        let found = explore(&Model::with(bug), limits);
+        println!("{}: {}, after {} states", bug.name(), result(&found), found.states);
         for (number, step) in found.violation.iter().flat_map(|(_, steps)| steps).enumerate() {
             println!("  {:2}. {step}", number + 1);
         }

@@ -6,10 +6,10 @@
 
 use crate::action::Action;
 use crate::descriptor::Membership;
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::segment::Segment;
 use crate::model::{Model, State};
-use crate::names::{Epoch, Seats};
+use crate::names::{Epoch, Slots};
 
 impl Model {
     /// Everything that can happen to the membership in this state.
@@ -17,7 +17,7 @@ impl Model {
         let Some((old, new)) = self.configuration.change() else {
             return;
         };
-        if self.mistake == Some(Mistake::ControlDrivenMembership) {
+        if self.bug == Some(InjectedBug::ControlDrivenMembership) {
             return self.control_actions(state, old, new, actions);
         }
         for (epoch, _) in state.descriptor.opened() {
@@ -26,7 +26,7 @@ impl Model {
             let recorded = writer.recorded.expect("an open reign knows what it recorded");
             // Bound to the epoch: once an opener took the next one, the descriptor is frozen for everybody else.
             let may_change = (state.descriptor.taken == epoch
-                || self.mistake == Some(Mistake::UnboundMembershipChange))
+                || self.bug == Some(InjectedBug::UnboundMembershipChange))
                 && state.descriptor.membership == recorded;
             if counts == Membership::with_one_list(old) && recorded == counts {
                 actions.push(Action::CountJointly { epoch });
@@ -52,21 +52,21 @@ impl Model {
     /// Whether the new member holds everything that was acknowledged until now. What is acknowledged after this moment is on a
     /// write quorum of both lists.
     fn is_new_member_complete(&self, state: &State, epoch: Epoch) -> bool {
-        let (_, coming) = self.configuration.joining_seats();
+        let (_, coming) = self.configuration.joining_slots();
         let complete = state.segment(coming).told(epoch).complete;
-        self.mistake == Some(Mistake::LastStepTooEarly) || state.writer(epoch).acknowledged <= complete
+        self.bug == Some(InjectedBug::LastStepTooEarly) || state.writer(epoch).acknowledged <= complete
     }
 
     /// The new member is made, with its creator's epoch as promise (hole 9), and both lists count from now on.
     pub(crate) fn count_jointly(&self, state: &mut State, epoch: Epoch) {
-        let (_, coming) = self.configuration.joining_seats();
+        let (_, coming) = self.configuration.joining_slots();
         let segment = state.segment_mut(coming);
         if segment.promise == Epoch::NONE {
             *segment = Segment::born(epoch);
         } else if segment.accepts(epoch) {
             segment.promise(epoch, true);
         }
-        let forgets = self.mistake != Some(Mistake::CompletenessKeptOverUndo);
+        let forgets = self.bug != Some(InjectedBug::CompletenessKeptOverUndo);
         let writer = state.writer_mut(epoch);
         writer.counts = Some(self.joint());
         writer.new_member_complete &= !forgets;
@@ -95,15 +95,15 @@ impl Model {
         }
     }
 
-    /// The mistake: the control plane changes the list by itself, and writers keep counting by what they know (hole 7a). It
+    /// The injected bug: the control plane changes the list by itself, and writers keep counting by what they know (hole 7a). It
     /// even waits until the new member has what was acknowledged by then.
-    fn control_actions(&self, state: &State, old: Seats, new: Seats, actions: &mut Vec<Action>) {
+    fn control_actions(&self, state: &State, old: Slots, new: Slots, actions: &mut Vec<Action>) {
         let membership = state.descriptor.membership;
         if membership == Membership::with_one_list(old) {
             let membership = self.joint();
             actions.push(Action::ControlRecords { membership });
         }
-        let (_, coming) = self.configuration.joining_seats();
+        let (_, coming) = self.configuration.joining_slots();
         let last = state.descriptor.last_opened();
         let through = state.writer(last).acknowledged;
         if membership.joining.is_some()
@@ -118,7 +118,7 @@ impl Model {
     }
 
     pub(crate) fn control_records(&self, state: &mut State, membership: Membership) {
-        let (_, coming) = self.configuration.joining_seats();
+        let (_, coming) = self.configuration.joining_slots();
         if state.segment(coming).promise == Epoch::NONE {
             *state.segment_mut(coming) = Segment::born(state.descriptor.taken);
         }

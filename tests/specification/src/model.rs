@@ -13,12 +13,12 @@ use std::hash::Hash;
 use crate::action::Action;
 use crate::configuration::Configuration;
 use crate::descriptor::{Descriptor, Membership};
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::forks::Fork;
 use crate::model::opener::{Opener, Phase};
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;
-use crate::names::{EPOCHS_MAX, Epoch, FlushSet, Lsn, Seat, Seats};
+use crate::names::{EPOCHS_MAX, Epoch, FlushSet, Lsn, Slot, Slots};
 
 /// What is explored: a configuration, and perhaps one rule that is broken.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct Model {
     /// How many of everything.
     pub configuration: Configuration,
     /// The broken rule.
-    pub mistake: Option<Mistake>,
+    pub bug: Option<InjectedBug>,
 }
 
 /// One state of the world.
@@ -38,24 +38,24 @@ pub struct State {
     pub openers: [Opener; EPOCHS_MAX],
     /// By epoch.
     pub writers: [Writer; EPOCHS_MAX],
-    /// By seat.
+    /// By slot.
     pub segments: Vec<Segment>,
     /// The flushes that have a part in group 1. Every flush has one in group 0.
     pub wide: FlushSet,
-    /// How many disks may still be replaced by empty ones: a mistake's.
+    /// How many disks may still be replaced by empty ones: an injected bug's.
     pub wipes_left: u8,
     /// A new volume that leaves this one's history, once somebody has begun it.
     pub fork: Option<Fork>,
 }
 
 impl State {
-    /// The segment in a seat.
-    pub fn segment(&self, seat: Seat) -> &Segment {
-        &self.segments[seat.index()]
+    /// The segment in a slot.
+    pub fn segment(&self, slot: Slot) -> &Segment {
+        &self.segments[slot.index()]
     }
 
-    pub(crate) fn segment_mut(&mut self, seat: Seat) -> &mut Segment {
-        &mut self.segments[seat.index()]
+    pub(crate) fn segment_mut(&mut self, slot: Slot) -> &mut Segment {
+        &mut self.segments[slot.index()]
     }
 
     /// The opener that took an epoch.
@@ -82,12 +82,12 @@ impl State {
         &mut self.writers[epoch.index()]
     }
 
-    /// The seats of the segments of which this is true.
-    pub fn seats_where(&self, condition: impl Fn(&Segment) -> bool) -> Seats {
-        let seats = (0..).map(Seat).zip(&self.segments);
-        seats
+    /// The slots of the segments of which this is true.
+    pub fn slots_where(&self, condition: impl Fn(&Segment) -> bool) -> Slots {
+        let slots = (0..).map(Slot).zip(&self.segments);
+        slots
             .filter(|(_, segment)| condition(segment))
-            .map(|(seat, _)| seat)
+            .map(|(slot, _)| slot)
             .collect()
     }
 
@@ -116,15 +116,15 @@ impl Model {
     pub fn correct(configuration: Configuration) -> Model {
         Model {
             configuration,
-            mistake: None,
+            bug: None,
         }
     }
 
     /// One rule broken, where that shows.
-    pub fn with(mistake: Mistake) -> Model {
+    pub fn with(bug: InjectedBug) -> Model {
         Model {
-            configuration: mistake.shows_in(),
-            mistake: Some(mistake),
+            configuration: bug.shows_in(),
+            bug: Some(bug),
         }
     }
 
@@ -132,9 +132,9 @@ impl Model {
     pub fn initial(&self) -> State {
         let members = self.configuration.group_0();
         let descriptor = Descriptor::new(members);
-        let mut segments = vec![Segment::default(); self.configuration.every_seat().iter().count()];
-        for seat in members.union(self.configuration.group_1()).iter() {
-            segments[seat.index()] = Segment::born(Epoch::FIRST);
+        let mut segments = vec![Segment::default(); self.configuration.every_slot().iter().count()];
+        for slot in members.union(self.configuration.group_1()).iter() {
+            segments[slot.index()] = Segment::born(Epoch::FIRST);
         }
         let mut writers = [Writer::default(); EPOCHS_MAX];
         writers[Epoch::FIRST.index()] =
@@ -145,7 +145,7 @@ impl Model {
             writers,
             segments,
             wide: FlushSet::EMPTY,
-            wipes_left: u8::from(self.mistake == Some(Mistake::EmptyDiskUnderItsOldName)),
+            wipes_left: u8::from(self.bug == Some(InjectedBug::EmptyDiskUnderItsOldName)),
             fork: None,
         }
     }
@@ -161,16 +161,16 @@ impl Model {
     }
 
     fn segment_actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for seat in self.configuration.every_seat().iter() {
-            let segment = state.segment(seat);
+        for slot in self.configuration.every_slot().iter() {
+            let segment = state.segment(slot);
             if !segment.unsynced.is_empty() {
-                actions.push(Action::Sync { seat });
+                actions.push(Action::Sync { slot });
             }
             if !segment.unsynced.is_empty() || segment.journaled_promise < segment.promise {
-                actions.push(Action::Restart { seat });
+                actions.push(Action::Restart { slot });
             }
             if 0 < state.wipes_left && segment.promise != Epoch::NONE {
-                actions.push(Action::Wipe { seat });
+                actions.push(Action::Wipe { slot });
             }
         }
     }
@@ -181,21 +181,21 @@ impl Model {
         let state = &mut next;
         match action {
             Action::Take => self.take_epoch(state),
-            Action::Promise { epoch, seat } => self.promise(state, epoch, seat),
-            Action::Look { epoch, seat } => self.look(state, epoch, seat),
+            Action::Promise { epoch, slot } => self.promise(state, epoch, slot),
+            Action::Look { epoch, slot } => self.look(state, epoch, slot),
             Action::Decide { epoch, replaced } => self.decide(state, epoch, replaced),
-            Action::Copy { epoch, seat, flush } => self.take(state, seat, epoch, flush),
+            Action::Copy { epoch, slot, flush } => self.take(state, slot, epoch, flush),
             Action::Open { epoch, back_to } => self.open(state, epoch, back_to),
             Action::Send { epoch, wide } => self.send(state, epoch, wide),
-            Action::Receive { seat, flush } => self.take(state, seat, flush.epoch, flush),
-            Action::Sync { seat } => self.sync(state, seat),
-            Action::Restart { seat } => state.segment_mut(seat).restart(),
-            Action::Wipe { seat } => {
-                state.segment_mut(seat).wipe();
+            Action::Receive { slot, flush } => self.take(state, slot, flush.epoch, flush),
+            Action::Sync { slot } => self.sync(state, slot),
+            Action::Restart { slot } => state.segment_mut(slot).restart(),
+            Action::Wipe { slot } => {
+                state.segment_mut(slot).wipe();
                 state.wipes_left -= 1;
             }
             Action::Acknowledge { epoch } => self.acknowledge(state, epoch),
-            Action::Discard { epoch, seat } => self.discard(state, epoch, seat),
+            Action::Discard { epoch, slot } => self.discard(state, epoch, slot),
             Action::CountJointly { epoch } => self.count_jointly(state, epoch),
             Action::RecordJoint { epoch } => self.descriptor_membership(state, epoch, self.joint()),
             Action::FindComplete { epoch } => state.writer_mut(epoch).new_member_complete = true,
@@ -210,9 +210,9 @@ impl Model {
             Action::CountRecorded { epoch } => self.count_recorded(state, epoch),
             Action::ControlRecords { membership } => self.control_records(state, membership),
             Action::Fork { timeline, cut } => self.fork(state, timeline, cut),
-            Action::Fold { seat } => state.segment_mut(seat).folded = self.foldable(state, seat),
-            Action::Reach { seat } => self.reach(state, seat),
-            Action::Share { seat } => self.share(state, seat),
+            Action::Fold { slot } => state.segment_mut(slot).folded = self.foldable(state, slot),
+            Action::Reach { slot } => self.reach(state, slot),
+            Action::Share { slot } => self.share(state, slot),
         }
         next
     }

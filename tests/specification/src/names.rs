@@ -1,4 +1,4 @@
-//! The small vocabulary of the model: epochs, LSNs, flushes and sets of them, seats of segments.
+//! The small vocabulary of the model: epochs, LSNs, flushes and sets of them, slots of segments.
 //!
 //! Everything is a few bits wide on purpose: a state of the model is hashed, compared and copied tens of millions of times.
 
@@ -187,44 +187,44 @@ impl fmt::Debug for FlushSet {
 
 /// A place for a segment: group 0's come first, then its spares, then group 1's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Seat(pub u8);
+pub struct Slot(pub u8);
 
-impl Seat {
+impl Slot {
     /// Where the segment stands in the state.
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
 }
 
-impl fmt::Debug for Seat {
+impl fmt::Debug for Slot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", char::from(b'A' + self.0))
     }
 }
 
-/// A set of seats.
+/// A set of slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Seats(u16);
+pub struct Slots(u16);
 
-impl Seats {
-    /// Seats `first`, `first + 1` … below `end`.
-    pub fn range(first: u8, end: u8) -> Seats {
-        (first..end).map(Seat).collect()
+impl Slots {
+    /// Slots `first`, `first + 1` … below `end`.
+    pub fn range(first: u8, end: u8) -> Slots {
+        (first..end).map(Slot).collect()
     }
 
-    /// Whether the seat is in the set.
-    pub fn contains(self, seat: Seat) -> bool {
-        self.0 & (1 << seat.0) != 0
+    /// Whether the slot is in the set.
+    pub fn contains(self, slot: Slot) -> bool {
+        self.0 & (1 << slot.0) != 0
     }
 
     /// What is in either.
-    pub fn union(self, other: Seats) -> Seats {
-        Seats(self.0 | other.0)
+    pub fn union(self, other: Slots) -> Slots {
+        Slots(self.0 | other.0)
     }
 
     /// What is in this one only.
-    pub fn without(self, other: Seats) -> Seats {
-        Seats(self.0 & !other.0)
+    pub fn without(self, other: Slots) -> Slots {
+        Slots(self.0 & !other.0)
     }
 
     /// Whether nobody is in the set.
@@ -233,30 +233,30 @@ impl Seats {
     }
 
     /// How many are in both.
-    pub fn count_among(self, other: Seats) -> u8 {
+    pub fn count_among(self, other: Slots) -> u8 {
         (self.0 & other.0).count_ones() as u8
     }
 
     /// One member replaced by another.
-    pub fn with_replaced(self, leaving: Seat, coming: Seat) -> Seats {
-        Seats((self.0 & !(1 << leaving.0)) | (1 << coming.0))
+    pub fn with_replaced(self, leaving: Slot, coming: Slot) -> Slots {
+        Slots((self.0 & !(1 << leaving.0)) | (1 << coming.0))
     }
 
-    /// The seats, in order.
-    pub fn iter(self) -> impl Iterator<Item = Seat> {
-        (0..u16::BITS as u8).map(Seat).filter(move |seat| self.contains(*seat))
-    }
-}
-
-impl FromIterator<Seat> for Seats {
-    fn from_iter<T: IntoIterator<Item = Seat>>(seats: T) -> Seats {
-        Seats(seats.into_iter().fold(0, |set, seat| set | (1 << seat.0)))
+    /// The slots, in order.
+    pub fn iter(self) -> impl Iterator<Item = Slot> {
+        (0..u16::BITS as u8).map(Slot).filter(move |slot| self.contains(*slot))
     }
 }
 
-impl fmt::Debug for Seats {
+impl FromIterator<Slot> for Slots {
+    fn from_iter<T: IntoIterator<Item = Slot>>(slots: T) -> Slots {
+        Slots(slots.into_iter().fold(0, |set, slot| set | (1 << slot.0)))
+    }
+}
+
+impl fmt::Debug for Slots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.iter().try_for_each(|seat| write!(f, "{seat:?}"))
+        self.iter().try_for_each(|slot| write!(f, "{slot:?}"))
     }
 }
 
@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn one_member_takes_the_place_of_another() {
-        let new = Seats::range(0, 6).with_replaced(Seat(5), Seat(6));
+        let new = Slots::range(0, 6).with_replaced(Slot(5), Slot(6));
         assert_eq!(format!("{new:?}"), "ABCDEG");
-        assert_eq!(new.count_among(Seats::range(0, 6)), 5);
+        assert_eq!(new.count_among(Slots::range(0, 6)), 5);
     }
 }

@@ -106,8 +106,8 @@ fn history_is_whole(model: &Model, state: &State) -> bool {
         let history = state.descriptor.history(epoch, timeline.branch);
         let written = history.iter().all(|flush| flush.lsn <= state.writer(flush.epoch).sent);
         let parts: FlushSet = history.intersection(state.wide);
-        let group_0 = state.seats_where(|segment| segment.held.includes(history));
-        let group_1 = state.seats_where(|segment| segment.held.includes(parts));
+        let group_0 = state.slots_where(|segment| segment.held.includes(history));
+        let group_1 = state.slots_where(|segment| segment.held.includes(parts));
         let members = state.descriptor.membership.current;
         written
             && configuration.is_durable(members, group_0)
@@ -146,9 +146,9 @@ fn every_fence_can_give(model: &Model, state: &State) -> bool {
     let configuration = &model.configuration;
     let last = state.descriptor.last_opened();
     let acknowledged = state.descriptor.history(last, state.writer(last).acknowledged);
-    let everybody = configuration.every_seat();
+    let everybody = configuration.every_slot();
     acknowledged.iter().all(|flush| {
-        let without = everybody.without(state.seats_where(|segment| segment.gives(flush)));
+        let without = everybody.without(state.slots_where(|segment| segment.gives(flush)));
         let opens = |list| configuration.is_fence(list, without, configuration.fence);
         !state.descriptor.membership.each(opens)
     })
@@ -156,8 +156,8 @@ fn every_fence_can_give(model: &Model, state: &State) -> bool {
 
 fn fork_is_as_of_its_cut(_: &Model, state: &State) -> bool {
     let is_right = |fork: Fork| {
-        fork.heir
-            .is_none_or(|heir| heir.sees == heir.due && heir.folded <= fork.cut)
+        fork.child
+            .is_none_or(|child| child.sees == child.due && child.folded <= fork.cut)
     };
     state.fork.is_none_or(is_right)
 }

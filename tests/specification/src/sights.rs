@@ -30,7 +30,7 @@ pub const SIGHTS: [Sight; 14] = [
         shows: |model, state| {
             let mut tails = model.configuration.tails().iter();
             let is_acknowledged = Lsn::ZERO < state.writer(Epoch::FIRST).acknowledged;
-            is_acknowledged && tails.all(|seat| state.segment(seat).held.is_empty())
+            is_acknowledged && tails.all(|slot| state.segment(slot).held.is_empty())
         },
     },
     Sight {
@@ -122,7 +122,9 @@ pub const SIGHTS: [Sight; 14] = [
         expected: |configuration| configuration.fork,
         shows: |_, state| {
             let present = state.writer(state.descriptor.last_opened()).acknowledged;
-            state.fork.is_some_and(|fork| fork.heir.is_some() && fork.cut < present)
+            state
+                .fork
+                .is_some_and(|fork| fork.child.is_some() && fork.cut < present)
         },
     },
     Sight {

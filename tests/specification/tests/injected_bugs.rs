@@ -1,4 +1,4 @@
-//! The rules broken one by one: each mistake does harm, and the explorer finds it.
+//! The rules broken one by one: each injected bug does harm, and the explorer finds it.
 
 use std::io::Write;
 
@@ -6,25 +6,25 @@ use specification::properties::{
     ACKNOWLEDGED_STAYS, EVERY_FENCE_CAN_GIVE, FORK_IS_AS_OF_ITS_CUT, HISTORY_IS_WHOLE, LATE_FENCE_SEES_THE_LAST_BATCH,
     ONE_WRITER_AN_LSN, PROMISES_STAY, PROPERTIES, SEAL_COVERS_ACKNOWLEDGED,
 };
-use specification::{Configuration, Limits, Mistake, Model, explore};
+use specification::{Configuration, InjectedBug, Limits, Model, explore};
 
 #[test]
-fn every_mistake_is_found() {
-    for mistake in Mistake::ALL {
-        let expected = mistake.violates();
+fn every_bug_is_found() {
+    for bug in InjectedBug::ALL {
+        let expected = bug.violates();
         let properties = [expected];
         let limits = Limits {
             properties: &properties,
             ..Limits::default()
         };
-        let found = explore(&Model::with(mistake), limits);
+        let found = explore(&Model::with(bug), limits);
         let (property, steps) = found
             .violation
-            .unwrap_or_else(|| panic!("{} was not found among {} states", mistake.name(), found.states));
+            .unwrap_or_else(|| panic!("{} was not found among {} states", bug.name(), found.states));
         assert_eq!(property, expected.name);
         let line = format!(
             "{}: {} states, {} steps, {property}",
-            mistake.name(),
+            bug.name(),
             found.states,
             steps.len()
         );
@@ -32,47 +32,47 @@ fn every_mistake_is_found() {
     }
 }
 
-/// It is the mistake that does the harm: where it shows, the rules as they are hold in every state.
+/// It is the injected bug that does the harm: where it shows, the rules as they are hold in every state.
 #[test]
-fn without_the_mistake_nothing_is_found() {
+fn without_the_bug_nothing_is_found() {
     let mut configurations: Vec<Configuration> = Vec::new();
-    for mistake in Mistake::ALL {
-        let configuration = mistake.shows_in();
+    for bug in InjectedBug::ALL {
+        let configuration = bug.shows_in();
         if configurations.contains(&configuration) {
             continue;
         }
         configurations.push(configuration);
         let found = explore(&Model::correct(configuration), Limits::default());
-        assert!(found.exhaustive, "{}: {:?}", mistake.name(), found.violation);
+        assert!(found.exhaustive, "{}: {:?}", bug.name(), found.violation);
     }
 }
 
 /// No property is true whatever happens.
 #[test]
-fn every_property_is_violated_by_some_mistake() {
+fn every_property_is_violated_by_some_bug() {
     let violated = [
-        (ACKNOWLEDGED_STAYS, Mistake::OrFence),
-        (HISTORY_IS_WHOLE, Mistake::SkippedCopying),
-        (SEAL_COVERS_ACKNOWLEDGED, Mistake::OnePromiseFewer),
-        (ONE_WRITER_AN_LSN, Mistake::OnePromiseFewer),
-        (PROMISES_STAY, Mistake::ForgottenPromise),
-        (LATE_FENCE_SEES_THE_LAST_BATCH, Mistake::NoLateFence),
-        (EVERY_FENCE_CAN_GIVE, Mistake::DiscardTooEarly),
-        (FORK_IS_AS_OF_ITS_CUT, Mistake::OneReachFewer),
+        (ACKNOWLEDGED_STAYS, InjectedBug::OrFence),
+        (HISTORY_IS_WHOLE, InjectedBug::SkippedCopying),
+        (SEAL_COVERS_ACKNOWLEDGED, InjectedBug::OnePromiseFewer),
+        (ONE_WRITER_AN_LSN, InjectedBug::OnePromiseFewer),
+        (PROMISES_STAY, InjectedBug::ForgottenPromise),
+        (LATE_FENCE_SEES_THE_LAST_BATCH, InjectedBug::NoLateFence),
+        (EVERY_FENCE_CAN_GIVE, InjectedBug::DiscardTooEarly),
+        (FORK_IS_AS_OF_ITS_CUT, InjectedBug::OneReachFewer),
     ];
     assert_eq!(
         violated.map(|(property, _)| property.name),
         PROPERTIES.map(|property| property.name)
     );
-    for (property, mistake) in violated {
+    for (property, bug) in violated {
         let limits = Limits {
             properties: &[property],
             ..Limits::default()
         };
-        let found = explore(&Model::with(mistake), limits);
+        let found = explore(&Model::with(bug), limits);
         let (name, _) = found
             .violation
-            .unwrap_or_else(|| panic!("{} does not violate: {}", mistake.name(), property.name));
+            .unwrap_or_else(|| panic!("{} does not violate: {}", bug.name(), property.name));
         assert_eq!(name, property.name);
     }
 }

@@ -12,8 +12,8 @@ use harness::{Cluster, SOON};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
+use crate::cpu;
 use crate::machine::Machine;
-use crate::processor;
 use crate::spread::{in_turns, ratios};
 use crate::stock::{Copies, Stock, as_postgres};
 
@@ -215,7 +215,7 @@ pub fn transactions_a_second(said: &str) -> Result<f64> {
 fn kibibytes(cluster: &Cluster) -> Result<f64> {
     let host = std::fs::read_to_string("/proc/meminfo")?;
     let shared = host.split_whitespace().skip_while(|word| *word != "Shmem:").nth(1);
-    Ok(1024.0 * processor::memory(cluster.directory())["proxy"] + shared.context("no Shmem")?.parse::<f64>()?)
+    Ok(1024.0 * cpu::memory(cluster.directory())["proxy"] + shared.context("no Shmem")?.parse::<f64>()?)
 }
 
 fn idle_clients(cluster: &Cluster, stock: &Stock, count: usize) -> Result<String> {

@@ -1,4 +1,4 @@
-//! Processor time and memory by kind of process, from `/proc`.
+//! CPU time and memory by kind of process, from `/proc`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 /// Clock ticks of `/proc/PID/stat` in a second; fixed on Linux for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// A system counts as at rest when its processes use less of a processor than this …
+/// A system counts as at rest when its processes use less of a CPU than this …
 const REST_SHARE: f64 = 0.15;
 /// … over this time.
 const REST_INTERVAL: Duration = Duration::from_millis(200);
 /// A system that does not come to rest is measured against nonetheless; the report says how long it was waited for.
 const REST_LIMIT: Duration = Duration::from_secs(60);
 
-/// Seconds of processor time (user and system) by kind of process.
+/// Seconds of CPU time (user and system) by kind of process.
 pub type Seconds = BTreeMap<String, f64>;
 
 /// What every process that belongs to `directory` has used so far, children that ended included.

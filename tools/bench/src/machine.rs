@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The machine is at rest if its processors work for less than this share of so long.
+/// The machine is at rest if its CPUs work for less than this share of so long.
 const BUSY_SHARE_MAX: f64 = 0.25;
 const REST_LOOK: Duration = Duration::from_secs(3);
 const REST_LIMIT: Duration = Duration::from_secs(600);
@@ -16,7 +16,7 @@ pub struct Machine {
     pub date: String,
     /// Which commit of this project; `-dirty` if the sources differ from it.
     pub commit: String,
-    /// Processors, memory, kernel.
+    /// CPUs, memory, kernel.
     pub hardware: String,
     /// File system of the temporary directory, where every system keeps its data.
     pub file_system: String,
@@ -50,17 +50,17 @@ pub fn load() -> Result<String> {
     Ok(text.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// What all processors have done since the machine started, in the kernel's ticks.
-pub struct ProcessorTimes {
+/// What all CPUs have done since the machine started, in the kernel's ticks.
+pub struct CpuTimes {
     busy: f64,
     /// A virtual machine had work, and its host ran others.
     stolen: f64,
     all: f64,
 }
 
-impl ProcessorTimes {
+impl CpuTimes {
     /// Up to now.
-    pub fn read() -> Result<ProcessorTimes> {
+    pub fn read() -> Result<CpuTimes> {
         let text = std::fs::read_to_string("/proc/stat").context("read /proc/stat")?;
         let ticks = text.split_whitespace().skip(1).take(8).map(str::parse);
         let ticks = ticks.collect::<Result<Vec<f64>, _>>()?;
@@ -69,12 +69,12 @@ impl ProcessorTimes {
         };
         let busy = user + nice + system + interrupts + soft_interrupts;
         let all = busy + idle + waiting + stolen;
-        Ok(ProcessorTimes { busy, stolen, all })
+        Ok(CpuTimes { busy, stolen, all })
     }
 
     /// The shares of the time since then in which they worked, and which was stolen.
     pub fn shares_since(&self) -> Result<(f64, f64)> {
-        let now = ProcessorTimes::read()?;
+        let now = CpuTimes::read()?;
         let all = now.all - self.all;
         Ok(((now.busy - self.busy) / all, (now.stolen - self.stolen) / all))
     }
@@ -84,7 +84,7 @@ impl ProcessorTimes {
 pub fn wait_for_rest() -> Result<()> {
     let began = Instant::now();
     loop {
-        let before = ProcessorTimes::read()?;
+        let before = CpuTimes::read()?;
         std::thread::sleep(REST_LOOK);
         if before.shares_since()?.0 < BUSY_SHARE_MAX {
             return Ok(());

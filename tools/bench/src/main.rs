@@ -9,6 +9,7 @@
 //! Every system lives under the temporary directory.
 
 mod clients;
+mod cpu;
 mod failovers;
 mod latency;
 mod machine;
@@ -16,7 +17,6 @@ mod mariadb;
 mod memory;
 mod opening;
 mod plan;
-mod processor;
 mod readers;
 mod repair;
 mod report;

@@ -12,8 +12,8 @@ use harness::Cluster;
 use mariadb_tests::sysbench::Sysbench;
 use mariadb_tests::{Address, Stock, up};
 
+use crate::cpu::wait_for_rest;
 use crate::machine::Machine;
-use crate::processor::wait_for_rest;
 use crate::report::{cell, table};
 use crate::spread::median;
 

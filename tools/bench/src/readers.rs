@@ -9,8 +9,8 @@ use clap::Args;
 use harness::{Cluster, Session};
 
 use crate::clients::transactions_a_second;
+use crate::cpu;
 use crate::machine::Machine;
-use crate::processor;
 use crate::spread::{distribution, in_turns, median, ratios};
 use crate::stock::{Copies, Stock};
 
@@ -239,7 +239,7 @@ impl Run<'_> {
             turns.try_for_each(|(pair, sightings)| self.probe(pair, sightings))?;
         }
         for (pair, sightings) in pairs.iter().zip(all) {
-            let (name, memory) = (pair.name, processor::memory(&pair.directory)["standby"]);
+            let (name, memory) = (pair.name, cpu::memory(&pair.directory)["standby"]);
             let (rate, times) = (sightings.rate, distribution(&sightings.took_ms));
             let percent = 100.0 * sightings.used_seconds / sightings.seconds;
             writeln!(
@@ -257,11 +257,7 @@ impl Run<'_> {
     /// One round of that.
     fn probe(&self, pair: &Pair, sightings: &mut Sightings) -> Result<()> {
         let (writer, reader) = (Session::open(&pair.writer)?, pair.caught_up()?);
-        let (before, began, rate) = (
-            processor::used(&pair.directory),
-            Instant::now(),
-            sightings.rate.to_string(),
-        );
+        let (before, began, rate) = (cpu::used(&pair.directory), Instant::now(), sightings.rate.to_string());
         std::thread::scope(|scope| {
             let load = scope.spawn(|| self.rate(&pair.writer, &["-R", &rate]));
             while !load.is_finished() {
@@ -273,7 +269,7 @@ impl Run<'_> {
             }
             load.join().expect("it does not panic")
         })?;
-        sightings.used_seconds += processor::difference(&before, &processor::used(&pair.directory))["standby"];
+        sightings.used_seconds += cpu::difference(&before, &cpu::used(&pair.directory))["standby"];
         sightings.seconds += began.elapsed().as_secs_f64();
         Ok(())
     }
@@ -281,11 +277,11 @@ impl Run<'_> {
     fn idle_readers(&mut self) -> Result<()> {
         self.set_readers(READERS_MAX)?;
         let directory = self.cluster.directory();
-        let (before, seconds) = (processor::used(directory), 4 * self.sizes.seconds);
+        let (before, seconds) = (cpu::used(directory), 4 * self.sizes.seconds);
         std::thread::sleep(Duration::from_secs(seconds));
-        let used = processor::difference(&before, &processor::used(directory));
+        let used = cpu::difference(&before, &cpu::used(directory));
         let percent = 100.0 * (used["standby"] + used["proxy"]) / seconds as f64;
-        let memory = processor::memory(directory)["standby"];
+        let memory = cpu::memory(directory)["standby"];
         Ok(writeln!(
             self.figures,
             "| {READERS_MAX} idle readers, and the endpoint that watches them | {memory:.0} MiB, {percent:.0} % of a core |"

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::cpu::{self, Seconds};
 use crate::plan::Extent;
-use crate::processor::{self, Seconds};
 use crate::system::System;
 
 /// Whether more of it is better.
@@ -134,7 +134,7 @@ impl Results {
 
     /// Lets background work of the system finish, so that it does not fall on its neighbour.
     pub fn rest(&mut self, system: &System) -> Result<()> {
-        let waited = processor::wait_for_rest(system.directory());
+        let waited = cpu::wait_for_rest(system.directory());
         let longest = self.longest_rest.entry(system.name()).or_default();
         *longest = waited.max(*longest);
         system.tidy()

@@ -11,7 +11,7 @@ use harness::Cluster;
 
 use crate::machine::Machine;
 use crate::turn::number;
-use crate::{processor, spread};
+use crate::{cpu, spread};
 
 /// What is compared.
 const KINDS: [&str; 2] = ["full", "full-and-tail"];
@@ -72,10 +72,10 @@ fn measure(kind: &'static str, sizes: &Sizes) -> Result<Measured> {
     let mut cluster = Cluster::prepare("kinds", &[])?.without_reader();
     cluster.start_with(&["--segments", kind])?;
     cluster.pgbench(&["-i", "-q", "-s", &sizes.scale.to_string()])?;
-    let before = processor::used(cluster.directory());
+    let before = cpu::used(cluster.directory());
     let (clients, seconds) = (sizes.clients.to_string(), sizes.seconds.to_string());
     let text = cluster.pgbench(&["-n", "-c", &clients, "-j", "2", "-T", &seconds])?;
-    let used = processor::difference(&before, &processor::used(cluster.directory()));
+    let used = cpu::difference(&before, &cpu::used(cluster.directory()));
     let transactions = number(&text, "number of transactions actually processed")?;
     let each_us = |seconds: f64| seconds * 1e6 / transactions;
     let storage = used.iter().filter(|(kind, _)| kind.contains("storage"));

@@ -12,7 +12,7 @@ use harness::{Cluster, Session, endpoint};
 use serde_json::Value;
 
 use crate::clients::transactions_a_second;
-use crate::machine::{Machine, ProcessorTimes, wait_for_rest};
+use crate::machine::{CpuTimes, Machine, wait_for_rest};
 use crate::spread::{median, ratios};
 
 const MEBIBYTE: f64 = 1_048_576.0;
@@ -46,7 +46,7 @@ pub fn run(sizes: &Sizes) -> Result<()> {
     let (machine, mut parts) = (Machine::observe()?, Vec::new());
     let is_wanted = |part: &&Part| sizes.only.is_none_or(|only| only == **part);
     for part in Part::value_variants().iter().filter(is_wanted) {
-        let before = ProcessorTimes::read()?;
+        let before = CpuTimes::read()?;
         let text = match part {
             Part::Forks => forks::run(sizes.scale)?,
             Part::Backup => backup::run(sizes.scale)?,

@@ -6,9 +6,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::new_directory;
 
+use crate::cpu;
 use crate::latency;
 use crate::plan::{Caches, Extent, Part, Plan};
-use crate::processor;
 use crate::results::{Better, Figure, Results};
 use crate::system::{STANDBYS, System};
 
@@ -214,10 +214,10 @@ impl Turn<'_> {
         self.forget()?;
         let database = self.extent.database;
         let blocks = self.system.blocks_read(database)?;
-        let used = processor::used(self.system.directory());
+        let used = cpu::used(self.system.directory());
         let arguments = ["-X", "-c", before, "-c", r"\timing on", "-c", statement];
         let text = self.system.client(database, "psql", &arguments)?;
-        let used = processor::difference(&used, &processor::used(self.system.directory()));
+        let used = cpu::difference(&used, &cpu::used(self.system.directory()));
         if self.extent.caches == Caches::Empty {
             let blocks = self.system.blocks_read(database)? - blocks;
             self.results.charge(self.extent, what, self.system, &used, blocks);
@@ -251,12 +251,12 @@ impl Turn<'_> {
     fn tpc_b(&mut self) -> Result<()> {
         for clients in CLIENTS_WRITING {
             self.forget()?;
-            let before = processor::used(self.system.directory());
+            let before = cpu::used(self.system.directory());
             let (text, command) = self.transactions(&["-n"], clients, self.plan.seconds_writing)?;
             let name = format!("TPC-B, clients: {clients}");
             self.push((&name, "tps", Better::More), &command, number(&text, "tps")?);
             self.rest()?;
-            let used = processor::difference(&before, &processor::used(self.system.directory()));
+            let used = cpu::difference(&before, &cpu::used(self.system.directory()));
             let transactions = number(&text, "number of transactions actually processed")?;
             self.results
                 .charge(self.extent, "a TPC-B transaction", self.system, &used, transactions);

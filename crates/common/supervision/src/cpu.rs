@@ -1,8 +1,8 @@
-//! Whether work that can wait would take a processor from other work.
+//! Whether work that can wait would take a CPU from other work.
 
 use std::sync::LazyLock;
 
-/// Whether as many other threads want to run just now as there are processors; also if that cannot be told.
+/// Whether as many other threads want to run just now as there are CPUs; also if that cannot be told.
 pub fn is_every_processor_taken() -> bool {
     static PROCESSORS_COUNT: LazyLock<usize> =
         LazyLock::new(|| std::thread::available_parallelism().map_or(0, usize::from));

@@ -4,19 +4,19 @@
 //! time at which it was started, so that a reused pid is never taken for it. Its pid file counts in its [`Home`] only.
 //! [`Listener`] tells whose a port is.
 
+mod cpu;
 mod home;
 mod leftovers;
 mod listener;
 mod process;
-mod processors;
 mod restart;
 mod scheduling;
 
+pub use cpu::is_every_processor_taken;
 pub use home::Home;
 pub use leftovers::{kill_until_gone, working_for, working_in};
 pub use listener::Listener;
 pub use process::{Process, descendants};
-pub use processors::is_every_processor_taken;
 pub use restart::{PAUSE_MAX, PAUSE_MIN, RestartRule};
 
 /// A daemon's work, to its end. Behind the box its own crate compiles it once; without, the program and its tests each would, at

@@ -38,7 +38,11 @@ impl Process {
     /// The process that a pid file names, if it lives and is one of `directory`'s: the file may have come with a copy, or be
     /// left from an earlier boot.
     pub fn from_file(file: &Path, directory: &Path) -> Option<Process> {
-        let text = std::fs::read_to_string(file).ok()?;
+        Process::from_token(&std::fs::read_to_string(file).ok()?, directory)
+    }
+
+    /// The same for the text of [`Process::token`].
+    pub fn from_token(text: &str, directory: &Path) -> Option<Process> {
         let mut fields = text.trim().splitn(3, ' ');
         let process = Process {
             pid: fields.next()?.parse().ok()?,
@@ -67,9 +71,13 @@ impl Process {
     pub fn write_file(&self, file: &Path, directory: &Path) -> io::Result<()> {
         let mut new = file.as_os_str().to_owned();
         new.push(".new");
-        let home = Home::of(directory)?;
-        std::fs::write(&new, format!("{} {} {home}\n", self.pid, self.start_time))?;
+        std::fs::write(&new, self.token(directory)? + "\n")?;
         std::fs::rename(&new, file)
+    }
+
+    /// A text that names this process, in this boot and for this directory only.
+    pub fn token(&self, directory: &Path) -> io::Result<String> {
+        Ok(format!("{} {} {}", self.pid, self.start_time, Home::of(directory)?))
     }
 
     /// Its pid.

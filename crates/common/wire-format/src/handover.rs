@@ -3,7 +3,7 @@
 //! The endpoint reads a client's first messages and hands them on. Once the client is authenticated, the backend asks for its
 //! socket, and from then on they talk without anybody between them. Each connection carries one [`Call`], as a line of text, and one
 //! byte as the answer: [`YES`] or [`NO`]. Where the backend has the client afterwards, the connection stays open, which says
-//! that the backend lives. Over it the endpoint may recall a client that has a slate, and lend the backend the next one ([`Order`]). A
+//! that the backend lives. Over it the endpoint may recall a client that has a slate, and lend the backend the next one ([`PoolRequest`]). A
 //! backend without a client ends with that connection.
 
 use std::fmt;
@@ -21,11 +21,11 @@ pub const FULL: u8 = b'f';
 /// A backend has given its client back. Eight bytes follow, little-endian: its kin. Backends of the same role, database and kin can
 /// have each other's clients.
 pub const RETURNED: u8 = b'b';
-/// A backend has ended its party ([`Order::Gather`]). Eight bytes follow: a [`Parting`].
+/// A backend has ended its party ([`PoolRequest::Gather`]). Eight bytes follow: a [`Parting`].
 pub const PARTED: u8 = b'p';
 /// A guest has said goodbye, and another one is at hand. Eight bytes follow, little-endian: which it was, as a [`Parting`] counts them.
 pub const GUEST_LEFT: u8 = b'q';
-/// A backend answers [`Order::Login`]. Eight bytes follow, little-endian: the [`CancelKey`] that the client will get.
+/// A backend answers [`PoolRequest::Login`]. Eight bytes follow, little-endian: the [`CancelKey`] that the client will get.
 pub const OFFERS_LOGIN: u8 = b'o';
 /// The endpoint adds this to the startup message of a client that has lost its backend. PostgreSQL knows no such protocol option,
 /// and its answer to one is the library's only chance to act before the authentication.
@@ -36,7 +36,7 @@ pub const STARTUP_BYTES_MAX: usize = 10_000;
 
 /// How long a recalled client keeps its backend, if it goes on at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Turn {
+pub enum TimeSlice {
     /// Several transactions.
     Usual,
     /// One.
@@ -45,42 +45,47 @@ pub enum Turn {
 
 /// What the endpoint says to a backend that it has lent a client, in one byte.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Order {
+pub enum PoolRequest {
     /// The backend is to give its client back after such a turn, as soon as that can move and is between transactions.
-    Recall(Turn),
+    Recall(TimeSlice),
     /// The socket of another client comes with this, which stands on the backend's slate now. With a turn, that one is recalled already.
-    Next(Option<Turn>),
+    Next(Option<TimeSlice>),
     /// A new client has the startup message of this backend's first one. The backend ends, or offers to let it in: then that is the
     /// next client, with an empty slate.
     Login,
-    /// As [`Order::Next`], and this client is the first guest of a party: the backend serves whichever guest speaks, until it ends the
+    /// As [`PoolRequest::Next`], and this client is the first guest of a party: the backend serves whichever guest speaks, until it ends the
     /// party. It does so when it is recalled, or by itself.
     Gather,
     /// The socket of a further guest comes with this, which stands on the slate behind the last guest's. Without a party it means nothing.
     Join,
 }
 
-impl Order {
+impl PoolRequest {
     /// Its byte.
     pub fn encode(self) -> u8 {
         match self {
-            Order::Recall(Turn::Usual) => b'r',
-            Order::Recall(Turn::Shortest) => b'R',
-            Order::Next(None) => b'c',
-            Order::Next(Some(Turn::Usual)) => b'C',
-            Order::Next(Some(Turn::Shortest)) => b'1',
-            Order::Login => b'l',
-            Order::Gather => b'g',
-            Order::Join => b'j',
+            PoolRequest::Recall(TimeSlice::Usual) => b'r',
+            PoolRequest::Recall(TimeSlice::Shortest) => b'R',
+            PoolRequest::Next(None) => b'c',
+            PoolRequest::Next(Some(TimeSlice::Usual)) => b'C',
+            PoolRequest::Next(Some(TimeSlice::Shortest)) => b'1',
+            PoolRequest::Login => b'l',
+            PoolRequest::Gather => b'g',
+            PoolRequest::Join => b'j',
         }
     }
 
     /// The order that has this byte.
-    pub fn decode(byte: u8) -> Option<Order> {
-        let turns = [Turn::Usual, Turn::Shortest].into_iter();
-        let all = turns.flat_map(|turn| [Order::Recall(turn), Order::Next(Some(turn))]);
-        all.chain([Order::Next(None), Order::Login, Order::Gather, Order::Join])
-            .find(|order| order.encode() == byte)
+    pub fn decode(byte: u8) -> Option<PoolRequest> {
+        let turns = [TimeSlice::Usual, TimeSlice::Shortest].into_iter();
+        let all = turns.flat_map(|turn| [PoolRequest::Recall(turn), PoolRequest::Next(Some(turn))]);
+        all.chain([
+            PoolRequest::Next(None),
+            PoolRequest::Login,
+            PoolRequest::Gather,
+            PoolRequest::Join,
+        ])
+        .find(|order| order.encode() == byte)
     }
 }
 

@@ -19,10 +19,10 @@ pub mod handover;
 pub mod log;
 pub mod message;
 mod message_codec;
-pub mod reign;
 mod sent_page;
 mod status;
 pub mod versions;
+pub mod writer_epoch;
 
 pub use batch::{Batch, CatalogEntry, Elsewhere, EncodedBatch, FlushHeader, Item};
 pub use batch_codec::BATCH_VERSION;

@@ -53,7 +53,7 @@ pub enum SegmentHealth {
     /// It lacks log that its peers no longer have, and takes what is missing from their layers.
     Stranded,
     /// Something that it held is lost, and is being taken from its peers.
-    Mending,
+    Repairing,
     /// Something that it acknowledged is lost: it waits for a new segment to take its place.
     Damaged,
 }
@@ -66,7 +66,7 @@ impl SegmentStatus {
                 vouches: false,
                 mending: true,
                 ..
-            } => SegmentHealth::Mending,
+            } => SegmentHealth::Repairing,
             SegmentStatus { vouches: false, .. } => SegmentHealth::Damaged,
             SegmentStatus { copying: true, .. } => SegmentHealth::Copying,
             SegmentStatus { stranded: true, .. } => SegmentHealth::Stranded,

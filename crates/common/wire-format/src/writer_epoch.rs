@@ -1,7 +1,7 @@
 //! What the instance process tells a writer's library of its reign, in a file of the data directory.
 
 /// The file's name.
-pub const REIGN_FILE: &str = "borealis_reign";
+pub const WRITER_EPOCH_FILE: &str = "borealis_reign";
 /// If this file exists, the library disables every subscription before any process completes its login.
 pub const DISABLE_SUBSCRIPTIONS_FILE: &str = "borealis_disable_subscriptions";
 /// The library's answer: one line with the LSN at which its changes end, then one with the name of each subscription.
@@ -9,7 +9,7 @@ pub const DISABLED_SUBSCRIPTIONS_FILE: &str = "borealis_disabled_subscriptions";
 
 /// What a writer needs to tell whether a commit came through that the last one left unanswered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Reign {
+pub struct WriterEpoch {
     /// Its own.
     pub epoch: u64,
     /// That of the log before it.
@@ -18,16 +18,16 @@ pub struct Reign {
     pub first_transaction: u64,
 }
 
-impl Reign {
+impl WriterEpoch {
     /// The file's text: three numbers.
     pub fn to_text(self) -> String {
         format!("{} {} {}", self.epoch, self.previous_epoch, self.first_transaction)
     }
 
     /// `None` if this is no such text.
-    pub fn parse(text: &str) -> Option<Reign> {
+    pub fn parse(text: &str) -> Option<WriterEpoch> {
         let mut numbers = text.splitn(3, ' ').map(|number| number.parse().ok());
-        Some(Reign {
+        Some(WriterEpoch {
             epoch: numbers.next()??,
             previous_epoch: numbers.next()??,
             first_transaction: numbers.next()??,

@@ -1,4 +1,4 @@
-//! What the decisions of one turn come to.
+//! What the decisions of one group commit come to.
 
 use std::collections::BTreeSet;
 
@@ -20,22 +20,22 @@ pub struct Question {
     pub part: Option<PartId>,
 }
 
-/// Everything that a turn holds. `R` names the way back to the caller.
+/// Everything that a group commit holds. `R` names the way back to the caller.
 #[derive(Clone, Debug)]
-pub struct Turn<R> {
+pub struct GroupCommit<R> {
     /// To be journaled, in this order.
     pub entries: Vec<JournalEntry>,
     /// To be sent once the entries are synced.
     pub answers: Vec<(R, Response)>,
-    /// To be asked. One that gets lost is asked again by a later turn.
+    /// To be asked. One that gets lost is asked again by a later group commit.
     pub questions: Vec<Question>,
     /// Segments that are gone once the entries are synced.
     pub removed: BTreeSet<SegmentId>,
 }
 
-impl<R> Default for Turn<R> {
-    fn default() -> Turn<R> {
-        Turn {
+impl<R> Default for GroupCommit<R> {
+    fn default() -> GroupCommit<R> {
+        GroupCommit {
             entries: Vec::new(),
             answers: Vec::new(),
             questions: Vec::new(),
@@ -44,7 +44,7 @@ impl<R> Default for Turn<R> {
     }
 }
 
-impl<R> Turn<R> {
+impl<R> GroupCommit<R> {
     /// Sorts a segment's effects. `reply` is the way of its one answer.
     pub(crate) fn take(&mut self, segment: SegmentId, effects: Vec<Effect>, mut reply: Option<R>) {
         for effect in effects {

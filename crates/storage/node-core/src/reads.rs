@@ -82,7 +82,7 @@ pub fn share_layers(store: &PageStore, shares: &[(SegmentId, SegmentId, Lsn)]) -
 pub fn refusal(error: ReadError, epoch: Epoch) -> Refusal {
     match error {
         ReadError::UnknownSegment(segment) => Refusal::UnknownSegment { segment },
-        ReadError::Folded { read_point, through } => Refusal::BelowFloor {
+        ReadError::Materialized { read_point, through } => Refusal::BelowFloor {
             read_point,
             floor: Position::new(epoch, through),
         },

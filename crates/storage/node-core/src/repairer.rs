@@ -1,6 +1,6 @@
-//! Mending: a node takes what its copies have lost at rest from the other copies of their groups.
+//! Repair: a node takes what its copies have lost at rest from the other copies of their groups.
 //!
-//! The [`Mender`] does one thing after the other and asks one peer after the other. It reads and writes the store by itself; its
+//! The [`Repairer`] does one thing after the other and asks one peer after the other. It reads and writes the store by itself; its
 //! shell asks peers and has segments take steps, and comes back with the outcome.
 //!
 //! Invariants:
@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::time::Duration;
 
-use page_store::{JournalMend, LostBatch, Mend, PageStore, ReadError};
-use segment::{MendStep, Needs};
+use page_store::{JournalRepair, LostBatch, PageStore, ReadError, Repair};
+use segment::{Needs, RepairStep};
 use units::{Position, SegmentId};
 use wire_format::{EncodedBatch, Member, Refusal, Request, Response};
 
 use crate::segments::Segments;
 
-/// What is mended.
+/// What is repaired.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Subject {
     /// The journal's file that starts at this offset.
@@ -30,7 +30,7 @@ pub enum Subject {
 
 /// What the shell comes back with.
 #[derive(Debug)]
-pub enum MendInput {
+pub enum RepairInput {
     /// It has rested.
     Rested,
     /// The peer's answer, or why there is none.
@@ -41,20 +41,20 @@ pub enum MendInput {
 
 /// What the shell does next.
 #[derive(Debug)]
-pub enum MendEffect {
+pub enum RepairEffect {
     /// Rest for a while.
     Rest,
     /// Ask a peer.
     Ask(Member, Box<Request>),
-    /// Have a segment take a step in a turn.
-    Step(SegmentId, MendStep),
-    /// An attempt is over. The mender repeats one that failed after its pause.
-    Ended(Subject, Result<(), MendError>),
+    /// Have a segment take a step in a group commit.
+    Step(SegmentId, RepairStep),
+    /// An attempt is over. The repairer repeats one that failed after its pause.
+    Ended(Subject, Result<(), RepairError>),
 }
 
 /// Why an attempt came to nothing.
 #[derive(Debug, thiserror::Error)]
-pub enum MendError {
+pub enum RepairError {
     /// The store cannot read or write.
     #[error(transparent)]
     Store(#[from] ReadError),
@@ -69,8 +69,8 @@ pub enum MendError {
     Forgone,
 }
 
-/// The mender of one node.
-pub struct Mender {
+/// The repairer of one node.
+pub struct Repairer {
     retry_pause: Duration,
     /// Bytes of versions asked of a peer at once.
     bytes_max: u32,
@@ -87,20 +87,20 @@ enum Job {
 
 /// What an attempt has come to.
 enum Progress {
-    Waits(Box<Job>, MendEffect),
+    Waits(Box<Job>, RepairEffect),
     Done,
-    /// Something else has to be mended first.
+    /// Something else has to be repaired first.
     Postponed,
 }
 
-fn wait(job: Job, effect: MendEffect) -> Result<Progress, MendError> {
+fn wait(job: Job, effect: RepairEffect) -> Result<Progress, RepairError> {
     Ok(Progress::Waits(Box::new(job), effect))
 }
 
-impl Mender {
+impl Repairer {
     /// With nothing begun.
-    pub fn new(retry_pause: Duration, bytes_max: u32) -> Mender {
-        Mender {
+    pub fn new(retry_pause: Duration, bytes_max: u32) -> Repairer {
+        Repairer {
             retry_pause,
             bytes_max,
             job: None,
@@ -112,15 +112,15 @@ impl Mender {
     pub fn step<S: Deref<Target = Segments>>(
         &mut self,
         now: Duration,
-        input: MendInput,
+        input: RepairInput,
         store: &PageStore,
         segments: &impl Fn() -> S,
-    ) -> MendEffect {
+    ) -> RepairEffect {
         let (subject, progress) = match self.job.take() {
             Some((subject, job)) => (subject, job.go_on(input, store, segments)),
             None => match self.next_subject(now, store, segments) {
                 Some(subject) => (subject, self.begin(subject, store, segments)),
-                None => return MendEffect::Rest,
+                None => return RepairEffect::Rest,
             },
         };
         let effect = match progress {
@@ -131,10 +131,10 @@ impl Mender {
             Ok(Progress::Done) => {
                 // Others may have waited for this.
                 self.not_before.clear();
-                return MendEffect::Ended(subject, Ok(()));
+                return RepairEffect::Ended(subject, Ok(()));
             }
-            Ok(Progress::Postponed) => MendEffect::Rest,
-            Err(error) => MendEffect::Ended(subject, Err(error)),
+            Ok(Progress::Postponed) => RepairEffect::Rest,
+            Err(error) => RepairEffect::Ended(subject, Err(error)),
         };
         self.not_before.insert(subject, now + self.retry_pause);
         effect
@@ -149,11 +149,11 @@ impl Mender {
     ) -> Option<Subject> {
         let lacking: Vec<SegmentId> = segments()
             .values()
-            .filter(|one| one.is_to_be_mended())
+            .filter(|one| one.is_to_be_repaired())
             .map(|one| one.id())
             .collect();
-        let mendable = lacking.into_iter().filter(|segment| store.is_mendable(*segment));
-        let files = store.rotten_journal_files().into_iter().map(Subject::JournalFile);
+        let mendable = lacking.into_iter().filter(|segment| store.is_repairable(*segment));
+        let files = store.corrupted_journal_files().into_iter().map(Subject::JournalFile);
         let subjects: Vec<Subject> = files.chain(mendable.map(Subject::Segment)).collect();
         self.not_before.retain(|subject, _| subjects.contains(subject));
         let due = subjects
@@ -167,15 +167,15 @@ impl Mender {
         subject: Subject,
         store: &PageStore,
         segments: &impl Fn() -> S,
-    ) -> Result<Progress, MendError> {
+    ) -> Result<Progress, RepairError> {
         match subject {
             Subject::JournalFile(start) => {
-                let Some(mend) = store.begin_journal_mend(start)? else {
+                let Some(repair) = store.begin_journal_repair(start)? else {
                     return Ok(Progress::Postponed);
                 };
                 let job = JournalJob {
-                    wanted: mend.lost().collect(),
-                    mend,
+                    wanted: repair.lost().collect(),
+                    repair,
                     batches: BTreeMap::new(),
                     refusals: Refusals::default(),
                     has_forgone: false,
@@ -183,16 +183,16 @@ impl Mender {
                 job.ask_next(store, segments)
             }
             Subject::Segment(segment) => {
-                let Some(mend) = store.begin_mend(segment)? else {
+                let Some(repair) = store.begin_repair(segment)? else {
                     return ask_for_vote(segment, store);
                 };
                 // Not before: what is lost now reaches as far as the segment does now, along the history that it has now.
-                let needs = segments().get(&segment).ok_or(MendError::Overtaken)?.sources();
-                let through = mend.needs_through(&needs.path);
+                let needs = segments().get(&segment).ok_or(RepairError::Overtaken)?.sources();
+                let through = repair.needs_through(&needs.path);
                 let job = LayersJob {
                     segment,
                     needs: needs.bounded(through),
-                    mend,
+                    repair,
                     bytes_max: self.bytes_max,
                     floor: Position::ZERO,
                     refusals: Refusals::default(),
@@ -203,7 +203,7 @@ impl Mender {
     }
 }
 
-impl std::fmt::Debug for Mender {
+impl std::fmt::Debug for Repairer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Mender({:?})", self.job.as_ref().map(|(subject, _)| subject))
     }
@@ -212,35 +212,35 @@ impl std::fmt::Debug for Mender {
 impl Job {
     fn go_on<S: Deref<Target = Segments>>(
         self,
-        input: MendInput,
+        input: RepairInput,
         store: &PageStore,
         segments: &impl Fn() -> S,
-    ) -> Result<Progress, MendError> {
+    ) -> Result<Progress, RepairError> {
         match (self, input) {
-            (_, MendInput::Stepped(false)) => Err(MendError::Overtaken),
-            (Job::Journal(mut job), MendInput::Answer(answer)) => {
+            (_, RepairInput::Stepped(false)) => Err(RepairError::Overtaken),
+            (Job::Journal(mut job), RepairInput::Answer(answer)) => {
                 job.take(answer.map(|response| *response));
                 job.ask_next(store, segments)
             }
-            (Job::Journal(job), MendInput::Stepped(true)) => job.ask_next(store, segments),
-            (Job::Layers(mut job), MendInput::Answer(answer)) => {
+            (Job::Journal(job), RepairInput::Stepped(true)) => job.ask_next(store, segments),
+            (Job::Layers(mut job), RepairInput::Answer(answer)) => {
                 job.take(answer.map(|response| *response), store)?;
                 job.ask_next()
             }
-            (Job::Layers(job), MendInput::Stepped(true)) => match store.end_mend(job.mend)? {
+            (Job::Layers(job), RepairInput::Stepped(true)) => match store.end_repair(job.repair)? {
                 true => ask_for_vote(job.segment, store),
-                false => Err(MendError::Overtaken),
+                false => Err(RepairError::Overtaken),
             },
-            (Job::Vote, MendInput::Stepped(true)) => Ok(Progress::Done),
+            (Job::Vote, RepairInput::Stepped(true)) => Ok(Progress::Done),
             (_, input) => unreachable!("{input:?} is not the outcome of the last effect"),
         }
     }
 }
 
-fn ask_for_vote(segment: SegmentId, store: &PageStore) -> Result<Progress, MendError> {
+fn ask_for_vote(segment: SegmentId, store: &PageStore) -> Result<Progress, RepairError> {
     match store.is_damaged(segment) {
         true => Ok(Progress::Postponed),
-        false => wait(Job::Vote, MendEffect::Step(segment, MendStep::Mended)),
+        false => wait(Job::Vote, RepairEffect::Step(segment, RepairStep::Repaired)),
     }
 }
 
@@ -265,14 +265,14 @@ impl Refusals {
         });
     }
 
-    fn into_error(self) -> MendError {
-        MendError::NoPeer(self.last.unwrap_or_else(|| "there is none".to_owned()))
+    fn into_error(self) -> RepairError {
+        RepairError::NoPeer(self.last.unwrap_or_else(|| "there is none".to_owned()))
     }
 }
 
 /// A node knows what a file of its journal said for as long as it runs, but for the bytes of batches.
 struct JournalJob {
-    mend: JournalMend,
+    repair: JournalRepair,
     /// The last is asked for next: a segment that forgoes a batch does so with all before it.
     wanted: Vec<LostBatch>,
     batches: BTreeMap<LostBatch, EncodedBatch>,
@@ -301,7 +301,7 @@ impl JournalJob {
         mut self,
         store: &PageStore,
         segments: &impl Fn() -> S,
-    ) -> Result<Progress, MendError> {
+    ) -> Result<Progress, RepairError> {
         while let Some(lost) = self.wanted.last().copied() {
             let sources = segments()
                 .get(&lost.segment)
@@ -312,24 +312,24 @@ impl JournalJob {
                 continue;
             };
             let effect = match sources.peers.get(self.refusals.count) {
-                Some(peer) => MendEffect::Ask(peer.clone(), sources.batch_of(peer, lost.position).into()),
-                None if self.refusals.is_collected && self.mend.is_replaceable(lost) => {
+                Some(peer) => RepairEffect::Ask(peer.clone(), sources.batch_of(peer, lost.position).into()),
+                None if self.refusals.is_collected && self.repair.is_replaceable(lost) => {
                     self.pass();
                     continue;
                 }
                 None if self.refusals.is_collected => {
                     self.pass();
                     self.has_forgone = true;
-                    MendEffect::Step(lost.segment, MendStep::Forgo(lost.position))
+                    RepairEffect::Step(lost.segment, RepairStep::Forgo(lost.position))
                 }
                 None => return Err(self.refusals.into_error()),
             };
             return wait(Job::Journal(self), effect);
         }
         if self.has_forgone {
-            return Err(MendError::Forgone);
+            return Err(RepairError::Forgone);
         }
-        store.end_journal_mend(self.mend, &self.batches)?;
+        store.end_journal_repair(self.repair, &self.batches)?;
         Ok(Progress::Done)
     }
 }
@@ -338,7 +338,7 @@ struct LayersJob {
     segment: SegmentId,
     /// Its first peer is asked, for as long as that gives.
     needs: Needs,
-    mend: Mend,
+    repair: Repair,
     bytes_max: u32,
     /// The highest of the peers that gave.
     floor: Position,
@@ -353,7 +353,7 @@ impl LayersJob {
                 if self.floor.lsn < versions.floor.lsn {
                     self.floor = versions.floor;
                 }
-                store.mend(&mut self.mend, &versions)?;
+                store.repair(&mut self.repair, &versions)?;
             }
             other => {
                 self.refusals.add(other);
@@ -363,13 +363,13 @@ impl LayersJob {
         Ok(())
     }
 
-    fn ask_next(self) -> Result<Progress, MendError> {
-        let effect = match self.mend.wants() {
-            None => MendEffect::Step(self.segment, MendStep::LackBelow(self.floor)),
+    fn ask_next(self) -> Result<Progress, RepairError> {
+        let effect = match self.repair.wants() {
+            None => RepairEffect::Step(self.segment, RepairStep::LackBelow(self.floor)),
             Some(_) if self.refusals.count == self.needs.peers.len() => return Err(self.refusals.into_error()),
             Some(from) => {
                 let peer = &self.needs.peers[0];
-                MendEffect::Ask(peer.clone(), self.needs.versions_of(peer, from, self.bytes_max).into())
+                RepairEffect::Ask(peer.clone(), self.needs.versions_of(peer, from, self.bytes_max).into())
             }
         };
         wait(Job::Layers(self), effect)

@@ -1,4 +1,4 @@
-//! The segments of a node, and what becomes of them in a turn.
+//! The segments of a node, and what becomes of them in a group commit.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,13 +6,13 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use page_store::{Horizon, JournalEntry, PageStore, RecoveredBatch, RecoveredSegment};
-use segment::{CopySlots, Effect, Forgets, Link, MendStep, PartId, Segment, SegmentState, StateError, Taken};
+use segment::{CopySlots, Effect, Forgets, Link, PartId, RepairStep, Segment, SegmentState, StateError, Taken};
 use units::{Position, SegmentId, VolumeId};
 use wire_format::message::{Refusal, Request, Response};
 
 use crate::engines::Engines;
+use crate::group_commit::GroupCommit;
 use crate::rest::Rest;
-use crate::turn::Turn;
 
 /// All segments of a node, by their names. Whatever changes one wakes it, and ticks look only at those that are awake.
 #[derive(Clone, Default, Debug)]
@@ -26,12 +26,12 @@ pub struct Segments {
     engines: Engines,
 }
 
-/// How far a segment is, for the store: what may be folded, and what of the journal may go.
+/// How far a segment is, for the store: what may be materialized, and what of the journal may go.
 #[derive(Clone, Debug)]
 pub struct StoreNotice {
     /// Whose.
     pub segment: SegmentId,
-    /// What may be folded and recycled.
+    /// What may be materialized and recycled.
     pub horizon: Horizon,
     /// Up to here it does without the journal.
     pub journal_unneeded_through: Position,
@@ -47,10 +47,10 @@ impl StoreNotice {
 
 /// Why a segment took no step towards its vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NotMended {
+pub enum NotRepaired {
     /// It is gone.
     Gone,
-    /// More was found lost since: that is mended first.
+    /// More was found lost since: that is repaired first.
     MoreIsLost,
 }
 
@@ -121,17 +121,17 @@ impl Segments {
     }
 
     /// A segment that is here, and not on its way out.
-    fn staying<R>(&mut self, turn: &Turn<R>, id: SegmentId) -> Option<&mut Segment> {
-        self.get_mut(&id).filter(|_| !turn.removed.contains(&id))
+    fn staying<R>(&mut self, group_commit: &GroupCommit<R>, id: SegmentId) -> Option<&mut Segment> {
+        self.get_mut(&id).filter(|_| !group_commit.removed.contains(&id))
     }
 
     /// Decides a request that is for a segment and no read.
-    pub fn request<R>(&mut self, turn: &mut Turn<R>, reply: R, id: SegmentId, request: &Request) {
+    pub fn request<R>(&mut self, group_commit: &mut GroupCommit<R>, reply: R, id: SegmentId, request: &Request) {
         let mut effects = Vec::new();
-        match (self.staying(turn, id), request) {
+        match (self.staying(group_commit, id), request) {
             (Some(segment), _) => segment.request(request, &mut effects),
             (None, Request::RemoveSegment { .. }) => effects.push(Effect::Answer(Response::SegmentRemoved)),
-            (None, Request::CreateSegment { engine, .. }) if !turn.removed.contains(&id) => {
+            (None, Request::CreateSegment { engine, .. }) if !group_commit.removed.contains(&id) => {
                 let known = self.engines.find(engine).map_err(|what| Refusal::Malformed { what });
                 match known.and_then(|_| Segment::create(request, &mut effects)) {
                     Ok(segment) => self.insert(id, segment),
@@ -143,60 +143,60 @@ impl Segments {
                 effects.push(Effect::Answer(Response::Refused(refusal)));
             }
         }
-        turn.take(id, effects, Some(reply));
+        group_commit.take(id, effects, Some(reply));
     }
 
     /// A peer answered a question for log or for its standing; `None`: it did not. The error says why it could not help: another one
     /// is asked.
     pub fn fetched<R>(
         &mut self,
-        turn: &mut Turn<R>,
+        group_commit: &mut GroupCommit<R>,
         now: Duration,
         id: SegmentId,
         response: Option<Response>,
     ) -> Result<(), Refusal> {
-        let Some(segment) = self.staying(turn, id) else {
+        let Some(segment) = self.staying(group_commit, id) else {
             return Ok(());
         };
         let mut effects = Vec::new();
         let fetched = segment.fetched(now, response, &mut effects);
-        turn.take(id, effects, None);
+        group_commit.take(id, effects, None);
         fetched
     }
 
     /// What became of a question for versions. The error is as above.
     pub fn taken<R>(
         &mut self,
-        turn: &mut Turn<R>,
+        group_commit: &mut GroupCommit<R>,
         now: Duration,
         id: SegmentId,
         part: PartId,
         taken: Taken,
     ) -> Result<(), Refusal> {
-        let Some(segment) = self.staying(turn, id) else {
+        let Some(segment) = self.staying(group_commit, id) else {
             return Ok(());
         };
         let mut effects = Vec::new();
         let taken = segment.taken(now, part, taken, &mut effects);
-        turn.take(id, effects, None);
+        group_commit.take(id, effects, None);
         taken
     }
 
     /// A segment that lost something takes a step towards its vote.
-    pub fn mend<R>(
+    pub fn repair<R>(
         &mut self,
-        turn: &mut Turn<R>,
+        group_commit: &mut GroupCommit<R>,
         store: &PageStore,
         id: SegmentId,
-        step: MendStep,
-    ) -> Result<(), NotMended> {
-        let segment = self.staying(turn, id).ok_or(NotMended::Gone)?;
-        if matches!(step, MendStep::Mended) && store.is_damaged(id) {
-            return Err(NotMended::MoreIsLost);
+        step: RepairStep,
+    ) -> Result<(), NotRepaired> {
+        let segment = self.staying(group_commit, id).ok_or(NotRepaired::Gone)?;
+        if matches!(step, RepairStep::Repaired) && store.is_damaged(id) {
+            return Err(NotRepaired::MoreIsLost);
         }
         let mut effects = Vec::new();
-        segment.mend(step, &mut effects);
-        turn.take(id, effects, None);
+        segment.repair(step, &mut effects);
+        group_commit.take(id, effects, None);
         Ok(())
     }
 
@@ -204,7 +204,7 @@ impl Segments {
     /// there is too much to remember.
     pub fn tick<R>(
         &mut self,
-        turn: &mut Turn<R>,
+        group_commit: &mut GroupCommit<R>,
         now: Duration,
         forgets: Option<Forgets>,
         crowded: bool,
@@ -217,7 +217,7 @@ impl Segments {
         self.rest.wake_due(now);
         self.slots.assign(now, &mut self.all, self.rest.awake());
         let (mut notices, mut resting) = (Vec::new(), Vec::new());
-        for id in self.rest.awake().difference(&turn.removed.clone()) {
+        for id in self.rest.awake().difference(&group_commit.removed.clone()) {
             let segment = self.all.get_mut(id).expect("only a segment that is here is awake");
             let mut effects = Vec::new();
             segment.tick(now, &mut effects);
@@ -241,7 +241,7 @@ impl Segments {
                     resting.extend(segment.rests_until().map(|until| (*id, until)));
                 }
             }
-            turn.take(*id, effects, None);
+            group_commit.take(*id, effects, None);
         }
         for (id, until) in resting {
             self.rest.put_to_rest(id, until);
@@ -257,23 +257,23 @@ impl Segments {
         }
     }
 
-    /// The journal has synced the turn. Segments without a part in it are not looked at: a node has thousands.
-    pub fn synced<R>(&mut self, turn: &Turn<R>) {
-        for id in &turn.removed {
+    /// The journal has synced the group commit. Segments without a part in it are not looked at: a node has thousands.
+    pub fn synced<R>(&mut self, group_commit: &GroupCommit<R>) {
+        for id in &group_commit.removed {
             self.remove(*id);
         }
-        for JournalEntry::State { segment, .. } | JournalEntry::Batch { segment, .. } in &turn.entries {
+        for JournalEntry::State { segment, .. } | JournalEntry::Batch { segment, .. } in &group_commit.entries {
             if let Some(segment) = self.get_mut(segment) {
                 segment.synced();
             }
         }
     }
 
-    /// The journal did not take the turn: its segments go back to what the journal has of them. Answers with those whose state cannot
+    /// The journal did not take the group commit: its segments go back to what the journal has of them. Answers with those whose state cannot
     /// be read there; they have no vote any more.
-    pub fn roll_back<R>(&mut self, turn: &Turn<R>, store: &PageStore) -> Vec<(SegmentId, StateError)> {
+    pub fn roll_back<R>(&mut self, group_commit: &GroupCommit<R>, store: &PageStore) -> Vec<(SegmentId, StateError)> {
         let mut touched: BTreeMap<SegmentId, Vec<Position>> = BTreeMap::new();
-        for entry in &turn.entries {
+        for entry in &group_commit.entries {
             match entry {
                 JournalEntry::State { segment, .. } => drop(touched.entry(*segment).or_default()),
                 JournalEntry::Batch { segment, batch } => {
@@ -284,7 +284,7 @@ impl Segments {
         let mut unreadable = Vec::new();
         for (id, batches) in touched {
             let Some(state) = store.last_state(id) else {
-                // It was to be created in this turn.
+                // It was to be created in this group commit.
                 self.remove(id);
                 continue;
             };

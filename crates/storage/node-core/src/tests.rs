@@ -8,7 +8,7 @@ use timeline::{Branch, Path};
 use units::{EngineId, Epoch, GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId, Zone};
 use wire_format::message::{Member, Request};
 
-use crate::{ALARMS_AT_ONCE_MAX, Segments, Turn};
+use crate::{ALARMS_AT_ONCE_MAX, GroupCommit, Segments};
 
 const EPOCH: Epoch = Epoch::from_raw(1);
 const DUE: Option<Forgets> = Some(Forgets::WhatNobodyAsksFor);
@@ -58,17 +58,20 @@ fn segments(count: u8) -> Segments {
 
 /// The segments that the store is told of, and those that have a question.
 fn tick(segments: &mut Segments, now_ms: u64, crowded: bool) -> (Vec<SegmentId>, Vec<SegmentId>) {
-    let mut turn = Turn::<()>::default();
-    let notices = segments.tick(&mut turn, Duration::from_millis(now_ms), DUE, crowded);
-    segments.synced(&turn);
+    let mut group_commit = GroupCommit::<()>::default();
+    let notices = segments.tick(&mut group_commit, Duration::from_millis(now_ms), DUE, crowded);
+    segments.synced(&group_commit);
     let told = notices.iter().map(|notice| notice.segment).collect();
-    (told, turn.questions.iter().map(|question| question.segment).collect())
+    (
+        told,
+        group_commit.questions.iter().map(|question| question.segment).collect(),
+    )
 }
 
 fn request(segments: &mut Segments, request: &Request) {
-    let mut turn = Turn::default();
-    segments.request(&mut turn, (), request.segment().expect("it names one"), request);
-    segments.synced(&turn);
+    let mut group_commit = GroupCommit::default();
+    segments.request(&mut group_commit, (), request.segment().expect("it names one"), request);
+    segments.synced(&group_commit);
 }
 
 #[test]

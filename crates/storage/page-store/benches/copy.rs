@@ -37,7 +37,7 @@ struct Overlay;
 
 impl Overlay {
     fn record(number: u64) -> Bytes {
-        // The pages of a table that grows, most changes among those that came last.
+        // The pages of a memtable that grows, most changes among those that came last.
         let mixed = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let new = number / 8;
         let (block, bytes) = match number % 8 {
@@ -156,7 +156,7 @@ fn fill(store: &PageStore, bytes: u64) -> Position {
             break;
         }
     }
-    store.write_tables().expect("a good disk");
+    store.write_memtables().expect("a good disk");
     previous
 }
 

@@ -147,7 +147,7 @@ fn bench(criterion: &mut Criterion) {
             let store = chain.store(cache_bytes_max);
             store.index_arrivals();
             if writes_layer {
-                store.write_tables().expect("a good disk");
+                store.write_memtables().expect("a good disk");
             }
             let read = || {
                 let pages = store.read_pages(SEGMENT, &path, chain.end().lsn, chain.key, 1);

@@ -8,28 +8,28 @@ use crate::layer::Layer;
 /// What a store has done since it was opened. Bytes of layers are those of their files.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Activity {
-    /// Memory tables that became layers.
-    pub tables_written: u64,
+    /// Memory memtables that became layers.
+    pub memtables_written: u64,
     /// Bytes of the layers that they became.
-    pub table_bytes_written: u64,
-    /// Merges of layers.
-    pub merges: u64,
-    /// Bytes of the layers that were merged.
-    pub merge_bytes_read: u64,
+    pub memtable_bytes_written: u64,
+    /// Compactions of layers.
+    pub compactions: u64,
+    /// Bytes of the layers that were compacted.
+    pub compaction_bytes_read: u64,
     /// Bytes of the layers that they became.
-    pub merge_bytes_written: u64,
+    pub compaction_bytes_written: u64,
     /// Of these, bytes of blocks that went over as they were.
-    pub merge_bytes_passed_on: u64,
+    pub compaction_bytes_passed_on: u64,
     /// Bytes of the layers that were made of versions of other stores.
-    pub repair_bytes_written: u64,
+    pub rebuild_bytes_written: u64,
     /// Journal files that were given up.
     pub journal_files_recycled: u64,
     /// Files found damaged.
     pub damaged_files: u64,
     /// Of these, files whose content is whole again.
-    pub mended_files: u64,
+    pub repaired_files: u64,
     /// Bytes of the layers that took the place of damaged ones.
-    pub mended_bytes_written: u64,
+    pub repaired_bytes_written: u64,
     /// How the cache of layers' blocks did.
     pub blocks: CacheUse,
     /// How the cache of layers' indexes did.
@@ -41,17 +41,17 @@ pub struct Activity {
 /// The counters behind [`Activity`].
 #[derive(Default)]
 pub(crate) struct Counters {
-    tables_written: AtomicU64,
-    table_bytes_written: AtomicU64,
-    merges: AtomicU64,
-    merge_bytes_read: AtomicU64,
-    merge_bytes_written: AtomicU64,
-    merge_bytes_passed_on: AtomicU64,
-    repair_bytes_written: AtomicU64,
+    memtables_written: AtomicU64,
+    memtable_bytes_written: AtomicU64,
+    compactions: AtomicU64,
+    compaction_bytes_read: AtomicU64,
+    compaction_bytes_written: AtomicU64,
+    compaction_bytes_passed_on: AtomicU64,
+    rebuild_bytes_written: AtomicU64,
     journal_files_recycled: AtomicU64,
     damaged_files: AtomicU64,
-    mended_files: AtomicU64,
-    mended_bytes_written: AtomicU64,
+    repaired_files: AtomicU64,
+    repaired_bytes_written: AtomicU64,
 }
 
 fn add(counter: &AtomicU64, count: u64) {
@@ -59,23 +59,23 @@ fn add(counter: &AtomicU64, count: u64) {
 }
 
 impl Counters {
-    /// A table became a layer, or nothing of it had to stay.
-    pub(crate) fn table_written(&self, layer: Option<&Layer>) {
-        add(&self.tables_written, 1);
-        add(&self.table_bytes_written, layer.map_or(0, |layer| layer.file_bytes));
+    /// A memtable became a layer, or nothing of it had to stay.
+    pub(crate) fn memtable_written(&self, layer: Option<&Layer>) {
+        add(&self.memtables_written, 1);
+        add(&self.memtable_bytes_written, layer.map_or(0, |layer| layer.file_bytes));
     }
 
     /// Layers became one, or nothing of them had to stay.
-    pub(crate) fn merged<'a>(&self, old: impl Iterator<Item = &'a Layer>, new: Option<&Layer>, passed_on: u64) {
-        add(&self.merges, 1);
-        add(&self.merge_bytes_read, old.map(|layer| layer.file_bytes).sum());
-        add(&self.merge_bytes_written, new.map_or(0, |layer| layer.file_bytes));
-        add(&self.merge_bytes_passed_on, passed_on);
+    pub(crate) fn compacted<'a>(&self, old: impl Iterator<Item = &'a Layer>, new: Option<&Layer>, passed_on: u64) {
+        add(&self.compactions, 1);
+        add(&self.compaction_bytes_read, old.map(|layer| layer.file_bytes).sum());
+        add(&self.compaction_bytes_written, new.map_or(0, |layer| layer.file_bytes));
+        add(&self.compaction_bytes_passed_on, passed_on);
     }
 
     /// Versions of another store became a layer.
-    pub(crate) fn repaired(&self, layer: Option<&Layer>) {
-        add(&self.repair_bytes_written, layer.map_or(0, |layer| layer.file_bytes));
+    pub(crate) fn rebuilt(&self, layer: Option<&Layer>) {
+        add(&self.rebuild_bytes_written, layer.map_or(0, |layer| layer.file_bytes));
     }
 
     /// A journal file was given up.
@@ -89,25 +89,25 @@ impl Counters {
     }
 
     /// The content of damaged files is whole again.
-    pub(crate) fn mended(&self, files: u64, bytes: u64) {
-        add(&self.mended_files, files);
-        add(&self.mended_bytes_written, bytes);
+    pub(crate) fn repaired(&self, files: u64, bytes: u64) {
+        add(&self.repaired_files, files);
+        add(&self.repaired_bytes_written, bytes);
     }
 
     pub(crate) fn so_far(&self, [blocks, indexes, pages]: [CacheUse; 3]) -> Activity {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         Activity {
-            tables_written: read(&self.tables_written),
-            table_bytes_written: read(&self.table_bytes_written),
-            merges: read(&self.merges),
-            merge_bytes_read: read(&self.merge_bytes_read),
-            merge_bytes_written: read(&self.merge_bytes_written),
-            merge_bytes_passed_on: read(&self.merge_bytes_passed_on),
-            repair_bytes_written: read(&self.repair_bytes_written),
+            memtables_written: read(&self.memtables_written),
+            memtable_bytes_written: read(&self.memtable_bytes_written),
+            compactions: read(&self.compactions),
+            compaction_bytes_read: read(&self.compaction_bytes_read),
+            compaction_bytes_written: read(&self.compaction_bytes_written),
+            compaction_bytes_passed_on: read(&self.compaction_bytes_passed_on),
+            rebuild_bytes_written: read(&self.rebuild_bytes_written),
             journal_files_recycled: read(&self.journal_files_recycled),
             damaged_files: read(&self.damaged_files),
-            mended_files: read(&self.mended_files),
-            mended_bytes_written: read(&self.mended_bytes_written),
+            repaired_files: read(&self.repaired_files),
+            repaired_bytes_written: read(&self.repaired_bytes_written),
             blocks,
             indexes,
             pages,

@@ -60,7 +60,7 @@ impl PageStore {
             pushed.map_err(|error| ReadError::io("a new layer", &error))?;
         }
         let taken = self.change_layers(segment, &[], writer.finish()?, 0)?;
-        self.counters.repaired(taken.as_deref());
+        self.counters.rebuilt(taken.as_deref());
         segment.note_late();
         Ok(())
     }

@@ -59,7 +59,7 @@ pub(crate) fn scan(
             None => break,
         }
     }
-    segment.check_not_folded(view.read_point)?;
+    segment.check_not_materialized(view.read_point)?;
     Ok(found)
 }
 
@@ -110,15 +110,15 @@ fn part(
         true
     };
     {
-        let tables = segment.tables.read().unwrap_or_else(PoisonError::into_inner);
-        for table in tables.both() {
+        let memtables = segment.memtables.read().unwrap_or_else(PoisonError::into_inner);
+        for memtable in memtables.both() {
             let mut taken = Taken::default();
-            'table: for (key, versions) in table.versions.range(from.clone()..Key::FlushHeader) {
+            'memtable: for (key, versions) in memtable.versions.range(from.clone()..Key::FlushHeader) {
                 for version in versions {
                     if let Key::Catalog(key) = key
                         && !take(&mut taken, key.clone(), version.clone())
                     {
-                        break 'table;
+                        break 'memtable;
                     }
                 }
             }

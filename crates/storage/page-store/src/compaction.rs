@@ -1,4 +1,4 @@
-//! Tables become layers, layers become fewer.
+//! Memtables become layers, layers become fewer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,34 +6,34 @@ use std::sync::Arc;
 use units::Position;
 
 use crate::error::ReadError;
-use crate::fold::Folder;
 use crate::horizon::Horizon;
 use crate::key::{Key, Version, order};
 use crate::layer::writer::LayerWriter;
 use crate::layer::{Layer, Scan, ScannedBlock};
-use crate::table::{Table, VERSION_BYTES};
+use crate::materialize::Materializer;
+use crate::memtable::{Memtable, VERSION_BYTES};
 
 /// The smallest size class of layers; each is four times the one before.
 const SIZE_CLASS_BYTES: u64 = 4 << 20;
-/// A layer is merged with smaller ones only once they have a quarter of its bytes together, or if it is so small anyway.
+/// A layer is compacted with smaller ones only once they have a quarter of its bytes together, or if it is so small anyway.
 const SIZE_RATIO_MAX: u64 = 4;
 const SMALL_LAYER_BYTES: u64 = 256 << 10;
-/// A merge holds as many bytes of one key as so many blocks have.
+/// A compaction holds as many bytes of one key as so many blocks have.
 const STRETCH_BLOCKS: usize = 64;
-/// Shared layers are merged when their size class has so many times the usual number.
+/// Shared layers are compacted when their size class has so many times the usual number.
 const SHARED_PATIENCE: usize = 4;
 
-/// Writes a table out, folded; the caller syncs it. `None`: nothing of it has to stay. `pace` is called between keys.
-pub(crate) fn write_table(
-    table: &Table,
-    mut folder: Option<&mut Folder<'_>>,
+/// Writes a memtable out, materialized; the caller syncs it. `None`: nothing of it has to stay. `pace` is called between keys.
+pub(crate) fn write_memtable(
+    memtable: &Memtable,
+    mut materializer: Option<&mut Materializer<'_>>,
     mut writer: LayerWriter,
     pace: &dyn Fn(),
 ) -> Result<Option<Layer>, ReadError> {
-    for (key, versions) in &table.versions {
+    for (key, versions) in &memtable.versions {
         let mut versions = versions.clone();
-        match &mut folder {
-            Some(folder) => versions = folder.fold(key, versions, false),
+        match &mut materializer {
+            Some(materializer) => versions = materializer.materialize(key, versions, false),
             None => order(&mut versions),
         }
         push_all(&mut writer, key, &versions)?;
@@ -49,11 +49,15 @@ fn push_all(writer: &mut LayerWriter, key: &Key, versions: &[Version]) -> Result
         .map_err(|error| ReadError::io("a new layer", &error))
 }
 
-/// The layers to merge next: as many of one size class as the configuration waits for. None that could not be read to its
-/// end: it would keep the others from being merged, too. To merge a layer that other segments name makes a copy of it, so `shared` ones
+/// The layers to compact next: as many of one size class as the configuration waits for. None that could not be read to its
+/// end: it would keep the others from being compacted, too. To compact a layer that other segments name makes a copy of it, so `shared` ones
 /// wait until there are many.
-pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers: usize) -> Option<Vec<Arc<Layer>>> {
-    if layers.len() < merge_layers {
+pub(crate) fn choose(
+    layers: &[Arc<Layer>],
+    shared: &BTreeSet<u64>,
+    compaction_layers: usize,
+) -> Option<Vec<Arc<Layer>>> {
+    if layers.len() < compaction_layers {
         return None;
     }
     let class = |layer: &Layer| (layer.file_bytes / SIZE_CLASS_BYTES).max(1).ilog(4);
@@ -63,18 +67,18 @@ pub(crate) fn choose(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, merge_layers
     classes.dedup();
     classes.into_iter().find_map(|wanted| {
         let mut same: Vec<Arc<Layer>> = sound().filter(|layer| class(layer) == wanted).cloned().collect();
-        if same.len() < SHARED_PATIENCE * merge_layers {
+        if same.len() < SHARED_PATIENCE * compaction_layers {
             same.retain(|layer| !shared.contains(&layer.number));
         }
-        let bytes_max = largest_worth_merging(same.iter().map(|layer| layer.file_bytes).collect());
+        let bytes_max = largest_worth_compacting(same.iter().map(|layer| layer.file_bytes).collect());
         same.retain(|layer| layer.file_bytes <= bytes_max);
-        (merge_layers <= same.len()).then_some(same)
+        (compaction_layers <= same.len()).then_some(same)
     })
 }
 
-/// The smallest class has kilobytes beside megabytes: a fork writes out every table, and among many segments each has a small one. To
-/// merge them all would write the whole volume anew for a few seconds of log.
-fn largest_worth_merging(mut sizes: Vec<u64>) -> u64 {
+/// The smallest class has kilobytes beside megabytes: a fork writes out every memtable, and among many segments each has a small one. To
+/// compact them all would write the whole volume anew for a few seconds of log.
+fn largest_worth_compacting(mut sizes: Vec<u64>) -> u64 {
     sizes.sort_unstable();
     let (mut smaller_bytes, mut largest) = (0, 0);
     for bytes in sizes {
@@ -86,7 +90,7 @@ fn largest_worth_merging(mut sizes: Vec<u64>) -> u64 {
     largest
 }
 
-/// The layers that searches have read so often that a merge costs less than they did: a page has its versions in one block afterwards,
+/// The layers that searches have read so often that a compaction costs less than they did: a page has its versions in one block afterwards,
 /// where it had some in a block of each.
 pub(crate) fn much_searched(layers: &[Arc<Layer>], shared: &BTreeSet<u64>) -> Option<Vec<Arc<Layer>>> {
     let is_due = |layer: &&Arc<Layer>| layer.is_much_searched() && layer.is_whole() && !shared.contains(&layer.number);
@@ -94,44 +98,45 @@ pub(crate) fn much_searched(layers: &[Arc<Layer>], shared: &BTreeSet<u64>) -> Op
     (1 < due.len()).then_some(due)
 }
 
-/// The layers whose old versions nobody wants any more. They need not wait for others to be merged with.
+/// The layers whose old versions nobody wants any more. They need not wait for others to be compacted with.
 pub(crate) fn expired(layers: &[Arc<Layer>], shared: &BTreeSet<u64>, horizon: &Horizon) -> Option<Vec<Arc<Layer>>> {
-    let is_passed = |layer: &Layer| layer.keeps_history && layer.extent.reach(&horizon.path) <= horizon.fold_point();
+    let is_passed =
+        |layer: &Layer| layer.keeps_history && layer.extent.reach(&horizon.path) <= horizon.materialization_point();
     let is_due = |layer: &&Arc<Layer>| is_passed(layer) && layer.is_whole() && !shared.contains(&layer.number);
     let due: Vec<Arc<Layer>> = layers.iter().filter(is_due).cloned().collect();
     (!due.is_empty()).then_some(due)
 }
 
-/// Merges layers into one, folded if there is a folder. `None`: nothing has to stay. `pace` is called between keys. Answers
+/// Compacts layers into one, materialized if there is a materializer. `None`: nothing has to stay. `pace` is called between keys. Answers
 /// also how many bytes of blocks went over as they were.
 ///
 /// Log of a load fills one range of keys after the other, so that most blocks meet nothing of other layers. What the folder leaves
 /// of such a block is written out only if it is not the same: to pack takes far longer than to look. Into a settled one nobody looks.
-pub(crate) fn merge(
+pub(crate) fn compact(
     layers: &[Arc<Layer>],
-    folder: Option<&mut Folder<'_>>,
+    materializer: Option<&mut Materializer<'_>>,
     writer: LayerWriter,
     pace: &dyn Fn(),
 ) -> Result<(Option<Layer>, u64), ReadError> {
     let sources = layers.iter().map(Source::of).collect::<Result<Vec<_>, _>>()?;
-    let mut merging = Merging {
+    let mut compaction = Compaction {
         stretch_bytes: STRETCH_BLOCKS * writer.block_bytes(),
         sources,
-        folder,
+        materializer,
         writer,
         pace,
         bytes_passed_on: 0,
     };
-    while let Some(first) = merging.first() {
-        if merging.pass_settled_block(first)? {
+    while let Some(first) = compaction.first() {
+        if compaction.pass_settled_block(first)? {
             continue;
         }
-        match merging.undivided_block(first) {
-            Some(block) => merging.take_block(first, &block)?,
-            None => merging.take_key(first)?,
+        match compaction.undivided_block(first) {
+            Some(block) => compaction.take_block(first, &block)?,
+            None => compaction.take_key(first)?,
         }
     }
-    Ok((merging.writer.finish()?, merging.bytes_passed_on))
+    Ok((compaction.writer.finish()?, compaction.bytes_passed_on))
 }
 
 struct Source {
@@ -212,9 +217,9 @@ fn is_same(one: Option<&Arc<ScannedBlock>>, other: Option<&Arc<ScannedBlock>>) -
     one.zip(other).is_some_and(|(one, other)| Arc::ptr_eq(one, other))
 }
 
-struct Merging<'a, 'b> {
+struct Compaction<'a, 'b> {
     sources: Vec<Source>,
-    folder: Option<&'a mut Folder<'b>>,
+    materializer: Option<&'a mut Materializer<'b>>,
     writer: LayerWriter,
     pace: &'a dyn Fn(),
     bytes_passed_on: u64,
@@ -222,7 +227,7 @@ struct Merging<'a, 'b> {
     stretch_bytes: usize,
 }
 
-impl Merging<'_, '_> {
+impl Compaction<'_, '_> {
     /// The source with the next key, or one of them.
     fn first(&self) -> Option<usize> {
         let keys = self
@@ -253,8 +258,10 @@ impl Merging<'_, '_> {
         let source = &mut self.sources[at];
         if let Some(block) = undivided {
             let (behind, extent) = (source.scan.behind(&block), source.scan.extent());
-            let folder = self.folder.as_mut();
-            if folder.is_none_or(|folder| folder.takes_nothing_of(&block.entry.first_key, behind, extent)) {
+            let materializer = self.materializer.as_mut();
+            if materializer
+                .is_none_or(|materializer| materializer.takes_nothing_of(&block.entry.first_key, behind, extent))
+            {
                 let pushed = self.writer.push_settled(&block, behind, extent);
                 pushed.map_err(|error| ReadError::io("a new layer", &error))?;
                 self.bytes_passed_on += block.packed.len() as u64;
@@ -281,9 +288,9 @@ impl Merging<'_, '_> {
             }
             let mut versions = Vec::new();
             self.sources[at].take(&key, &mut versions, |_| true)?;
-            let folded = self.fold(&key, versions.clone(), false);
-            is_same_block &= folded == versions;
-            kept.push((key, folded));
+            let materialized = self.materialize(&key, versions.clone(), false);
+            is_same_block &= materialized == versions;
+            kept.push((key, materialized));
             (self.pace)();
         }
         if kept.is_empty() {
@@ -309,7 +316,7 @@ impl Merging<'_, '_> {
         }
         loop {
             let (versions, goes_on) = self.take_stretch(&key)?;
-            let versions = self.fold(&key, versions, 1 < sources_count && !goes_on);
+            let versions = self.materialize(&key, versions, 1 < sources_count && !goes_on);
             push_all(&mut self.writer, &key, &versions)?;
             (self.pace)();
             if !goes_on {
@@ -350,9 +357,9 @@ impl Merging<'_, '_> {
         }
     }
 
-    fn fold(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
-        match &mut self.folder {
-            Some(folder) => folder.fold(key, versions, is_joined),
+    fn materialize(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
+        match &mut self.materializer {
+            Some(materializer) => materializer.materialize(key, versions, is_joined),
             None => {
                 order(&mut versions);
                 versions
@@ -363,12 +370,12 @@ impl Merging<'_, '_> {
 
 #[cfg(test)]
 mod tests {
-    use super::largest_worth_merging;
+    use super::largest_worth_compacting;
 
     #[test]
     fn a_large_layer_waits_until_the_smaller_ones_are_worth_its_merge() {
         let largest =
-            |kibibytes: &[u64]| largest_worth_merging(kibibytes.iter().map(|size| size << 10).collect()) >> 10;
+            |kibibytes: &[u64]| largest_worth_compacting(kibibytes.iter().map(|size| size << 10).collect()) >> 10;
         assert_eq!(largest(&[1, 256, 1, 1]), 256);
         assert_eq!(largest(&[4, 11_000, 4, 5]), 5);
         assert_eq!(largest(&[900, 11_000, 900, 900]), 900);

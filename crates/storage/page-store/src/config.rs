@@ -3,8 +3,8 @@
 /// How much memory and disk a store uses. Every limit holds for the whole node, not for each segment.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// Bytes of log in memory tables before one is written out as a layer.
-    pub table_bytes_max: usize,
+    /// Bytes of log in memtables before one is written out as a layer.
+    pub memtable_bytes_max: usize,
     /// Bytes of layer blocks kept decoded for reads.
     pub cache_bytes_max: usize,
     /// Bytes of the indexes of layers kept decoded.
@@ -18,22 +18,22 @@ pub struct StoreConfig {
     /// Bytes that the pieces of long records of one segment take until the last piece of each is there. PostgreSQL reads no
     /// record as long as the default back (`MaxAllocSize`). One for which there is no room makes what comes after it unreadable.
     pub fragment_bytes_max: u64,
-    /// Deltas of one page that a read applies before they are folded into an image.
+    /// Deltas of one page that a read applies before they are materialized into an image.
     pub chain_deltas_max: usize,
-    /// Bytes of deltas of one page before they are folded into an image.
+    /// Bytes of deltas of one page before they are materialized into an image.
     pub chain_bytes_max: usize,
     /// Bytes of versions in a block of a layer before it is closed.
     pub block_bytes: usize,
-    /// Layers of about the same size before they are merged into one.
-    pub merge_layers: usize,
+    /// Layers of about the same size before they are compacted into one.
+    pub compaction_layers: usize,
 }
 
 impl Default for StoreConfig {
-    /// About 80 MiB of memory; 130 MiB while tables cannot be written out as fast as log comes in. Only while a record of
+    /// About 80 MiB of memory; 130 MiB while memtables cannot be written out as fast as log comes in. Only while a record of
     /// hundreds of megabytes comes in, it is as much more.
     fn default() -> StoreConfig {
         StoreConfig {
-            table_bytes_max: 24 << 20,
+            memtable_bytes_max: 24 << 20,
             cache_bytes_max: 32 << 20,
             index_cache_bytes_max: 8 << 20,
             page_cache_bytes_max: 16 << 20,
@@ -43,7 +43,7 @@ impl Default for StoreConfig {
             chain_deltas_max: 32,
             chain_bytes_max: 16 << 10,
             block_bytes: 16 << 10,
-            merge_layers: 4,
+            compaction_layers: 4,
         }
     }
 }

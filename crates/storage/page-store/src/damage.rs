@@ -1,7 +1,7 @@
 //! What of a segment is lost, how much of that is known, and what it costs.
 //!
 //! Invariants:
-//! - A segment that has lost something makes no pages, and nothing of it is folded: an image would be made without what is
+//! - A segment that has lost something makes no pages, and nothing of it is materialized: an image would be made without what is
 //!   lost, and would hide it for good.
 //! - What is lost is written down before the trace of it goes; it counts as lost until the manifest says that it is not.
 
@@ -22,20 +22,20 @@ impl PageStore {
         let (ReadError::Corrupt { file, .. } | ReadError::Missing { file }) = error else {
             return false;
         };
-        let Some(rotten) = layers.iter().find(|one| layer::file_name(one.number) == *file) else {
+        let Some(corrupted) = layers.iter().find(|one| layer::file_name(one.number) == *file) else {
             return false;
         };
-        if !rotten.mark_rotten() {
+        if !corrupted.mark_corrupted() {
             self.counters.damaged();
         }
         self.note_lost_blocks(segment, error);
-        self.tell_sharers(rotten, segment, error);
+        self.tell_sharers(corrupted, segment, error);
         true
     }
 
-    /// The other segments that name a rotten layer lose their votes, too.
-    pub(crate) fn tell_sharers(&self, rotten: &Layer, finder: &SegmentStore, error: &ReadError) {
-        for sharer in self.sharers(rotten, finder.id) {
+    /// The other segments that name a corrupt layer lose their votes, too.
+    pub(crate) fn tell_sharers(&self, corrupted: &Layer, finder: &SegmentStore, error: &ReadError) {
+        for sharer in self.sharers(corrupted, finder.id) {
             self.note_lost_blocks(&sharer, error);
         }
     }
@@ -110,7 +110,7 @@ impl PageStore {
                 damage.journal_files.remove(&start);
             });
         }
-        self.counters.mended(1, 0);
+        self.counters.repaired(1, 0);
         Ok(())
     }
 

@@ -57,12 +57,12 @@ pub enum ReadError {
         /// What the operating system says.
         what: String,
     },
-    /// Versions that the read needs may have been folded since it was permitted.
+    /// Versions that the read needs may have been materialized since it was permitted.
     #[error("versions are folded up to {through}, and this is a read as of {read_point}")]
-    Folded {
+    Materialized {
         /// As of where.
         read_point: Lsn,
-        /// How far versions may be folded.
+        /// How far versions may be materialized.
         through: Lsn,
     },
     /// Log is asked for that is not kept any more.

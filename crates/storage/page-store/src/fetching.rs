@@ -59,8 +59,8 @@ impl PageStore {
     fn sparse_layers(&self) -> Vec<Arc<Layer>> {
         let mut layers = Vec::new();
         for segment in self.all_segments() {
-            // A rotten one is replaced with what peers have.
-            let is_to_be_filled = |layer: &&Arc<Layer>| layer.is_sparse() && !layer.is_rotten();
+            // A corrupt one is replaced with what peers have.
+            let is_to_be_filled = |layer: &&Arc<Layer>| layer.is_sparse() && !layer.is_corrupted();
             layers.extend(segment.layers().iter().filter(is_to_be_filled).cloned());
         }
         layers
@@ -79,7 +79,7 @@ impl PageStore {
         is_any
     }
 
-    /// Whether something of the layer of this number is still to be fetched: it is neither whole, nor rotten, nor removed.
+    /// Whether something of the layer of this number is still to be fetched: it is neither whole, nor corrupt, nor removed.
     pub fn is_unfetched(&self, layer: u64) -> bool {
         self.sparse_layers().iter().any(|sparse| sparse.number == layer)
     }
@@ -132,7 +132,7 @@ impl PageStore {
         fetch.layer.note_here(fetch.number).map(|()| true)
     }
 
-    /// A layer whose index or file is lost can never be filled: its segments are mended from their peers.
+    /// A layer whose index or file is lost can never be filled: its segments are repaired from their peers.
     fn noting_fetch_loss<T>(&self, fetch: &Fetch, looked: Result<T, ReadError>) -> Result<T, ReadError> {
         looked.inspect_err(|error| {
             let namer = self.manifest.lock().namers(fetch.layer.number).next();

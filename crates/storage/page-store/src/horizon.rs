@@ -1,4 +1,4 @@
-//! How far a segment's log may be folded, collected and recycled.
+//! How far a segment's log may be materialized, collected and recycled.
 
 use timeline::Path;
 use units::{Lsn, Position};
@@ -10,31 +10,31 @@ use crate::layer::Layer;
 /// A floor that is so much log behind is held by a window.
 const WINDOW_BYTES_MIN: u64 = 64 << 20;
 
-/// How far a segment's log may be folded, collected and recycled.
+/// How far a segment's log may be materialized, collected and recycled.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Horizon {
     /// The path of timelines that reads go along from now on.
     pub path: Path,
-    /// The announced durable position: nothing above is folded.
+    /// The announced durable position: nothing above is materialized.
     pub durable: Position,
     /// The granted floor: versions that only older reads need may go.
     pub floor: Position,
     /// Batches up to here are no longer wanted by anyone: their journal may go once they are in layers. The segment holds
-    /// everything that the path sees up to here, synced; nothing above is folded either, since an image made over a hole
+    /// everything that the path sees up to here, synced; nothing above is materialized either, since an image made over a hole
     /// would swallow the record that fills it.
     pub recycle_through: Position,
     /// Of a tail, which keeps log only: nobody wants anything at or below this any more. What lies above stays as it came,
-    /// and nothing is folded. `None`: it is a full segment.
+    /// and nothing is materialized. `None`: it is a full segment.
     pub discarded: Option<Position>,
 }
 
 impl Horizon {
-    /// Up to where records may be folded into images.
-    pub(crate) fn fold_point(&self) -> Lsn {
+    /// Up to where records may be materialized into images.
+    pub(crate) fn materialization_point(&self) -> Lsn {
         self.floor.lsn.min(self.gapless_point())
     }
 
-    /// Up to where no record comes any more: all that the path sees is here, and stays. Of a tail nothing is folded.
+    /// Up to where no record comes any more: all that the path sees is here, and stays. Of a tail nothing is materialized.
     pub(crate) fn gapless_point(&self) -> Lsn {
         if self.discarded.is_some() {
             return Lsn::ZERO;
@@ -62,11 +62,11 @@ impl Horizon {
         is_discarded && !held.has_pieces
     }
 
-    /// Notes in a new layer whether a retention window, and not only the lag of the floor, has kept its versions from being folded.
+    /// Notes in a new layer whether a retention window, and not only the lag of the floor, has kept its versions from being materialized.
     pub(crate) fn mark_history(&self, layer: &mut Layer) {
-        let fold_point = self.fold_point();
-        let has_window = fold_point.advanced_by(WINDOW_BYTES_MIN) <= self.gapless_point();
-        layer.keeps_history = has_window && fold_point < layer.extent.reach(&self.path);
+        let materialization_point = self.materialization_point();
+        let has_window = materialization_point.advanced_by(WINDOW_BYTES_MIN) <= self.gapless_point();
+        layer.keeps_history = has_window && materialization_point < layer.extent.reach(&self.path);
     }
 
     /// Whether nothing of a layer is wanted.

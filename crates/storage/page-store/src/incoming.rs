@@ -104,7 +104,7 @@ impl PageStore {
             if let Some(writer) = place.take_if(|writer| ends || LAYER_BYTES <= writer.written()) {
                 let layer = writer.finish()?;
                 let taken = self.change_layers(segment, &[], layer, 0)?;
-                self.counters.repaired(taken.as_deref());
+                self.counters.rebuilt(taken.as_deref());
                 segment.note_late();
             }
         }

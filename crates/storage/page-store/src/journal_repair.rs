@@ -1,4 +1,4 @@
-//! Mending the journal: a file of it is written anew, with what it had lost.
+//! Repairing the journal: a file of it is written anew, with what it had lost.
 //!
 //! What a file of the journal said is known for as long as the process lives: the states are in memory, and where each batch lies
 //! is, too. So the file can be written again as it was, the lost batches as peers have them, since a batch is encoded once and
@@ -46,8 +46,8 @@ pub struct LostBatch {
 /// Batches that are lost, by where their payloads begin.
 type LostBatches = BTreeMap<u64, (LostBatch, Location)>;
 
-/// The mending of a file of the journal.
-pub struct JournalMend {
+/// The repair of a file of the journal.
+pub struct JournalRepair {
     start: u64,
     bytes: Vec<u8>,
     /// Bytes that are no entries any more, each with the batches that were there.
@@ -58,7 +58,7 @@ pub struct JournalMend {
     replaceable: BTreeSet<LostBatch>,
 }
 
-impl JournalMend {
+impl JournalRepair {
     /// The batches that are wanted.
     pub fn lost(&self) -> impl Iterator<Item = LostBatch> + '_ {
         self.gone().filter(|batch| !self.unneeded.contains(batch))
@@ -77,17 +77,17 @@ impl JournalMend {
 }
 
 impl PageStore {
-    /// Files of the journal that were found rotten since the start.
-    pub fn rotten_journal_files(&self) -> Vec<u64> {
+    /// Files of the journal that were found corrupt since the start.
+    pub fn corrupted_journal_files(&self) -> Vec<u64> {
         let segments = self.damaged().into_iter().filter_map(|id| self.segment(id).ok());
-        let mut rotten: Vec<u64> = segments.flat_map(|one| one.damage().journal_files).collect();
-        rotten.sort_unstable();
-        rotten.dedup();
-        rotten
+        let mut corrupted: Vec<u64> = segments.flat_map(|one| one.damage().journal_files).collect();
+        corrupted.sort_unstable();
+        corrupted.dedup();
+        corrupted
     }
 
     /// Reads a file of the journal again: what of it is lost? `None`: nobody needs the file any more.
-    pub fn begin_journal_mend(&self, start: u64) -> Result<Option<JournalMend>, ReadError> {
+    pub fn begin_journal_repair(&self, start: u64) -> Result<Option<JournalRepair>, ReadError> {
         let name = file_name(start);
         let left = self.journal.lock().leave(start);
         left.map_err(|error| match error {
@@ -97,7 +97,7 @@ impl PageStore {
                 what: error.to_string(),
             },
         })?;
-        let _alone = (self.merging.lock(), self.recycling.lock());
+        let _alone = (self.compaction.lock(), self.recycling.lock());
         let Some(file) = self.journal_file(start) else {
             self.note_journal_whole(start, &self.all_segments())?;
             return Ok(None);
@@ -118,7 +118,7 @@ impl PageStore {
         let gaps: Vec<_> = gaps.into_iter().map(|gap| (gap.clone(), among(&gap))).collect();
         let lost = gaps.iter().flat_map(|(_, batches)| batches.values());
         let (unneeded, replaceable) = self.unneeded_and_replaceable(&file, lost)?;
-        Ok(Some(JournalMend {
+        Ok(Some(JournalRepair {
             start,
             bytes,
             gaps,
@@ -132,7 +132,7 @@ impl PageStore {
         self.journal_files.lock().files.get(&start).cloned()
     }
 
-    /// Sorts the lost batches that peers would not ask for. What only a table has of them the store writes out first.
+    /// Sorts the lost batches that peers would not ask for. What only a memtable has of them the store writes out first.
     fn unneeded_and_replaceable<'a>(
         &self,
         file: &JournalFile,
@@ -159,7 +159,7 @@ impl PageStore {
             let mut of_it = unwanted.iter().filter(|(batch, _)| batch.segment == segment.id);
             if of_it.any(|lost| !is_kept(lost)) {
                 let _alone = self.writing.lock();
-                self.write_table(segment, &|| ())?;
+                self.write_memtable(segment, &|| ())?;
             }
         }
         let (mut unneeded, mut replaceable) = (BTreeSet::new(), BTreeSet::new());
@@ -174,36 +174,36 @@ impl PageStore {
     }
 
     /// Writes the file anew with these batches. Those that are not among them are forgotten: nobody needs them, no history sees
-    /// them any more, or they are replaceable. For these the tail's layers count as lost, and are mended next.
-    pub fn end_journal_mend(
+    /// them any more, or they are replaceable. For these the tail's layers count as lost, and are repaired next.
+    pub fn end_journal_repair(
         &self,
-        mut mend: JournalMend,
+        mut repair: JournalRepair,
         batches: &BTreeMap<LostBatch, EncodedBatch>,
     ) -> Result<(), ReadError> {
-        let _alone = (self.merging.lock(), self.recycling.lock());
+        let _alone = (self.compaction.lock(), self.recycling.lock());
         let segments = self.all_segments();
-        if self.journal_file(mend.start).is_some() {
-            for (gap, lost) in &mend.gaps {
-                let filled = self.fill(mend.start, gap, lost, batches)?;
-                mend.bytes[gap.clone()].copy_from_slice(&filled);
+        if self.journal_file(repair.start).is_some() {
+            for (gap, lost) in &repair.gaps {
+                let filled = self.fill(repair.start, gap, lost, batches)?;
+                repair.bytes[gap.clone()].copy_from_slice(&filled);
             }
             for tail in &segments {
-                let mut of_tail = mend.replaceable.iter().filter(|batch| batch.segment == tail.id);
+                let mut of_tail = repair.replaceable.iter().filter(|batch| batch.segment == tail.id);
                 if of_tail.any(|batch| !batches.contains_key(batch)) {
-                    let why = ReadError::corrupt(&file_name(mend.start), "no peer's journal has what it lost");
+                    let why = ReadError::corrupt(&file_name(repair.start), "no peer's journal has what it lost");
                     self.note_lost_versions(tail, &why)?;
                 }
             }
-            self.replace_file(mend.start, &mend.bytes)?;
-            let forgotten = mend.gone().filter(|batch| !batches.contains_key(batch));
+            self.replace_file(repair.start, &repair.bytes)?;
+            let forgotten = repair.gone().filter(|batch| !batches.contains_key(batch));
             let mut files = self.journal_files.lock();
-            if let Some(file) = files.files.get_mut(&mend.start) {
+            if let Some(file) = files.files.get_mut(&repair.start) {
                 for batch in forgotten {
                     file.locations.remove(&(batch.segment, batch.position));
                 }
             }
         }
-        self.note_journal_whole(mend.start, &segments)
+        self.note_journal_whole(repair.start, &segments)
     }
 
     /// The entries of a gap.
@@ -255,7 +255,7 @@ impl PageStore {
         self.disk.sync_names(FOLDER).map_err(io)
     }
 
-    /// Whose batches a rotten file has.
+    /// Whose batches a corrupt file has.
     pub fn holders_of(&self, start: u64) -> Vec<SegmentId> {
         let holds = |segment: &Arc<SegmentStore>| segment.damage().journal_files.contains(&start);
         let segments = self.all_segments().into_iter();

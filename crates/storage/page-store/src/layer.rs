@@ -62,13 +62,13 @@ pub(crate) struct Layer {
     index_at: u64,
     footer: [u8; FOOTER_BYTES],
     obsolete: AtomicBool,
-    rotten: AtomicBool,
+    corrupted: AtomicBool,
     unfetched: Unfetched,
     /// Blocks that searches for single keys have read from the file.
     searched_blocks: AtomicUsize,
     /// This process wrote it with old versions that a retention window wanted: it is written anew once the floor has passed it.
     pub(crate) keeps_history: bool,
-    /// Known of layers that this process wrote. Of others it turns out when they are merged.
+    /// Known of layers that this process wrote. Of others it turns out when they are compacted.
     pub(crate) settled: SettledBlocks,
 }
 
@@ -121,7 +121,7 @@ impl Layer {
             index_at,
             footer,
             obsolete: AtomicBool::new(false),
-            rotten: AtomicBool::new(false),
+            corrupted: AtomicBool::new(false),
             unfetched: Unfetched::new(pieces),
             searched_blocks: AtomicUsize::new(0),
             keeps_history: false,
@@ -134,18 +134,18 @@ impl Layer {
         self.obsolete.store(true, Ordering::Relaxed);
     }
 
-    /// A part of it was found lost: it is not merged any more. Answers whether that was known.
-    pub(crate) fn mark_rotten(&self) -> bool {
-        self.rotten.swap(true, Ordering::Relaxed)
+    /// A part of it was found lost: it is not compacted any more. Answers whether that was known.
+    pub(crate) fn mark_corrupted(&self) -> bool {
+        self.corrupted.swap(true, Ordering::Relaxed)
     }
 
-    pub(crate) fn is_rotten(&self) -> bool {
-        self.rotten.load(Ordering::Relaxed)
+    pub(crate) fn is_corrupted(&self) -> bool {
+        self.corrupted.load(Ordering::Relaxed)
     }
 
     /// Whether all of it can be read.
     pub(crate) fn is_whole(&self) -> bool {
-        !self.is_rotten() && !self.is_sparse()
+        !self.is_corrupted() && !self.is_sparse()
     }
 
     /// Whether searches for single keys have read more blocks from the file than it has.

@@ -72,7 +72,7 @@ impl PageStore {
     }
 
     /// Changes of different segments, all or none. One that was removed meanwhile gets nothing. `manifest` is the store's, under its
-    /// lock: a table is written and layers are merged at the same time, and what one adds, the other must not leave out.
+    /// lock: a memtable is written and layers are compacted at the same time, and what one adds, the other must not leave out.
     pub(crate) fn commit_layers(&self, manifest: &mut Manifest, changes: &[LayerChange<'_>]) -> Result<(), ReadError> {
         let (removed, changes): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.segment.is_removed());
         remove_unnamed(manifest, removed.iter().flat_map(|change| &change.new));

@@ -1,29 +1,29 @@
 //! A storage node's files: the journal that acknowledges, and the layers that pages are made from.
 //!
 //! Log comes in through [`PageStore::append`] and is durable after [`PageStore::sync`]. From then on every record is a
-//! version of the pages it touches, first in a table in memory, then in sorted, immutable layer files. A page is made when
+//! version of the pages it touches, first in a memtable, then in sorted, immutable layer files. A page is made when
 //! it is asked for: the newest visible image at or below the read point, and the visible records after it, applied by the
 //! [`engine::Engine`].
 //!
 //! Invariants:
 //! - Everything received is kept with its position, whatever its timeline; what is *visible* is decided by the path and the
 //!   read point of each read.
-//! - Records are folded into images, and superseded versions dropped, only at or below the announced durable position and
+//! - Records are materialized into images, and superseded versions dropped, only at or below the announced durable position and
 //!   the granted floor.
 //! - A journal whose sync failed is closed for ever; nothing is read from a file without its checksum.
-//! - Memory is bounded by [`StoreConfig`]: tables, cached blocks, and one block per file while layers are merged.
+//! - Memory is bounded by [`StoreConfig`]: memtables, cached blocks, and one block per file while layers are compacted.
 
 mod activity;
 mod archived;
 mod block;
 mod cache;
 mod catalog;
+mod compaction;
 mod config;
 mod damage;
 mod engines;
 mod error;
 mod fetching;
-mod fold;
 mod header;
 mod horizon;
 mod incoming;
@@ -31,6 +31,7 @@ mod index;
 mod journal;
 mod journal_entry;
 mod journal_files;
+mod journal_repair;
 mod journal_scan;
 mod key;
 mod layer;
@@ -41,13 +42,13 @@ mod log_index;
 mod loss;
 mod manifest;
 mod marks;
-mod mend;
-mod mend_journal;
-mod merge;
+mod materialize;
+mod memtable;
 mod open_error;
 mod opening;
 mod read;
 mod recovery;
+mod repair;
 mod reserve;
 mod rest;
 mod scrub;
@@ -56,7 +57,6 @@ mod segment_store;
 mod settled;
 mod sharing;
 mod store;
-mod table;
 mod tail;
 mod upkeep;
 mod versions;
@@ -71,13 +71,13 @@ pub use horizon::Horizon;
 pub use incoming::PassPart;
 pub use journal::AppendError;
 pub use journal_entry::JournalEntry;
+pub use journal_repair::{JournalRepair, LostBatch};
 pub use journal_scan::RecoveredBatch;
 pub use manifest::STORE_VERSION;
-pub use mend::Mend;
-pub use mend_journal::{JournalMend, LostBatch};
 pub use open_error::OpenError;
 pub use opening::Opened;
 pub use recovery::RecoveredSegment;
+pub use repair::Repair;
 pub use scrub::Scrubbed;
 pub use store::{FlushedHeader, PageStore, StoreStatus};
 pub use upkeep::{Amid, Progress};

@@ -10,8 +10,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// In the order of taking.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rank {
-    /// Over a merge, which writes tables and recycles journal files on its way.
-    Merging,
+    /// Over a compaction, which writes memtables and recycles journal files on its way.
+    Compaction,
     Recycling,
     Writing,
     Incoming,

@@ -2,10 +2,10 @@
 //!
 //! A record that changes a page is kept with the page, and is not kept twice: of each batch there is one value that says where
 //! its records are. Only records that change no page of the segment stand in it themselves. Group 0 keeps the flush headers,
-//! too. All of that lies under keys for parts of the log ([`Range`]), so that neither reading nor merging takes more than a
+//! too. All of that lies under keys for parts of the log ([`Range`]), so that neither reading nor compacting takes more than a
 //! part into memory.
 //!
-//! Invariant: whatever the path sees above the fold point is here, since no delta above the fold point goes.
+//! Invariant: whatever the path sees above the materialization point is here, since no delta above the materialization point goes.
 
 use std::collections::BTreeMap;
 
@@ -49,9 +49,9 @@ impl PageStore {
             blocks: &self.blocks,
         };
         let part = reading.part(asked);
-        // What was folded while this was read may be missing.
-        match segment.horizon().map(|horizon| horizon.fold_point()) {
-            Some(folded) if asked.after < folded => Err(ReadError::Collected(folded)),
+        // What was materialized while this was read may be missing.
+        match segment.horizon().map(|horizon| horizon.materialization_point()) {
+            Some(materialized) if asked.after < materialized => Err(ReadError::Collected(materialized)),
             _ => self.noting_loss(&segment, part),
         }
     }
@@ -73,11 +73,13 @@ impl PageStore {
             }
             flushes.extend(self.noting_loss(&segment, reading.flushes(Range(range), after, through))?);
         }
-        // After everything was looked at: what was folded meanwhile may be missing.
-        let folded = segment.horizon().map_or(Lsn::ZERO, |horizon| horizon.fold_point());
+        // After everything was looked at: what was materialized meanwhile may be missing.
+        let materialized = segment
+            .horizon()
+            .map_or(Lsn::ZERO, |horizon| horizon.materialization_point());
         Ok(Flushes {
             through,
-            floor: folded.max(asked.floor.lsn),
+            floor: materialized.max(asked.floor.lsn),
             flushes,
         })
     }

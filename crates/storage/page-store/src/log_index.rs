@@ -8,7 +8,7 @@ use wire_format::codec::{Reader, Writer};
 /// Log under one key, in bytes, as a power of two.
 pub(crate) const RANGE_BITS: u32 = 22;
 
-/// Parts below the fold point that keep their last flush header. There are flushes in every part, but where PostgreSQL went on to
+/// Parts below the materialization point that keep their last flush header. There are flushes in every part, but where PostgreSQL went on to
 /// another WAL file, which may have a gigabyte.
 pub(crate) const RANGES_WITH_A_HEADER: u64 = 512;
 

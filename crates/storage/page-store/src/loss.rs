@@ -39,7 +39,7 @@ pub(crate) struct Damage {
     pub(crate) at_start: Loss,
     /// Something of its layers.
     pub(crate) in_layers: Loss,
-    /// Files of the journal that were found rotten since the start. What they said is still known here.
+    /// Files of the journal that were found corrupt since the start. What they said is still known here.
     pub(crate) journal_files: BTreeSet<u64>,
     /// Counts what was found.
     pub(crate) noted: u64,

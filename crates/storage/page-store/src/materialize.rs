@@ -11,29 +11,29 @@ use crate::log_index::{RANGES_WITH_A_HEADER, Range};
 use crate::read::{Reading, Truncations};
 use crate::segment_store::SegmentStore;
 
-/// So many times the longest chain below the fold point lie between two images above it: in deltas, and in bytes.
+/// So many times the longest chain below the materialization point lie between two images above it: in deltas, and in bytes.
 const DELTAS_BETWEEN_IMAGES: usize = 8;
 const BYTES_BETWEEN_IMAGES: usize = 4;
 
-/// Folds the versions of one key after the other, with what consecutive keys share remembered.
-pub(crate) struct Folder<'a> {
+/// Materializes the versions of one key after the other, with what consecutive keys share remembered.
+pub(crate) struct Materializer<'a> {
     config: &'a StoreConfig,
     reading: Reading<'a>,
     horizon: &'a Horizon,
     segment: &'a SegmentStore,
-    /// Truncations of the fork whose pages are folded.
+    /// Truncations of the fork whose pages are materialized.
     truncations: Option<(ForkKey, Truncations)>,
 }
 
-impl<'a> Folder<'a> {
-    /// Folds versions of `segment` as far as `horizon` allows; `reading` goes along the horizon's path.
+impl<'a> Materializer<'a> {
+    /// Materializes versions of `segment` as far as `horizon` allows; `reading` goes along the horizon's path.
     pub(crate) fn new(
         config: &'a StoreConfig,
         reading: Reading<'a>,
         horizon: &'a Horizon,
         segment: &'a SegmentStore,
-    ) -> Folder<'a> {
-        Folder {
+    ) -> Materializer<'a> {
+        Materializer {
             config,
             reading,
             horizon,
@@ -43,17 +43,17 @@ impl<'a> Folder<'a> {
     }
 
     /// The versions of `key` that have to stay, in order. `versions` are those at hand: other layers may hold more.
-    /// `is_joined`: a merge has brought them together from several layers, and has no later ones.
-    pub(crate) fn fold(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
+    /// `is_joined`: a compaction has brought them together from several layers, and has no later ones.
+    pub(crate) fn materialize(&mut self, key: &Key, mut versions: Vec<Version>, is_joined: bool) -> Vec<Version> {
         order(&mut versions);
         let path = &self.horizon.path;
         let reign = path.epoch();
         // Invisible from the installed path: a reign that is over and left no place in history for it.
         versions.retain(|version| path.sees(version.position) || reign <= version.position.epoch);
         self.horizon.keep_wanted(&mut versions);
-        let fold_point = self.horizon.fold_point();
+        let materialization_point = self.horizon.materialization_point();
         let up_to = |point: Lsn| move |version: &Version| version.position.lsn <= point && path.sees(version.position);
-        let old = versions.partition_point(up_to(fold_point));
+        let old = versions.partition_point(up_to(materialization_point));
         match key {
             Key::Page(page) if 0 < old => {
                 let gone = match self.truncations_of(page.fork) {
@@ -67,20 +67,20 @@ impl<'a> Folder<'a> {
                 let truncated = versions[..old].partition_point(|version| version.position <= gone);
                 versions.drain(..base.max(truncated));
                 let old = old - base.max(truncated);
-                self.fold_chain(*page, &mut versions, old);
+                self.materialize_chain(*page, &mut versions, old);
             }
-            // Only the newest below the fold point can be asked for.
+            // Only the newest below the materialization point can be asked for.
             Key::Catalog(_) => drop(versions.drain(..old.saturating_sub(1))),
             // The log has the others.
             Key::FlushHeader => {
                 let settled = versions.partition_point(up_to(self.horizon.gapless_point()));
                 drop(versions.drain(..settled.saturating_sub(1)));
             }
-            // Those of what lies above are whole: no delta above the fold point goes.
+            // Those of what lies above are whole: no delta above the materialization point goes.
             Key::Records(_) => drop(versions.drain(..old)),
-            // The last header at or below the fold point can be asked for. Where the next one is need not be near.
+            // The last header at or below the materialization point can be asked for. Where the next one is need not be near.
             Key::Flushes(range) => {
-                let is_near = Range::of(fold_point).0.saturating_sub(range.0) <= RANGES_WITH_A_HEADER;
+                let is_near = Range::of(materialization_point).0.saturating_sub(range.0) <= RANGES_WITH_A_HEADER;
                 drop(versions.drain(..if is_near { old.saturating_sub(1) } else { old }));
             }
             Key::Truncation(_) | Key::DatabaseDrop { .. } => keep_reaching_lower(&mut versions, old),
@@ -100,7 +100,7 @@ impl<'a> Folder<'a> {
         if first.fork != last.fork || self.horizon.discarded.is_some() {
             return false;
         }
-        // The fold of the block's versions meets the same error, and reports it.
+        // Materializing the block's versions meets the same error, and reports it.
         let Ok(truncations) = self.truncations_of(first.fork) else {
             return false;
         };
@@ -110,19 +110,22 @@ impl<'a> Folder<'a> {
 
     fn truncations_of(&mut self, fork: ForkKey) -> Result<&Truncations, ReadError> {
         if self.truncations.as_ref().is_none_or(|(of, _)| *of != fork) {
-            let fold_point = self.horizon.fold_point();
-            self.truncations = Some((fork, self.reading.truncations(self.segment, fork, fold_point)?));
+            let materialization_point = self.horizon.materialization_point();
+            self.truncations = Some((
+                fork,
+                self.reading.truncations(self.segment, fork, materialization_point)?,
+            ));
         }
         Ok(&self.truncations.as_ref().expect("it was set just now").1)
     }
 
-    /// Above the fold point every delta stays. Images beside them keep the chain short that a read of any moment applies.
+    /// Above the materialization point every delta stays. Images beside them keep the chain short that a read of any moment applies.
     ///
-    /// Most reads are of the present: a merge that joins a page's versions leaves no longer a chain at their end than without a window.
-    /// Not so for a page with many versions, which is in the cache, and would get an image from every merge.
+    /// Most reads are of the present: a compaction that joins a page's versions leaves no longer a chain at their end than without a window.
+    /// Not so for a page with many versions, which is in the cache, and would get an image from every compaction.
     fn add_images(&self, page: PageKey, versions: &mut Vec<Version>, is_joined: bool) {
         let path = &self.horizon.path;
-        let (after, through) = (self.horizon.fold_point(), self.horizon.gapless_point());
+        let (after, through) = (self.horizon.materialization_point(), self.horizon.gapless_point());
         let (deltas_max, bytes_max) = (
             DELTAS_BETWEEN_IMAGES * self.config.chain_deltas_max,
             BYTES_BETWEEN_IMAGES * self.config.chain_bytes_max,
@@ -165,7 +168,7 @@ impl<'a> Folder<'a> {
     }
 
     /// Makes one image of a long chain of deltas.
-    fn fold_chain(&self, page: PageKey, versions: &mut Vec<Version>, old: usize) {
+    fn materialize_chain(&self, page: PageKey, versions: &mut Vec<Version>, old: usize) {
         let chain = &versions[..old];
         let deltas = chain
             .iter()
@@ -177,7 +180,7 @@ impl<'a> Folder<'a> {
         let Some(newest) = chain.last().map(|version| version.position) else {
             return;
         };
-        // Like any read, not from the chain at hand alone: a record that came late may lie in a table or another layer.
+        // Like any read, not from the chain at hand alone: a record that came late may lie in a memtable or another layer.
         match self.reading.page(self.segment, page, newest.lsn) {
             Ok(image) => {
                 let image = Version {

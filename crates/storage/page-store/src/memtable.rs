@@ -9,14 +9,14 @@ pub(crate) const VERSION_BYTES: usize = 96;
 
 /// The versions of one segment that are in no layer yet.
 #[derive(Default, Debug)]
-pub(crate) struct Table {
+pub(crate) struct Memtable {
     pub(crate) versions: BTreeMap<Key, Vec<Version>>,
     pub(crate) bytes: usize,
     /// Set when it is frozen: every journal entry below this offset is in here or in a layer.
     pub(crate) through_offset: u64,
 }
 
-impl Table {
+impl Memtable {
     pub(crate) fn extend(&mut self, versions: Vec<(Key, Version)>) {
         let mut versions = versions.into_iter().peekable();
         while let Some((key, _)) = versions.peek() {

@@ -1,4 +1,4 @@
-//! Opening a store: what its files say becomes tables, layers and a journal that goes on.
+//! Opening a store: what its files say becomes memtables, layers and a journal that goes on.
 //!
 //! Invariants:
 //! - Nothing of it needs room: a full disk does not keep a store from being read. What could not be written is written when
@@ -98,7 +98,7 @@ impl PageStore {
             damage_saved: AtomicBool::new(damage_saved),
             counters: Counters::default(),
             writing: Ranked::new(Rank::Writing, ()),
-            merging: Ranked::new(Rank::Merging, ()),
+            compaction: Ranked::new(Rank::Compaction, ()),
             recycling: Ranked::new(Rank::Recycling, ()),
         };
         Ok(Opened {
@@ -126,7 +126,7 @@ fn open_segments(
             .map_err(|why| OpenError::Engine(*segment, why))?;
         let known = manifest.segments.entry(*segment).or_default();
         let found = (known.loss, known.layers.len());
-        if recovered.rot {
+        if recovered.inject_corruption {
             known.loss = Loss::Log;
         }
         let layers = open_layers(disk, indexes, &known.layers, &mut opened)?;
@@ -200,7 +200,7 @@ fn forget_removed(disk: &dyn Disk, manifest: &mut Manifest, recovered: &Recovere
     next.segments
         .retain(|segment, _| recovered.states.contains_key(segment));
     // Without room it is tried again at the next start.
-    if next.segments.len() < manifest.segments.len() && !recovered.rot && save(disk, &next)? {
+    if next.segments.len() < manifest.segments.len() && !recovered.inject_corruption && save(disk, &next)? {
         *manifest = next;
     }
     Ok(())

@@ -44,8 +44,8 @@ pub(crate) type PageCache = Cache<(SegmentId, PageKey), Arc<MadePage>>;
 pub(crate) struct Reading<'a> {
     pub(crate) blocks: &'a BlockCache,
     pub(crate) pages: &'a PageCache,
-    /// Whether a reader gets what it makes: pages stay in the cache, and are refused if versions that they need may be folded.
-    /// What background work makes would only push out others, and it folds itself.
+    /// Whether a reader gets what it makes: pages stay in the cache, and are refused if versions that they need may be materialized.
+    /// What background work makes would only push out others, and it materializes itself.
     pub(crate) is_readers: bool,
     pub(crate) path: &'a Path,
 }
@@ -116,7 +116,7 @@ impl Reading<'_> {
             return Ok(page);
         }
         // Before anybody builds on it.
-        segment.check_not_folded(read_point)?;
+        segment.check_not_materialized(read_point)?;
         if let Some(newest) = newest {
             let made = MadePage {
                 generation,
@@ -169,7 +169,7 @@ impl Reading<'_> {
             Ok(page)
         });
         let pages: Result<Vec<SentPage>, ReadError> = pages.collect();
-        segment.check_not_folded(read_point)?;
+        segment.check_not_materialized(read_point)?;
         pages
     }
 

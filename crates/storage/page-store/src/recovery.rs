@@ -90,7 +90,7 @@ pub(crate) struct Recovered {
     /// Everything below was durable before the last entry was written.
     synced: u64,
     /// Something below a synced offset is damaged.
-    pub(crate) rot: bool,
+    pub(crate) inject_corruption: bool,
     /// Starts of files that are none of the journal's.
     pub(crate) unused: Vec<u64>,
 }
@@ -104,12 +104,12 @@ pub(crate) fn recover(disk: &dyn Disk, scan: &Scan) -> Result<Recovered, OpenErr
     let synced = synced.chain(members.iter().filter_map(said)).max().unwrap_or(0);
     let damage = members.iter().filter_map(Member::damage).chain(missing).min();
     let mut recovered = Recovered {
-        rot: damage.is_some_and(|at| at < synced),
+        inject_corruption: damage.is_some_and(|at| at < synced),
         synced,
         ..Recovered::default()
     };
     // Without rot nothing at or behind the first damage was ever acknowledged: it is where the journal ends.
-    let end = damage.filter(|_| !recovered.rot).unwrap_or(u64::MAX);
+    let end = damage.filter(|_| !recovered.inject_corruption).unwrap_or(u64::MAX);
     let mut states = BTreeMap::new();
     for member in members.iter().filter(|member| member.file.start < end) {
         let start = member.file.start;
@@ -173,7 +173,7 @@ impl Recovered {
             disk.write_at(&name, at, &bytes).map_err(io)?;
             at += bytes.len() as u64;
         }
-        if !self.rot {
+        if !self.inject_corruption {
             // The torn tail, and room that was allocated in vain.
             disk.truncate(&name, end - start).map_err(io)?;
         }

@@ -1,12 +1,12 @@
-//! Mending layers: what is lost of them comes from peers, and takes its place by one change of the manifest.
+//! Repairing layers: what is lost of them comes from peers, and takes its place by one change of the manifest.
 //!
 //! A layer that has lost blocks is written anew without them, and what peers have under their keys becomes layers beside it:
-//! a reader has both, and of what both have one stands for the other. What peers give is folded up to their floor, so the
-//! segment has to refuse reads below that before [`PageStore::end_mend`] puts it in place.
+//! a reader has both, and of what both have one stands for the other. What peers give is materialized up to their floor, so the
+//! segment has to refuse reads below that before [`PageStore::end_repair`] puts it in place.
 //!
 //! Invariants:
 //! - What takes a lost part's place was read again from the disk before.
-//! - Nothing is in place while something that was found lost meanwhile is not mended, too.
+//! - Nothing is in place while something that was found lost meanwhile is not repaired, too.
 //! - What comes to nothing leaves no files behind.
 
 use std::mem;
@@ -48,12 +48,12 @@ impl Piece {
     }
 }
 
-/// The mending of a segment's layers, from the first question to the last answer.
-pub struct Mend {
+/// The repair of a segment's layers, from the first question to the last answer.
+pub struct Repair {
     segment: Arc<SegmentStore>,
     /// What had been found when it began.
     noted: u64,
-    rotten: Vec<(Arc<Layer>, Lost)>,
+    corrupted: Vec<(Arc<Layer>, Lost)>,
     /// Whole layers are gone: any version may be lost.
     of_everything: bool,
     /// What is still to come, the next one last.
@@ -65,13 +65,13 @@ pub struct Mend {
     written: Vec<Layer>,
 }
 
-impl Drop for Mend {
+impl Drop for Repair {
     fn drop(&mut self) {
         self.written.iter().for_each(Layer::make_obsolete);
     }
 }
 
-impl Mend {
+impl Repair {
     /// What a peer is to be asked for next; `None`: everything has come.
     pub fn wants(&self) -> Option<VersionCursor> {
         let piece = self.pieces.last()?;
@@ -83,7 +83,7 @@ impl Mend {
     pub fn needs_through(&self, path: &Path) -> Option<Lsn> {
         let newest = |(layer, _): &(Arc<Layer>, Lost)| layer.extent.reach(path);
         let is_known = !self.of_everything;
-        is_known.then(|| self.rotten.iter().map(newest).max().unwrap_or(Lsn::ZERO))
+        is_known.then(|| self.corrupted.iter().map(newest).max().unwrap_or(Lsn::ZERO))
     }
 
     fn close_layers(&mut self) -> Result<(), ReadError> {
@@ -95,23 +95,23 @@ impl Mend {
 }
 
 impl PageStore {
-    /// Begins to mend the layers of a segment: all of them are read again. `None`: there is nothing that peers could mend.
-    pub fn begin_mend(&self, segment: SegmentId) -> Result<Option<Mend>, ReadError> {
+    /// Begins to repair the layers of a segment: all of them are read again. `None`: there is nothing that peers could repair.
+    pub fn begin_repair(&self, segment: SegmentId) -> Result<Option<Repair>, ReadError> {
         let segment = self.segment(segment)?;
         let damage = segment.damage();
         if damage.in_layers == Loss::Nothing || damage.at_start == Loss::Log {
             return Ok(None);
         }
-        let mut rotten = Vec::new();
-        // What is not fetched yet is not lost. Of a sparse layer that is rotten, peers give that, too.
-        let is_checked = |layer: &&Arc<Layer>| layer.is_rotten() || !layer.is_sparse();
+        let mut corrupted = Vec::new();
+        // What is not fetched yet is not lost. Of a sparse layer that is corrupt, peers give that, too.
+        let is_checked = |layer: &&Arc<Layer>| layer.is_corrupted() || !layer.is_sparse();
         for layer in segment.layers().iter().filter(is_checked) {
             let lost = layer.lost()?;
-            if !lost.is_empty() || layer.is_rotten() {
-                if !layer.mark_rotten() {
+            if !lost.is_empty() || layer.is_corrupted() {
+                if !layer.mark_corrupted() {
                     self.tell_sharers(layer, &segment, &layer.corrupt("a part of it is lost"));
                 }
-                rotten.push((layer.clone(), lost));
+                corrupted.push((layer.clone(), lost));
             }
         }
         let of_everything = damage.in_layers == Loss::Layers;
@@ -121,12 +121,12 @@ impl PageStore {
                 last: None,
             }]
         } else {
-            pieces(&rotten)
+            pieces(&corrupted)
         };
-        Ok(Some(Mend {
+        Ok(Some(Repair {
             segment,
             noted: damage.noted,
-            rotten,
+            corrupted,
             of_everything,
             pieces,
             at: None,
@@ -135,71 +135,71 @@ impl PageStore {
         }))
     }
 
-    /// Takes what a peer gave for what [`Mend::wants`] named.
-    pub fn mend(&self, mend: &mut Mend, versions: &Versions) -> Result<(), ReadError> {
+    /// Takes what a peer gave for what [`Repair::wants`] named.
+    pub fn repair(&self, repair: &mut Repair, versions: &Versions) -> Result<(), ReadError> {
         for (at, (run, content)) in checked_runs(versions)?.into_iter().enumerate() {
-            if mend.writers.len() <= at {
-                mend.writers.push(self.layer_writer());
+            if repair.writers.len() <= at {
+                repair.writers.push(self.layer_writer());
             }
-            mend.writers[at].push_run(run, content)?;
+            repair.writers[at].push_run(run, content)?;
         }
         let next = match &versions.next {
             None => None,
             Some(next) => {
                 let key = Key::decode(next.key.clone()).map_err(|error| ReadError::Malformed(error.to_string()))?;
-                let last = mend.pieces.last().and_then(|piece| piece.last.as_ref());
+                let last = repair.pieces.last().and_then(|piece| piece.last.as_ref());
                 last.is_none_or(|last| key <= *last).then(|| next.clone())
             }
         };
         let is_long = |writer: &LayerWriter| LAYER_BYTES <= writer.written();
         if next.is_none() {
-            mend.pieces.pop();
+            repair.pieces.pop();
         }
         // What the next piece brings may overlap with what came beyond the end of this one.
-        if next.is_none() || mend.writers.iter().any(is_long) {
-            mend.close_layers()?;
+        if next.is_none() || repair.writers.iter().any(is_long) {
+            repair.close_layers()?;
         }
-        mend.at = next;
+        repair.at = next;
         Ok(())
     }
 
     /// Puts what came in the place of what was lost. `false`: more was found lost meanwhile, and nothing has changed. The
     /// segment refuses reads below every floor that peers named, durably, before this is called.
-    pub fn end_mend(&self, mut mend: Mend) -> Result<bool, ReadError> {
-        assert!(mend.pieces.is_empty(), "everything that was lost has come");
-        mend.close_layers()?;
-        let rotten = mem::take(&mut mend.rotten);
-        for (layer, lost) in &rotten {
+    pub fn end_repair(&self, mut repair: Repair) -> Result<bool, ReadError> {
+        assert!(repair.pieces.is_empty(), "everything that was lost has come");
+        repair.close_layers()?;
+        let corrupted = mem::take(&mut repair.corrupted);
+        for (layer, lost) in &corrupted {
             let mut writer = self.layer_writer();
             layer.copy_sound(lost, &mut writer)?;
-            mend.written.extend(writer.finish()?);
+            repair.written.extend(writer.finish()?);
         }
-        for layer in &mend.written {
+        for layer in &repair.written {
             layer.check(&|_| true)?;
         }
-        let bytes = mend.written.iter().map(|layer| layer.file_bytes).sum();
-        let old: Vec<Arc<Layer>> = rotten.iter().map(|(layer, _)| layer.clone()).collect();
-        if !self.put_in_place(&mut mend, &old)? {
+        let bytes = repair.written.iter().map(|layer| layer.file_bytes).sum();
+        let old: Vec<Arc<Layer>> = corrupted.iter().map(|(layer, _)| layer.clone()).collect();
+        if !self.put_in_place(&mut repair, &old)? {
             return Ok(false);
         }
-        // A file that several segments name is mended when the last of them has given it up.
+        // A file that several segments name is repaired when the last of them has given it up.
         let manifest = self.manifest.lock();
         let gone = old.iter().filter(|layer| !manifest.names(layer.number));
-        self.counters.mended(gone.count() as u64, bytes);
+        self.counters.repaired(gone.count() as u64, bytes);
         Ok(true)
     }
 
-    fn put_in_place(&self, mend: &mut Mend, old: &[Arc<Layer>]) -> Result<bool, ReadError> {
+    fn put_in_place(&self, repair: &mut Repair, old: &[Arc<Layer>]) -> Result<bool, ReadError> {
         let mut manifest = self.manifest.lock();
-        let segment = mend.segment.clone();
-        if segment.is_removed() || segment.damage().noted != mend.noted {
+        let segment = repair.segment.clone();
+        if segment.is_removed() || segment.damage().noted != repair.noted {
             return Ok(false);
         }
         let mut damage = segment.damage();
         damage.in_layers = Loss::Nothing;
         let change = LayerChange {
             loss: Some(damage.loss()),
-            ..LayerChange::of(&segment, old, mend.written.drain(..).map(Arc::new))
+            ..LayerChange::of(&segment, old, repair.written.drain(..).map(Arc::new))
         };
         self.commit_layers(&mut manifest, &[change])?;
         segment.note_late();
@@ -209,9 +209,9 @@ impl PageStore {
 }
 
 /// The keys of all blocks that are lost, in pieces that lie apart, the last ones first.
-fn pieces(rotten: &[(Arc<Layer>, Lost)]) -> Vec<Piece> {
+fn pieces(corrupted: &[(Arc<Layer>, Lost)]) -> Vec<Piece> {
     let mut ranges: Vec<(&Key, &Key)> = Vec::new();
-    for (_, lost) in rotten {
+    for (_, lost) in corrupted {
         ranges.extend(lost.keys.iter().map(|(first, last)| (first, last)));
     }
     ranges.sort();

@@ -10,7 +10,7 @@ use crate::store::PageStore;
 impl PageStore {
     /// Leaves as little of the journal as the segments' horizons permit. Best when nothing is appended any more.
     pub fn put_at_rest(&self) -> Result<(), ReadError> {
-        self.write_tables()?;
+        self.write_memtables()?;
         let rested = self.journal.lock().rest();
         rested.map_err(|error| ReadError::Io {
             file: FOLDER.to_owned(),

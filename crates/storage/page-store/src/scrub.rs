@@ -1,4 +1,4 @@
-//! Scrub: everything at rest is read again from time to time, since what nobody reads rots unseen.
+//! Scrub: everything at rest is read again from time to time, since what nobody reads becomes corrupt unseen.
 //!
 //! Everything but the journal's end is compared with checksums that are kept apart from it: a layer's in the index that is
 //! in memory since the layer was opened, so that a write that never arrived, or arrived elsewhere, shows as well as a flipped
@@ -28,7 +28,7 @@ pub struct Scrubbed {
     /// Files that did not say what was written to them.
     pub damaged: u64,
     /// Those of them that were written anew.
-    pub mended: u64,
+    pub repaired: u64,
 }
 
 /// A file of the journal, as far as all of it was synced.
@@ -83,7 +83,7 @@ impl PageStore {
             Ok(true) => {}
             Ok(false) => {
                 scrubbed.damaged += 1;
-                scrubbed.mended += 1;
+                scrubbed.repaired += 1;
             }
             Err(error) => unreadable = Some(error),
         }
@@ -94,7 +94,7 @@ impl PageStore {
     /// not, each segment that has a batch there loses its vote: what it acknowledged would not survive a restart.
     fn check_journal(&self, from: u64) -> Option<(u64, Result<u64, ReadError>)> {
         // No file is given up meanwhile, and none begins another life.
-        let _alone = (self.merging.lock(), self.recycling.lock());
+        let _alone = (self.compaction.lock(), self.recycling.lock());
         let stretch = self.stretch(from)?;
         let checked = self.check_stretch(&stretch);
         if let Err(error @ (ReadError::Corrupt { .. } | ReadError::Missing { .. })) = &checked {
@@ -150,7 +150,7 @@ impl PageStore {
         let saved = manifest.save(&*self.disk);
         saved.map_err(|error| ReadError::io(Manifest::FILE, &error))?;
         self.counters.damaged();
-        self.counters.mended(1, 0);
+        self.counters.repaired(1, 0);
         Ok(false)
     }
 }

@@ -1,4 +1,4 @@
-//! What the store holds of one segment: tables, layers, and how far they may be folded.
+//! What the store holds of one segment: memtables, layers, and how far they may be materialized.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -21,15 +21,15 @@ use crate::layer::{BlockCache, Layer, both, each_layer};
 use crate::lock::{Rank, Ranked, RankedGuard, locked};
 use crate::loss::{Damage, Loss};
 use crate::marks::{Marks, MarksMemory};
+use crate::memtable::{Memtable, VERSION_BYTES};
 use crate::search::{Depth, Search, View};
-use crate::table::{Table, VERSION_BYTES};
 
 /// What indexing has come to.
 pub(crate) struct Indexed {
     fragments: Fragments,
-    /// Every batch below this journal offset is in a table or a layer.
+    /// Every batch below this journal offset is in a memtable or a layer.
     through_offset: u64,
-    /// Every batch below this journal offset was looked at. Pieces of a record that goes on behind it are in no table yet.
+    /// Every batch below this journal offset was looked at. Pieces of a record that goes on behind it are in no memtable yet.
     pub(crate) looked_through: u64,
     /// The highest position of all versions.
     newest: Position,
@@ -43,15 +43,15 @@ impl Indexed {
 }
 
 #[derive(Default)]
-pub(crate) struct Tables {
-    pub(crate) active: Table,
+pub(crate) struct Memtables {
+    pub(crate) active: Memtable,
     /// Being written out as a layer.
-    pub(crate) frozen: Option<Arc<Table>>,
+    pub(crate) frozen: Option<Arc<Memtable>>,
 }
 
-impl Tables {
+impl Memtables {
     /// The active one, and the frozen one if there is one.
-    pub(crate) fn both(&self) -> impl Iterator<Item = &Table> {
+    pub(crate) fn both(&self) -> impl Iterator<Item = &Memtable> {
         std::iter::once(&self.active).chain(self.frozen.as_deref())
     }
 }
@@ -73,10 +73,10 @@ pub(crate) struct SegmentStore {
     pub(crate) arrivals: Mutex<Vec<(u64, Arc<Batch>)>>,
     /// About how much memory the arrivals take.
     pub(crate) arrived_bytes: AtomicUsize,
-    /// Held while arrivals are indexed: the thread that holds it next finds all of them in the table. After a panic meanwhile nobody
+    /// Held while arrivals are indexed: the thread that holds it next finds all of them in the memtable. After a panic meanwhile nobody
     /// does: see [`SegmentStore::indexed`].
     indexed: Ranked<Indexed>,
-    pub(crate) tables: RwLock<Tables>,
+    pub(crate) memtables: RwLock<Memtables>,
     layers: RwLock<Arc<Vec<Arc<Layer>>>>,
     horizon: Mutex<Option<Horizon>>,
     /// Batches up to here need not stay in the journal, although the horizon does not cover them.
@@ -115,7 +115,7 @@ impl SegmentStore {
             arrivals: Mutex::default(),
             arrived_bytes: AtomicUsize::new(0),
             indexed: Ranked::new(Rank::Indexed, indexed),
-            tables: RwLock::default(),
+            memtables: RwLock::default(),
             layers: RwLock::new(Arc::new(layers)),
             horizon: Mutex::default(),
             unneeded_lsn: AtomicU64::new(0),
@@ -173,7 +173,7 @@ impl SegmentStore {
         arrivals.push((offset, batch));
     }
 
-    /// What was taken to be indexed when a panic came is in no table: every page made without it would be wrong, and the
+    /// What was taken to be indexed when a panic came is in no memtable: every page made without it would be wrong, and the
     /// journal that still has it must not go. So the panic spreads to the next thread.
     pub(crate) fn indexed(&self) -> RankedGuard<'_, Indexed> {
         let indexed = self.indexed.lock();
@@ -181,7 +181,7 @@ impl SegmentStore {
         indexed
     }
 
-    /// What has arrived below `end`, and whether that was all. Nothing above: a record may not be in a table that is written
+    /// What has arrived below `end`, and whether that was all. Nothing above: a record may not be in a memtable that is written
     /// out as one that ends at `end`, and its last piece above.
     fn take_arrivals(&self, end: u64) -> (Vec<(u64, Arc<Batch>)>, bool) {
         let mut arrivals = locked(&self.arrivals);
@@ -243,8 +243,8 @@ impl SegmentStore {
         let marks = versions.iter().any(|(key, _)| MarksMemory::are_of(key));
         let late = versions.iter().any(|(_, version)| version.position <= indexed.newest);
         indexed.newest = indexed.newest.max(newest.unwrap_or_default());
-        let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
-        tables.active.extend(versions);
+        let mut memtables = self.memtables.write().unwrap_or_else(PoisonError::into_inner);
+        memtables.active.extend(versions);
         // After they are there, and before anyone can see them.
         if marks {
             self.marks.note_more();
@@ -260,12 +260,14 @@ impl SegmentStore {
 
     /// No flush header that the path sees lies above this.
     pub(crate) fn headers_end(&self, path: &Path) -> Lsn {
-        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-        let headers = tables.both().filter_map(|table| table.versions.get(&Key::FlushHeader));
-        let in_tables = headers.flatten().map(|header| path.reach(header.position).lsn);
+        let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+        let headers = memtables
+            .both()
+            .filter_map(|memtable| memtable.versions.get(&Key::FlushHeader));
+        let in_memtables = headers.flatten().map(|header| path.reach(header.position).lsn);
         let layers = self.layers();
         let in_layers = layers.iter().map(|layer| layer.extent.reach(path));
-        in_tables.chain(in_layers).max().unwrap_or(Lsn::ZERO)
+        in_memtables.chain(in_layers).max().unwrap_or(Lsn::ZERO)
     }
 
     pub(crate) fn set_layers(&self, layers: Vec<Arc<Layer>>) {
@@ -285,15 +287,16 @@ impl SegmentStore {
         *locked(&self.horizon) = Some(horizon);
     }
 
-    /// An error if versions as of `read_point` may have been folded, as background work does whenever it likes: what was just read
+    /// An error if versions as of `read_point` may have been materialized, as background work does whenever it likes: what was just read
     /// may lack some. A reader's floor keeps that from happening, but not on a copy that could only show it less, and went on
     /// meanwhile.
-    pub(crate) fn check_not_folded(&self, read_point: Lsn) -> Result<(), ReadError> {
-        let fold_point = self.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::fold_point));
-        if read_point < fold_point {
-            return Err(ReadError::Folded {
+    pub(crate) fn check_not_materialized(&self, read_point: Lsn) -> Result<(), ReadError> {
+        let materialization_point =
+            self.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::materialization_point));
+        if read_point < materialization_point {
+            return Err(ReadError::Materialized {
                 read_point,
-                through: fold_point,
+                through: materialization_point,
             });
         }
         Ok(())
@@ -309,43 +312,43 @@ impl SegmentStore {
         Some(recycled.max(Lsn::from_raw(self.unneeded_lsn.load(Ordering::Relaxed))))
     }
 
-    pub(crate) fn table_bytes(&self) -> usize {
-        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-        let indexed = tables.active.bytes + tables.frozen.as_ref().map_or(0, |frozen| frozen.bytes);
+    pub(crate) fn memtable_bytes(&self) -> usize {
+        let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+        let indexed = memtables.active.bytes + memtables.frozen.as_ref().map_or(0, |frozen| frozen.bytes);
         indexed + self.arrived_bytes.load(Ordering::Relaxed)
     }
 
-    /// Every batch below this journal offset is in a table or a layer.
+    /// Every batch below this journal offset is in a memtable or a layer.
     pub(crate) fn indexed_through(&self) -> u64 {
         self.indexed().through_offset
     }
 
-    /// Makes the active table the one to write out, unless one is being written already. A table without versions is worth
+    /// Makes the active memtable the one to write out, unless one is being written already. A memtable without versions is worth
     /// it, too, if it says that the journal is not needed beyond `layered_through`.
-    pub(crate) fn freeze(&self, layered_through: u64) -> Option<Arc<Table>> {
+    pub(crate) fn freeze(&self, layered_through: u64) -> Option<Arc<Memtable>> {
         let indexed = self.indexed();
-        let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(frozen) = &tables.frozen {
+        let mut memtables = self.memtables.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(frozen) = &memtables.frozen {
             return Some(frozen.clone());
         }
-        if tables.active.versions.is_empty() && indexed.through_offset <= layered_through {
+        if memtables.active.versions.is_empty() && indexed.through_offset <= layered_through {
             return None;
         }
-        let mut frozen = std::mem::take(&mut tables.active);
+        let mut frozen = std::mem::take(&mut memtables.active);
         frozen.through_offset = indexed.through_offset;
         let frozen = Arc::new(frozen);
-        tables.frozen = Some(frozen.clone());
+        memtables.frozen = Some(frozen.clone());
         Some(frozen)
     }
 
     pub(crate) fn thaw(&self) {
         let frozen = self
-            .tables
+            .memtables
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .frozen
             .take();
-        // Without the lock: to free a table takes longer than a read or a commit may wait.
+        // Without the lock: to free a memtable takes longer than a read or a commit may wait.
         drop(frozen);
     }
 
@@ -378,9 +381,9 @@ impl SegmentStore {
             found: Vec::new(),
         };
         {
-            // Tables before layers: what moves from one to the other in between is seen twice, never missed.
-            let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-            let of_key = tables.both().filter_map(|table| table.versions.get(key));
+            // Memtables before layers: what moves from one to the other in between is seen twice, never missed.
+            let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+            let of_key = memtables.both().filter_map(|memtable| memtable.versions.get(key));
             of_key.flatten().for_each(|version| search.offer(version));
         }
         let layers = self.layers();
@@ -414,10 +417,10 @@ impl SegmentStore {
             }
         };
         {
-            // Tables before layers, as above.
-            let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
-            for table in tables.both() {
-                for (key, versions) in table.versions.range(&first_key..=&last_key) {
+            // Memtables before layers, as above.
+            let memtables = self.memtables.read().unwrap_or_else(PoisonError::into_inner);
+            for memtable in memtables.both() {
+                for (key, versions) in memtable.versions.range(&first_key..=&last_key) {
                     versions.iter().for_each(|version| add(key, version.clone()));
                 }
             }

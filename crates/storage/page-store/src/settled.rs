@@ -1,4 +1,4 @@
-//! What background work would leave as it is, however far it may fold: then a merge need not look at it.
+//! What background work would leave as it is, however far it may materialize versions: then a compaction need not look at it.
 
 use crate::config::StoreConfig;
 use crate::key::{Key, Value, Version};
@@ -25,7 +25,7 @@ impl SettledBlocks {
 /// Watches the versions of a block as they are written.
 ///
 /// A settled block has short chains of pages alone, of which none begins anew, and all versions of its keys that the layer has. What a
-/// truncation or the end of a reign takes from it is known without looking (`Folder::takes_nothing_of`).
+/// truncation or the end of a reign takes from it is known without looking (`Materializer::takes_nothing_of`).
 pub(crate) struct Settling {
     deltas_max: usize,
     bytes_max: usize,

@@ -16,9 +16,9 @@ use crate::layer_change::LayerChange;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
-/// Tables that share their syncs. Far fewer than the files that a disk keeps open: of one that is closed before its sync, a failed
+/// Memtables that share their syncs. Far fewer than the files that a disk keeps open: of one that is closed before its sync, a failed
 /// write may go unreported.
-pub(crate) const TABLES_AT_ONCE_MAX: usize = 64;
+pub(crate) const MEMTABLES_AT_ONCE_MAX: usize = 64;
 
 /// A source and its heir.
 type Pair = (Arc<SegmentStore>, Arc<SegmentStore>);
@@ -30,10 +30,11 @@ impl PageStore {
         let find = |(source, heir): &(SegmentId, SegmentId)| Ok((self.indexed_segment(*source)?, self.segment(*heir)?));
         let mut pairs: Vec<Result<Pair, ReadError>> = pairs.iter().map(find).collect();
         let shared = self.write_sources(&pairs).and_then(|()| self.name_layers(&mut pairs));
-        // After the layers were taken: they were folded under this one or an earlier one.
-        let fold_point =
-            |(source, _): Pair| source.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::fold_point));
-        let answer = |pair: Result<Pair, ReadError>| shared.clone().and(pair).map(fold_point);
+        // After the layers were taken: they were materialized under this one or an earlier one.
+        let materialization_point = |(source, _): Pair| {
+            source.with_horizon(|horizon| horizon.map_or(Lsn::ZERO, Horizon::materialization_point))
+        };
+        let answer = |pair: Result<Pair, ReadError>| shared.clone().and(pair).map(materialization_point);
         pairs.into_iter().map(answer).collect()
     }
 
@@ -43,9 +44,9 @@ impl PageStore {
         let _alone = self.writing.lock();
         // The first may be one that a full disk has left frozen.
         for _ in 0..2 {
-            sources.retain(|source| source.table_bytes() != 0);
-            for some in sources.chunks(TABLES_AT_ONCE_MAX) {
-                self.write_tables_of(some, &|| ())?;
+            sources.retain(|source| source.memtable_bytes() != 0);
+            for some in sources.chunks(MEMTABLES_AT_ONCE_MAX) {
+                self.write_memtables_of(some, &|| ())?;
             }
         }
         Ok(())
@@ -85,7 +86,7 @@ fn inheritance(source: &SegmentStore, heir: &SegmentStore) -> Result<Arc<Vec<Arc
         return Err(ReadError::UnknownSegment(removed.id));
     }
     let shared = source.layers();
-    if source.is_damaged() || shared.iter().any(|layer| layer.is_rotten()) {
+    if source.is_damaged() || shared.iter().any(|layer| layer.is_corrupted()) {
         return Err(ReadError::Lost(source.id));
     }
     Ok(shared)

@@ -32,10 +32,10 @@ use crate::reserve::Reserve;
 use crate::search::View;
 use crate::segment_store::SegmentStore;
 
-/// Tables may outgrow their limit so many times before appending waits until one is written out.
-pub(crate) const TABLES_OVERRUN: usize = 3;
-/// Appending measures the tables so many times while as much log comes in as their limit is. It takes a lock of every segment.
-const MEASUREMENTS_PER_TABLE: usize = 256;
+/// Memtables may outgrow their limit so many times before appending waits until one is written out.
+pub(crate) const MEMTABLES_OVERRUN: usize = 3;
+/// Appending measures the memtables so many times while as much log comes in as their limit is. It takes a lock of every segment.
+const MEASUREMENTS_PER_MEMTABLE: usize = 256;
 
 /// The header of a flush, as recovery needs it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,8 +57,8 @@ pub struct FlushedHeader {
 pub struct StoreStatus {
     /// Bytes in the journal's files.
     pub journal_bytes: u64,
-    /// Bytes that memory tables hold.
-    pub table_bytes: u64,
+    /// Bytes that memtables hold.
+    pub memtable_bytes: u64,
     /// Bytes of cached blocks and pages.
     pub cache_bytes: u64,
     /// Bytes of all layer files: one that several segments name counts once.
@@ -83,7 +83,7 @@ pub struct PageStore {
     pub(crate) journal_files: Arc<Ranked<JournalFiles>>,
     /// Everything below this journal offset was handed to the segments.
     pub(crate) handed_over: AtomicU64,
-    /// Bytes that were to be appended since the tables were last found to have room.
+    /// Bytes that were to be appended since the memtables were last found to have room.
     pub(crate) unmeasured_bytes: AtomicUsize,
     pub(crate) segments: RwLock<BTreeMap<SegmentId, Arc<SegmentStore>>>,
     pub(crate) manifest: Ranked<Manifest>,
@@ -96,11 +96,11 @@ pub struct PageStore {
     /// Whether the manifest on the disk knows of everything that was found lost.
     pub(crate) damage_saved: AtomicBool,
     pub(crate) counters: Counters,
-    /// Held while a table is written out, by any thread: one at a time.
+    /// Held while a memtable is written out, by any thread: one at a time.
     pub(crate) writing: Ranked<()>,
-    /// Held while layers are merged or journal files removed.
-    pub(crate) merging: Ranked<()>,
-    /// Held while journal files are removed or written anew: taken after `merging`, which takes long, or without it.
+    /// Held while layers are compacted or journal files removed.
+    pub(crate) compaction: Ranked<()>,
+    /// Held while journal files are removed or written anew: taken after `compaction`, which takes long, or without it.
     pub(crate) recycling: Ranked<()>,
 }
 
@@ -124,7 +124,7 @@ impl PageStore {
         segments.values().cloned().collect()
     }
 
-    /// Journals the entries, in order. They count once [`PageStore::sync`] has returned. If tables are written out much more
+    /// Journals the entries, in order. They count once [`PageStore::sync`] has returned. If memtables are written out much more
     /// slowly than log comes in, the caller is made to help: memory stays bounded.
     pub fn append(&self, entries: &[JournalEntry]) -> Result<(), AppendError> {
         self.make_room(entries.iter().map(JournalEntry::journaled_bytes).sum())?;
@@ -182,12 +182,12 @@ impl PageStore {
 
     fn make_room(&self, bytes: usize) -> Result<(), AppendError> {
         let unmeasured = self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unmeasured < self.config.table_bytes_max / MEASUREMENTS_PER_TABLE {
+        if unmeasured < self.config.memtable_bytes_max / MEASUREMENTS_PER_MEMTABLE {
             return Ok(());
         }
-        let table_bytes_limit = TABLES_OVERRUN * self.config.table_bytes_max;
-        while table_bytes_limit <= self.table_bytes(&self.all_segments()) {
-            let written = self.write_due_table(&|| ());
+        let memtable_bytes_limit = MEMTABLES_OVERRUN * self.config.memtable_bytes_max;
+        while memtable_bytes_limit <= self.memtable_bytes(&self.all_segments()) {
+            let written = self.write_due_memtable(&|| ());
             let written = written.map_err(|error| match error {
                 ReadError::DiskFull { .. } => AppendError::DiskFull,
                 error => AppendError::Write(error.to_string()),
@@ -345,7 +345,7 @@ impl PageStore {
             Ok(segment.visible(&key, path, Position::ZERO, at, &self.blocks)?.pop())
         };
         let mut newest = last(Key::FlushHeader, at)?;
-        // What was folded away before the last ones is still in the log, down to the floor. The last ones may be of a history that
+        // What was materialized away before the last ones is still in the log, down to the floor. The last ones may be of a history that
         // this path has left.
         let end = at.min(segment.headers_end(path));
         let known = newest.as_ref().map_or(Position::ZERO, |newest| newest.position);
@@ -383,7 +383,7 @@ impl PageStore {
     }
 
     /// Whether a segment is whole, or can be made whole in its place: not if nobody knows what it acknowledged.
-    pub fn is_mendable(&self, segment: SegmentId) -> bool {
+    pub fn is_repairable(&self, segment: SegmentId) -> bool {
         let damage = self.segment(segment).map(|segment| segment.damage());
         damage.is_ok_and(|damage| damage.at_start != Loss::Log)
     }
@@ -394,7 +394,7 @@ impl PageStore {
         status.journal_bytes + status.layer_file_bytes
     }
 
-    /// How far a segment may be folded and its journal recycled.
+    /// How far a segment may be materialized and its journal recycled.
     pub fn set_horizon(&self, segment: SegmentId, horizon: Horizon) {
         if let Ok(segment) = self.segment(segment) {
             segment.set_horizon(horizon);
@@ -455,7 +455,7 @@ impl PageStore {
         let journal = self.journal_files.lock();
         StoreStatus {
             journal_bytes: journal.bytes(),
-            table_bytes: self.table_bytes(&segments) as u64,
+            memtable_bytes: self.memtable_bytes(&segments) as u64,
             cache_bytes: (self.blocks.bytes() + self.indexes.bytes() + self.pages.bytes()) as u64,
             layer_file_bytes: files.values().sum(),
             layers_count: files.len(),

@@ -2,7 +2,7 @@
 //!
 //! That is in the journal, and nowhere else: as long as every full copy of its group keeps up, the journal's files go before anybody
 //! looks into them again. Only what the journal has no room for, or a copy that lags asks for, is read from there and indexed,
-//! and written out as layers that are never folded. Those go as a whole.
+//! and written out as layers that are never materialized. Those go as a whole.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::error::ReadError;
 use crate::journal_files::has_pieces;
 use crate::layer::Layer;
 use crate::segment_store::SegmentStore;
-use crate::store::{PageStore, TABLES_OVERRUN};
+use crate::store::{MEMTABLES_OVERRUN, PageStore};
 
 impl SegmentStore {
     /// Whether it keeps log only.
@@ -32,18 +32,18 @@ struct Journaled {
 }
 
 impl PageStore {
-    /// Indexes all that a tail has in the journal alone. No more of it is in memory at once than of tables that wait to be written.
+    /// Indexes all that a tail has in the journal alone. No more of it is in memory at once than of memtables that wait to be written.
     pub(crate) fn index_whole_tail(&self, tail: &SegmentStore) -> Result<(), ReadError> {
         let end = self.handed_over.load(Ordering::Acquire);
-        while !self.index_tail(tail, end, TABLES_OVERRUN * self.config.table_bytes_max)? {
+        while !self.index_tail(tail, end, MEMTABLES_OVERRUN * self.config.memtable_bytes_max)? {
             let _alone = self.writing.lock();
-            self.write_table(tail, &|| ())?;
+            self.write_memtable(tail, &|| ())?;
         }
         Ok(())
     }
 
     /// Indexes what a tail has in the journal alone: below the offset `end`, and on from there as far as a record goes that began
-    /// before. `false`: its tables have come to `bytes_max` earlier.
+    /// before. `false`: its memtables have come to `bytes_max` earlier.
     pub(crate) fn index_tail(&self, tail: &SegmentStore, end: u64, bytes_max: usize) -> Result<bool, ReadError> {
         let mut indexed = tail.indexed();
         // Before it is known how far the journal was handed over: that has everything that the horizon covers.
@@ -61,7 +61,7 @@ impl PageStore {
             if is_discarded && !journaled.may_have_pieces {
                 continue;
             }
-            if bytes_max <= tail.table_bytes() {
+            if bytes_max <= tail.memtable_bytes() {
                 return Ok(false);
             }
             // A file that was given up meanwhile had nothing that is wanted.

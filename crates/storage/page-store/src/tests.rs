@@ -1,6 +1,7 @@
 //! The store against a naive model, and its answers to bad disks.
 
 mod archived;
+mod compaction;
 mod copies;
 mod damage;
 mod full_disk;
@@ -9,11 +10,10 @@ mod history;
 mod indexes;
 mod journal;
 mod journal_limit;
+mod journal_repair;
 mod log;
-mod mend;
-mod mend_journal;
-mod merge;
 mod pages;
+mod repair;
 mod rest;
 mod scrub;
 mod sharing;

@@ -1,4 +1,4 @@
-//! The work behind the scenes: tables become layers, layers are merged, journal files are given up and made ready.
+//! The work behind the scenes: memtables become layers, layers are compacted, journal files are given up and made ready.
 //!
 //! Invariants:
 //! - What the manifest does not name is not there: it is durable before readers see a new layer, and before an old one, or a
@@ -12,36 +12,36 @@ use std::sync::atomic::Ordering;
 
 use units::{Lsn, SegmentId};
 
+use crate::compaction;
 use crate::error::ReadError;
-use crate::fold::Folder;
 use crate::horizon::Horizon;
 use crate::journal_files::{self, Held};
 use crate::layer;
 use crate::layer::writer::sync_layers;
 use crate::layer_change::LayerChange;
 use crate::manifest::Manifest;
-use crate::merge;
+use crate::materialize::Materializer;
 use crate::read::Reading;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 
-/// Steps of a long piece of work between two looks at whether a table is due, or a journal file wanted. Few in tests, whose
-/// merges are short.
+/// Steps of a long piece of work between two looks at whether a memtable is due, or a journal file wanted. Few in tests, whose
+/// compacts are short.
 const STEPS_PER_CHECK: u32 = if cfg!(test) { 50 } else { 1024 };
-/// How often a merge gives way at one such look: it goes on however busy the host stays.
+/// How often a compaction gives way at one such look: it goes on however busy the host stays.
 pub(crate) const WAYS_GIVEN_MAX: usize = 8;
-/// Merges no longer give way once a segment has so many times the layers that one of them waits for.
-pub(crate) const MERGES_BEHIND_MAX: usize = 6;
+/// Compactions no longer give way once a segment has so many times the layers that one of them waits for.
+pub(crate) const COMPACTIONS_BEHIND_MAX: usize = 6;
 
 /// What one step of background work did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
     /// There is nothing to do.
     Idle,
-    /// A table became a layer.
-    TableWritten,
-    /// Layers were merged.
-    LayersMerged,
+    /// A memtable became a layer.
+    MemtableWritten,
+    /// Layers were compacted.
+    LayersCompacted,
     /// A segment that was removed has left the manifest, and its layers are gone.
     SegmentRemoved,
     /// A journal file was given up.
@@ -50,10 +50,10 @@ pub enum Progress {
     JournalPrepared,
 }
 
-/// What else a node is busy with. Merges wait for more layers then.
+/// What else a node is busy with. Compactions wait for more layers then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Amid {
-    /// A load or an index build. With twice as many layers a short burst ends before the merge, and a long one rewrites each byte less
+    /// A load or an index build. With twice as many layers a short burst ends before the compaction, and a long one rewrites each byte less
     /// often.
     Burst,
     /// A clone, backtrack or restore, which somebody waits for. Each leaves small layers in many segments, and they are due together.
@@ -61,12 +61,12 @@ pub enum Amid {
 }
 
 impl PageStore {
-    /// One step of background work: at most one table or one merge. `pace` is called often while it lasts, and may sleep.
+    /// One step of background work: at most one memtable or one compaction. `pace` is called often while it lasts, and may sleep.
     pub fn maintain(&self, pace: &dyn Fn()) -> Result<Progress, ReadError> {
         self.maintain_amid(None, pace, &|| false)
     }
 
-    /// The same while the node may have something more urgent. A merge that can wait calls `give_way` now and then, which sleeps for a
+    /// The same while the node may have something more urgent. A compaction that can wait calls `give_way` now and then, which sleeps for a
     /// moment if other work wants the processor, and says whether it did.
     pub fn maintain_amid(
         &self,
@@ -86,12 +86,12 @@ impl PageStore {
         // What fails must not keep the rest from being done: on a disk without room for a layer a journal file that goes makes
         // some, and one segment's damaged layer is no other's.
         let mut failed = None;
-        match self.write_due_table(pace) {
-            Ok(true) => return Ok(Progress::TableWritten),
+        match self.write_due_memtable(pace) {
+            Ok(true) => return Ok(Progress::MemtableWritten),
             Ok(false) => {}
             Err(error) => failed = Some(error),
         }
-        let _alone = self.merging.lock();
+        let _alone = self.compaction.lock();
         match self.remove_layers() {
             Ok(true) => return Ok(Progress::SegmentRemoved),
             Ok(false) => {}
@@ -111,12 +111,12 @@ impl PageStore {
         let shared = self.shared_layers();
         for segment in &segments {
             match self.discard_layers(segment) {
-                Ok(true) => return Ok(Progress::LayersMerged),
+                Ok(true) => return Ok(Progress::LayersCompacted),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
-            match self.merge_layers(segment, &shared, amid, pace, give_way) {
-                Ok(true) => return Ok(Progress::LayersMerged),
+            match self.compaction_layers(segment, &shared, amid, pace, give_way) {
+                Ok(true) => return Ok(Progress::LayersCompacted),
                 Ok(false) => {}
                 Err(error) => failed = Some(error),
             }
@@ -131,28 +131,28 @@ impl PageStore {
         }
     }
 
-    pub(crate) fn table_bytes(&self, segments: &[Arc<SegmentStore>]) -> usize {
-        segments.iter().map(|segment| segment.table_bytes()).sum()
+    pub(crate) fn memtable_bytes(&self, segments: &[Arc<SegmentStore>]) -> usize {
+        segments.iter().map(|segment| segment.memtable_bytes()).sum()
     }
 
-    /// Writes out the table that is due, if one is: the largest when tables take too much memory, or one that keeps a journal
+    /// Writes out the memtable that is due, if one is: the largest when memtables take too much memory, or one that keeps a journal
     /// that is too long.
-    pub(crate) fn write_due_table(&self, pace: &dyn Fn()) -> Result<bool, ReadError> {
+    pub(crate) fn write_due_memtable(&self, pace: &dyn Fn()) -> Result<bool, ReadError> {
         let _alone = self.writing.lock();
         self.index_arrivals();
         let segments = self.all_segments();
         let due = match self.segment_that_pins_the_journal(&segments) {
             Some(pinning) => segments.iter().find(|segment| segment.id == pinning),
-            None if self.config.table_bytes_max <= self.table_bytes(&segments) => {
-                segments.iter().max_by_key(|segment| segment.table_bytes())
+            None if self.config.memtable_bytes_max <= self.memtable_bytes(&segments) => {
+                segments.iter().max_by_key(|segment| segment.memtable_bytes())
             }
             None => None,
         };
-        due.map_or(Ok(false), |segment| self.write_table(segment, pace))
+        due.map_or(Ok(false), |segment| self.write_memtable(segment, pace))
     }
 
-    /// If the journal is too long: a segment that has to write its table out before the oldest file can go. Not one that holds
-    /// the file for a long record that is still coming in: its table would be written in vain, and again with every flush.
+    /// If the journal is too long: a segment that has to write its memtable out before the oldest file can go. Not one that holds
+    /// the file for a long record that is still coming in: its memtable would be written in vain, and again with every flush.
     fn segment_that_pins_the_journal(&self, segments: &[Arc<SegmentStore>]) -> Option<SegmentId> {
         let needed: BTreeMap<SegmentId, u64> = {
             let files = self.journal_files.lock();
@@ -168,7 +168,7 @@ impl PageStore {
         for tail in segments.iter().filter(|one| one.is_tail()) {
             // It indexes what has to be written out, and no more.
             if let Some(last) = needed.get(&tail.id)
-                && let Err(error) = self.index_tail(tail, last + 1, self.config.table_bytes_max)
+                && let Err(error) = self.index_tail(tail, last + 1, self.config.memtable_bytes_max)
             {
                 tracing::warn!(segment = %tail.id, %error, "store.maintain: a tail's log stays in the journal");
             }
@@ -191,8 +191,8 @@ impl PageStore {
         oldest.held.iter().find(pins).map(|(segment, _)| *segment)
     }
 
-    /// Writes every table out, so that the journal is not needed at the next start.
-    pub fn write_tables(&self) -> Result<(), ReadError> {
+    /// Writes every memtable out, so that the journal is not needed at the next start.
+    pub fn write_memtables(&self) -> Result<(), ReadError> {
         let segments = self.all_segments();
         for tail in segments.iter().filter(|segment| segment.is_tail()) {
             self.index_whole_tail(tail)?;
@@ -200,7 +200,7 @@ impl PageStore {
         let _alone = self.writing.lock();
         self.index_arrivals();
         for segment in &segments {
-            self.write_table(segment, &|| ())?;
+            self.write_memtable(segment, &|| ())?;
         }
         Ok(())
     }
@@ -237,30 +237,30 @@ impl PageStore {
         manifest.last_layer
     }
 
-    fn folder<'a>(&'a self, segment: &'a SegmentStore, horizon: &'a Horizon) -> Folder<'a> {
+    fn materializer<'a>(&'a self, segment: &'a SegmentStore, horizon: &'a Horizon) -> Materializer<'a> {
         let reading = Reading {
             is_readers: false,
             ..self.reading(&horizon.path)
         };
-        Folder::new(&self.config, reading, horizon, segment)
+        Materializer::new(&self.config, reading, horizon, segment)
     }
 
-    /// The horizon, once every record that it covers is indexed: a fold must not miss one that is still to be.
+    /// The horizon, once every record that it covers is indexed: materialization must not miss one that is still to be.
     fn indexed_horizon(&self, segment: &SegmentStore) -> Option<Horizon> {
         let horizon = segment.horizon();
         segment.index_arrivals(self.handed_over.load(Ordering::Acquire));
         horizon
     }
 
-    pub(crate) fn write_table(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
-        self.write_tables_of(&[segment], pace)
+    pub(crate) fn write_memtable(&self, segment: &SegmentStore, pace: &dyn Fn()) -> Result<bool, ReadError> {
+        self.write_memtables_of(&[segment], pace)
     }
 
-    /// A layer for each table, and one change of the manifest for all. `false`: none had anything to write.
-    pub(crate) fn write_tables_of(&self, segments: &[&SegmentStore], pace: &dyn Fn()) -> Result<bool, ReadError> {
+    /// A layer for each memtable, and one change of the manifest for all. `false`: none had anything to write.
+    pub(crate) fn write_memtables_of(&self, segments: &[&SegmentStore], pace: &dyn Fn()) -> Result<bool, ReadError> {
         let mut changes: Vec<LayerChange<'_>> = Vec::new();
         for segment in segments {
-            match self.table_as_layer(segment, pace) {
+            match self.memtable_as_layer(segment, pace) {
                 Ok(change) => changes.extend(change),
                 Err(error) => {
                     let written = changes.iter().flat_map(|change| &change.new);
@@ -273,37 +273,37 @@ impl PageStore {
         sync_layers(&*self.disk, &Vec::from_iter(written))?;
         self.commit_layers(&mut self.manifest.lock(), &changes)?;
         for change in &changes {
-            self.counters.table_written(change.new.first().map(|layer| &**layer));
+            self.counters.memtable_written(change.new.first().map(|layer| &**layer));
             change.segment.thaw();
         }
         Ok(!changes.is_empty())
     }
 
-    fn table_as_layer<'a>(
+    fn memtable_as_layer<'a>(
         &self,
         segment: &'a SegmentStore,
         pace: &dyn Fn(),
     ) -> Result<Option<LayerChange<'a>>, ReadError> {
         let horizon = self.indexed_horizon(segment);
         let layered_through = self.manifest.lock().through_offset(segment.id);
-        let Some(table) = segment.freeze(layered_through) else {
+        let Some(memtable) = segment.freeze(layered_through) else {
             return Ok(None);
         };
-        let folds = horizon.as_ref().filter(|_| !segment.is_damaged());
-        let mut folder = folds.map(|horizon| self.folder(segment, horizon));
+        let materializes = horizon.as_ref().filter(|_| !segment.is_damaged());
+        let mut materializer = materializes.map(|horizon| self.materializer(segment, horizon));
         let writer = self.layer_writer();
-        let mut layer = merge::write_table(&table, folder.as_mut(), writer, pace)?;
+        let mut layer = compaction::write_memtable(&memtable, materializer.as_mut(), writer, pace)?;
         layer
             .iter_mut()
-            .zip(folds)
+            .zip(materializes)
             .for_each(|(layer, horizon)| horizon.mark_history(layer));
         Ok(Some(LayerChange {
-            through_offset: table.through_offset,
+            through_offset: memtable.through_offset,
             ..LayerChange::of(segment, &[], layer.map(Arc::new))
         }))
     }
 
-    fn merge_layers(
+    fn compaction_layers(
         &self,
         segment: &SegmentStore,
         shared: &BTreeSet<u64>,
@@ -317,9 +317,9 @@ impl PageStore {
             Some(Amid::Fork) => 4,
         };
         let layers = segment.layers();
-        let chosen = merge::choose(&layers, shared, patience * self.config.merge_layers)
-            .or_else(|| segment.with_horizon(|horizon| merge::expired(&layers, shared, horizon?)))
-            .or_else(|| merge::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
+        let chosen = compaction::choose(&layers, shared, patience * self.config.compaction_layers)
+            .or_else(|| segment.with_horizon(|horizon| compaction::expired(&layers, shared, horizon?)))
+            .or_else(|| compaction::much_searched(&layers, shared).filter(|_| amid != Some(Amid::Fork)));
         drop(layers);
         let Some((chosen, horizon)) = chosen.and_then(|chosen| Some((chosen, self.indexed_horizon(segment)?))) else {
             return Ok(false);
@@ -330,33 +330,33 @@ impl PageStore {
             pace();
             keys.set(keys.get().wrapping_add(1));
             if keys.get().is_multiple_of(STEPS_PER_CHECK) {
-                self.interrupt_merge(pace, give_way);
+                self.interrupt_compaction(pace, give_way);
             }
         };
-        let mut folder = (!segment.is_damaged()).then(|| self.folder(segment, &horizon));
-        let merged = merge::merge(&chosen, folder.as_mut(), writer, &pace);
-        let (mut merged, passed_on) = merged.inspect_err(|error| {
+        let mut materializer = (!segment.is_damaged()).then(|| self.materializer(segment, &horizon));
+        let compacted = compaction::compact(&chosen, materializer.as_mut(), writer, &pace);
+        let (mut compacted, passed_on) = compacted.inspect_err(|error| {
             self.note_loss(segment, &chosen, error);
         })?;
-        merged.iter_mut().for_each(|layer| horizon.mark_history(layer));
-        let merged = self.change_layers(segment, &chosen, merged, 0)?;
+        compacted.iter_mut().for_each(|layer| horizon.mark_history(layer));
+        let compacted = self.change_layers(segment, &chosen, compacted, 0)?;
         let old = chosen.iter().map(|layer| &**layer);
-        self.counters.merged(old, merged.as_deref(), passed_on);
+        self.counters.compacted(old, compacted.as_deref(), passed_on);
         Ok(true)
     }
 
-    /// A long merge must keep neither tables from being written out nor journal files that nobody needs, also while it gives way.
-    fn interrupt_merge(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
-        // The mending of a journal waits for the merge's end.
+    /// A long compaction must keep neither memtables from being written out nor journal files that nobody needs, also while it gives way.
+    fn interrupt_compaction(&self, pace: &dyn Fn(), give_way: &dyn Fn() -> bool) {
+        // The repair of a journal waits for the compaction's end.
         let can_wait = |segment: &Arc<SegmentStore>| {
-            !segment.is_damaged() && segment.layers().len() < MERGES_BEHIND_MAX * self.config.merge_layers
+            !segment.is_damaged() && segment.layers().len() < COMPACTIONS_BEHIND_MAX * self.config.compaction_layers
         };
         for _ in 0..WAYS_GIVEN_MAX {
-            if let Err(error) = self.write_due_table(pace) {
-                tracing::warn!(%error, "store.merge: a table that is due cannot be written");
+            if let Err(error) = self.write_due_memtable(pace) {
+                tracing::warn!(%error, "store.compact: a memtable flush failed");
             }
             if let Err(error) = self.recycle_all() {
-                tracing::warn!(%error, "store.merge: a file of the journal stays");
+                tracing::warn!(%error, "store.compact: a journal file cannot be recycled");
             }
             if !(self.all_segments().iter().all(can_wait) && give_way()) {
                 return;

@@ -1,12 +1,12 @@
 //! What a segment gives to a peer that no journal can help: every version of a range of keys.
 //!
-//! An answer has a run of blocks for each layer and each table that has some of them. Blocks of a layer that is wanted as a whole go
+//! An answer has a run of blocks for each layer and each memtable that has some of them. Blocks of a layer that is wanted as a whole go
 //! out as they lie in the file; only those at the ends of the range are unpacked, and those of layers with versions that the
 //! asker does not see or already has. Many versions of one key that no answer has room for are given in the order of their
 //! positions.
 //!
-//! Every answer is made from all tables and layers as they are at that moment. Between two answers records may come, and
-//! versions may be folded up to a higher floor; the answers name both, and the asker relies on the lowest position and the
+//! Every answer is made from all memtables and layers as they are at that moment. Between two answers records may come, and
+//! versions may be materialized up to a higher floor; the answers name both, and the asker relies on the lowest position and the
 //! highest floor of all.
 
 mod cut;
@@ -52,9 +52,9 @@ impl PageStore {
             (None, Some((next, _))) => self.noting_loss(&segment, divide(&segment, asked.after, next))?,
             _ => (Vec::new(), 0),
         };
-        // After everything was looked at: what was folded until now was folded under this one or an earlier one.
-        let folded = segment.horizon().map_or(Position::ZERO, |horizon| {
-            Position::new(horizon.path.epoch(), horizon.fold_point())
+        // After everything was looked at: what was materialized until now was materialized under this one or an earlier one.
+        let materialized = segment.horizon().map_or(Position::ZERO, |horizon| {
+            Position::new(horizon.path.epoch(), horizon.materialization_point())
         });
         let (runs, content) = runs.finish();
         Ok(Versions {
@@ -65,8 +65,8 @@ impl PageStore {
                 above,
             }),
             through,
-            floor: if asked.floor.lsn < folded.lsn {
-                folded
+            floor: if asked.floor.lsn < materialized.lsn {
+                materialized
             } else {
                 asked.floor
             },
@@ -105,8 +105,8 @@ fn give(
     for layer in &cut.layers {
         runs.add_layer(wanted, layer)?;
     }
-    for table in &cut.tables {
-        runs.add_table(wanted, table);
+    for memtable in &cut.memtables {
+        runs.add_memtable(wanted, memtable);
     }
     Ok((runs, next))
 }

@@ -79,7 +79,7 @@ pub enum Read {
     Layers {
         /// That one.
         heir: SegmentId,
-        /// Versions that only reads below this need may be missing, whatever was folded since the node's start.
+        /// Versions that only reads below this need may be missing, whatever was materialized since the node's start.
         floor: Lsn,
     },
     /// Flush headers, whatever keys and bytes are named.
@@ -97,12 +97,12 @@ pub enum Read {
     },
 }
 
-/// Where a segment stands on its timeline: what the page store may fold, collect and recycle.
+/// Where a segment stands on its timeline: what the page store may materialize, collect and recycle.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reach {
     /// The installed path of timelines.
     pub path: Path,
-    /// Announced as durable: nothing above is folded.
+    /// Announced as durable: nothing above is materialized.
     pub durable: Position,
     /// The announced floor, as far as a synced state remembers it: older versions may be collapsed.
     pub floor: Position,

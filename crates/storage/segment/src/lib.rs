@@ -25,7 +25,7 @@ pub use effect::{Effect, PartId, Reach, Read};
 pub use segment::Segment;
 pub use segment::copying::Taken;
 pub use segment::journal::Forgets;
-pub use segment::mending::{MendStep, Needs};
+pub use segment::repair::{Needs, RepairStep};
 pub use state::{SegmentState, StateError};
 
 #[cfg(test)]

@@ -7,8 +7,8 @@ mod fetching;
 mod fork;
 mod gossip;
 pub(crate) mod journal;
-pub(crate) mod mending;
 mod reads;
+pub(crate) mod repair;
 mod tail;
 
 use timeline::Path;
@@ -36,7 +36,7 @@ pub struct Segment {
     recyclable: Position,
     /// The floor in the last state that the shell was told to journal.
     floor_kept: Position,
-    /// The floor that a synced state remembers: what is folded under it is not read below it after a restart either.
+    /// The floor that a synced state remembers: what is materialized under it is not read below it after a restart either.
     floor_synced: Position,
     /// What a synced state says to be discarded.
     discarded_synced: Position,

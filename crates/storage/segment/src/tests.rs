@@ -4,11 +4,11 @@ mod copy_slots;
 mod copying;
 mod holes;
 mod journal;
-mod mending;
 mod reading;
-mod reigns;
+mod repair;
 mod tail;
 mod whole;
+mod writer_epochs;
 
 use std::time::Duration;
 

@@ -18,11 +18,11 @@ const LIMIT: Duration = Duration::from_secs(4);
 pub(crate) async fn say(node: Arc<Node>, work: mpsc::Sender<Work>) {
     let began = Instant::now();
     let put_at_rest = async {
-        let (done, last_turn) = oneshot::channel();
+        let (done, last_group_commit) = oneshot::channel();
         work.send(Work::End { done })
             .await
             .map_err(|_| "its thread has ended")?;
-        last_turn.await.map_err(|_| "it takes nothing more")?;
+        last_group_commit.await.map_err(|_| "it takes nothing more")?;
         let resting = tokio::task::spawn_blocking(move || node.store.put_at_rest());
         match resting.await {
             Ok(rested) => rested.map_err(|error| error.to_string()),

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use node_core::{NotMended, Question, Segments};
+use node_core::{NotRepaired, Question, Segments};
 use page_store::{AppendError, JournalEntry};
-use segment::{Forgets, MendStep, PartId, Segment, Taken};
+use segment::{Forgets, PartId, RepairStep, Segment, Taken};
 use tokio::sync::{mpsc, oneshot};
 use units::SegmentId;
 use wire_format::message::{Request, Response};
@@ -21,8 +21,8 @@ use crate::work::{ReplyTo, Work};
 
 /// Requests waiting for the journal thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 4096;
-/// Requests taken in one turn, at most.
-const TURN_MAX: usize = 1024;
+/// Requests taken in one group commit, at most.
+const GROUP_COMMIT_MAX: usize = 1024;
 const TICK: Duration = Duration::from_millis(25);
 /// Ticks between two looks at what can be forgotten.
 const FORGET_TICKS: u64 = 20;
@@ -39,13 +39,13 @@ async fn send_ticks(work: mpsc::Sender<Work>) {
     }
 }
 
-type Turn = node_core::Turn<ReplyTo>;
+type GroupCommit = node_core::GroupCommit<ReplyTo>;
 
-/// Serves the connections for the log, and takes turns, until no more connections can come. An error means that the journal
+/// Serves the connections for the log, and runs group commits, until no more connections can come. An error means that the journal
 /// is closed: then only a restart helps, and it says why.
 ///
 /// What is written and synced here blocks the thread, which has nothing better to do: every connection it serves waits for
-/// just that, and what arrives meanwhile makes the next turn.
+/// just that, and what arrives meanwhile makes the next group commit.
 pub(crate) async fn run(
     served: Served,
     mut queue: mpsc::Receiver<Work>,
@@ -58,35 +58,37 @@ pub(crate) async fn run(
             tokio::spawn(connection.converse(served.clone()));
         }
     };
-    let taking_turns = async {
+    let committing = async {
         let mut ticks = 0;
-        let mut taken = Vec::with_capacity(TURN_MAX);
+        let mut taken = Vec::with_capacity(GROUP_COMMIT_MAX);
         loop {
-            queue.recv_many(&mut taken, TURN_MAX).await;
-            let mut turn = Turn::default();
+            queue.recv_many(&mut taken, GROUP_COMMIT_MAX).await;
+            let mut group_commit = GroupCommit::default();
             let (mut rooms, mut waiting) = (Vec::new(), Vec::new());
             let mut ending = None;
             for work in taken.drain(..) {
                 match work {
                     Work::Request { reply, request, room } => {
-                        decide(&node, &mut turn, reply, &request);
+                        decide(&node, &mut group_commit, reply, &request);
                         rooms.push(room);
                     }
-                    Work::Fetched { segment, response } => fetched(&node, &mut turn, segment, response),
-                    Work::Taken { segment, part, taken } => versions_taken(&node, &mut turn, segment, part, taken),
-                    Work::Mending { segment, step, done } => {
-                        waiting.extend(mending(&node, &mut turn, segment, step, done))
+                    Work::Fetched { segment, response } => fetched(&node, &mut group_commit, segment, response),
+                    Work::Taken { segment, part, taken } => {
+                        versions_taken(&node, &mut group_commit, segment, part, taken)
+                    }
+                    Work::Repairing { segment, step, done } => {
+                        waiting.extend(repair_step(&node, &mut group_commit, segment, step, done))
                     }
                     Work::Tick => {
                         ticks += 1;
                         let is_due = ticks % FORGET_TICKS == 0 || has_long_journal(&node);
                         let forgets = is_due.then_some(Forgets::WhatNobodyAsksFor);
-                        tick(&node, &mut turn, forgets);
+                        tick(&node, &mut group_commit, forgets);
                     }
                     Work::End { done } => ending = Some(done),
                 }
             }
-            let journaled = finish(&node, turn, &questions);
+            let journaled = finish(&node, group_commit, &questions);
             for done in waiting {
                 // A caller that has gone meanwhile needs no answer.
                 let _ = done.send(journaled.is_ok());
@@ -95,11 +97,11 @@ pub(crate) async fn run(
                 return Err(reason);
             }
             if let Some(done) = ending {
-                // The first turn journals what is forgotten, the second one tells the store.
+                // The first group commit journals what is forgotten, the second one tells the store.
                 for _ in 0..2 {
-                    let mut turn = Turn::default();
-                    tick(&node, &mut turn, Some(Forgets::WhatAllHave));
-                    finish(&node, turn, &questions).map_err(|error| error.to_string())?;
+                    let mut group_commit = GroupCommit::default();
+                    tick(&node, &mut group_commit, Some(Forgets::WhatAllHave));
+                    finish(&node, group_commit, &questions).map_err(|error| error.to_string())?;
                 }
                 // The caller may have lost patience.
                 let _ = done.send(());
@@ -109,40 +111,40 @@ pub(crate) async fn run(
     };
     tokio::select! {
         () = serving => Ok(()),
-        ended = taking_turns => ended,
+        ended = committing => ended,
         () = send_ticks(served.work.clone()) => Ok(()),
     }
 }
 
-fn decide(node: &Node, turn: &mut Turn, reply: ReplyTo, request: &Request) {
+fn decide(node: &Node, group_commit: &mut GroupCommit, reply: ReplyTo, request: &Request) {
     let Some(id) = request.segment() else {
-        turn.answers.push((reply, Response::Status(node.status())));
+        group_commit.answers.push((reply, Response::Status(node.status())));
         return;
     };
     if matches!(request, Request::Append { .. }) {
         node.note_log();
     }
-    node.segments().request(turn, reply, id, request);
+    node.segments().request(group_commit, reply, id, request);
 }
 
-fn fetched(node: &Node, turn: &mut Turn, id: SegmentId, response: Option<Response>) {
+fn fetched(node: &Node, group_commit: &mut GroupCommit, id: SegmentId, response: Option<Response>) {
     if let Some(Response::Batches(batches)) = &response {
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
         CATCH_UP_BYTES.add(bytes as u64);
     }
-    if let Err(refusal) = node.segments().fetched(turn, node.now(), id, response) {
+    if let Err(refusal) = node.segments().fetched(group_commit, node.now(), id, response) {
         tracing::info!(segment = %id, %refusal, "segment.fetch: another peer is asked");
     }
 }
 
 /// A peer gave versions, or did not.
-fn versions_taken(node: &Node, turn: &mut Turn, id: SegmentId, part: PartId, taken: Taken) {
+fn versions_taken(node: &Node, group_commit: &mut GroupCommit, id: SegmentId, part: PartId, taken: Taken) {
     let mut segments = node.segments();
     let standing = |segments: &Segments| segments.get(&id).map(|one| (one.complete(), one.is_copying()));
     let Some((complete, copying)) = standing(&segments) else {
         return;
     };
-    if let Err(refusal) = segments.taken(turn, node.now(), id, part, taken) {
+    if let Err(refusal) = segments.taken(group_commit, node.now(), id, part, taken) {
         tracing::debug!(segment = %id, %refusal, "segment.copy: another peer is asked");
     }
     let segment = &segments[&id];
@@ -155,31 +157,31 @@ fn versions_taken(node: &Node, turn: &mut Turn, id: SegmentId, part: PartId, tak
     }
 }
 
-/// A copy is being mended: a step of that. Answers with whom to tell once it is synced.
-fn mending(
+/// A copy is being repaired: a step of that. Answers with whom to tell once it is synced.
+fn repair_step(
     node: &Node,
-    turn: &mut Turn,
+    group_commit: &mut GroupCommit,
     id: SegmentId,
-    step: MendStep,
+    step: RepairStep,
     done: oneshot::Sender<bool>,
 ) -> Option<oneshot::Sender<bool>> {
-    let is_last = matches!(step, MendStep::Mended);
+    let is_last = matches!(step, RepairStep::Repaired);
     let mut segments = node.segments();
-    match segments.mend(turn, &node.store, id, step) {
+    match segments.repair(group_commit, &node.store, id, step) {
         Ok(()) => {
             if is_last {
                 let complete = segments[&id].complete();
-                tracing::info!(segment = %id, %complete, "segment.mended: it has its vote again");
+                tracing::info!(segment = %id, %complete, "segment.repair: the segment counts towards the quorum again");
             }
             Some(done)
         }
-        Err(NotMended::MoreIsLost) => {
+        Err(NotRepaired::MoreIsLost) => {
             // A caller that has gone meanwhile needs no answer.
             let _ = done.send(false);
             None
         }
         // Who waits hears that nobody is left to tell it anything.
-        Err(NotMended::Gone) => None,
+        Err(NotRepaired::Gone) => None,
     }
 }
 
@@ -189,64 +191,67 @@ fn has_long_journal(node: &Node) -> bool {
     node.is_busy() && node.journal_retained_bytes_max / 2 < node.store.journal_bytes()
 }
 
-fn tick(node: &Node, turn: &mut Turn, forgets: Option<Forgets>) {
+fn tick(node: &Node, group_commit: &mut GroupCommit, forgets: Option<Forgets>) {
     let mut segments = node.segments();
     let is_crowded = forgets.is_some() && {
         let links: usize = segments.values().map(Segment::links_held).sum();
         LINKS_MAX < links || node.journal_retained_bytes_max < node.store.journal_bytes()
     };
-    for standing in segments.tick(turn, node.now(), forgets, is_crowded) {
+    for standing in segments.tick(group_commit, node.now(), forgets, is_crowded) {
         standing.tell(&node.store);
     }
 }
 
 /// Journals, syncs, and only then lets anything out (`docs/internals/protocol.md`: a segment never acknowledges, and never promises,
 /// what a power cut can take away).
-fn finish(node: &Node, mut turn: Turn, questions: &mpsc::Sender<Question>) -> Result<(), AppendError> {
-    let journaled = journal(node, &turn);
+fn finish(node: &Node, mut group_commit: GroupCommit, questions: &mpsc::Sender<Question>) -> Result<(), AppendError> {
+    let journaled = journal(node, &group_commit);
     match &journaled {
         Ok(()) => {
-            node.segments().synced(&turn);
-            for removed in &turn.removed {
+            node.segments().synced(&group_commit);
+            for removed in &group_commit.removed {
                 tracing::info!(segment = %removed, "segment.remove");
             }
-            if !turn.entries.is_empty() && node.stopped().is_some() {
+            if !group_commit.entries.is_empty() && node.stopped().is_some() {
                 tracing::info!("journal.resume");
                 node.set_stopped(None);
             }
         }
         Err(error) => {
             let reason = error.to_string();
-            for (segment, error) in node.segments().roll_back(&turn, &node.store) {
+            for (segment, error) in node.segments().roll_back(&group_commit, &node.store) {
                 tracing::error!(%segment, %error, "segment.damaged");
             }
-            turn.refuse_all(&reason);
+            group_commit.refuse_all(&reason);
             if node.stopped().as_ref() != Some(&reason) {
                 tracing::error!(%error, "journal.stop: no more log is taken");
                 node.set_stopped(Some(reason));
             }
         }
     }
-    send(turn.answers);
-    for question in turn.questions {
+    send(group_commit.answers);
+    for question in group_commit.questions {
         // A question that finds the queue full is asked again by a tick, when the segment no longer waits for its answer.
         let _ = questions.try_send(question);
     }
     journaled
 }
 
-fn journal(node: &Node, turn: &Turn) -> Result<(), AppendError> {
-    if turn.entries.is_empty() {
+fn journal(node: &Node, group_commit: &GroupCommit) -> Result<(), AppendError> {
+    if group_commit.entries.is_empty() {
         return Ok(());
     }
-    for entry in &turn.entries {
+    for entry in &group_commit.entries {
         if let JournalEntry::Batch { batch, .. } = entry {
             APPEND_BYTES.observe(batch.bytes().len() as u64);
         }
     }
     let began = Instant::now();
     LOAD.sync_begins(began);
-    let synced = node.store.append(&turn.entries).and_then(|()| node.store.sync());
+    let synced = node
+        .store
+        .append(&group_commit.entries)
+        .and_then(|()| node.store.sync());
     let took = began.elapsed();
     LOAD.sync_ended(took);
     match &synced {

@@ -6,14 +6,14 @@ use tokio::task::AbortHandle;
 
 /// Their greetings, the longest first. One too many ends the first of them: a caller that belongs here needs a moment only, so nobody
 /// keeps it out by connecting and saying nothing.
-pub(crate) struct Strangers {
+pub(crate) struct PendingHandshakes {
     greetings: VecDeque<AbortHandle>,
     count_max: usize,
 }
 
-impl Strangers {
-    pub(crate) fn new(count_max: usize) -> Strangers {
-        Strangers {
+impl PendingHandshakes {
+    pub(crate) fn new(count_max: usize) -> PendingHandshakes {
+        PendingHandshakes {
             greetings: VecDeque::new(),
             count_max,
         }
@@ -43,17 +43,17 @@ mod tests {
 
     #[tokio::test]
     async fn who_says_nothing_makes_way_and_who_is_through_takes_no_place() {
-        let mut strangers = Strangers::new(2);
+        let mut handshakes = PendingHandshakes::new(2);
         let silent = || tokio::spawn(std::future::pending::<()>());
         let (first, second, third) = (silent(), silent(), silent());
-        assert!(strangers.admit(first.abort_handle()));
-        assert!(strangers.admit(second.abort_handle()));
-        assert!(!strangers.admit(third.abort_handle()), "the first had to go");
+        assert!(handshakes.admit(first.abort_handle()));
+        assert!(handshakes.admit(second.abort_handle()));
+        assert!(!handshakes.admit(third.abort_handle()), "the first had to go");
         assert!(first.await.expect_err("it was given up").is_cancelled());
         second.abort();
         assert!(second.await.is_err());
         assert!(
-            strangers.admit(silent().abort_handle()),
+            handshakes.admit(silent().abort_handle()),
             "the second has gone by itself"
         );
         assert!(!third.is_finished());

@@ -12,7 +12,7 @@
 //! | `identity` | whose files these are |
 //! | [`load`] | how loaded the node is |
 //! | `node` | the segments and the store, shared by all threads |
-//! | `turns` | the journal thread |
+//! | `group_commit` | the journal thread |
 //! | `farewell` | the end of a node that is asked to end |
 //! | `reads`, `read_queue` | the reading threads, and what waits for them |
 //! | `network`, `answers` | connections of instances and peers, and the way back on each |
@@ -22,7 +22,7 @@
 //! | `fetching` | the threads that fetch what a restore has left in an archive |
 //! | `upkeep` | the background thread |
 //! | `scrub` | the thread that reads everything at rest again |
-//! | `mend` | the thread that takes what was lost at rest from peers |
+//! | `repair` | the thread that takes what was lost at rest from peers |
 //! | [`metrics`] | what it tells in numbers |
 
 mod answers;
@@ -34,10 +34,11 @@ mod disk_space;
 mod error;
 mod farewell;
 mod fetching;
+mod group_commit;
+mod handshakes;
 mod identity;
 mod last_pass;
 pub mod load;
-mod mend;
 pub mod metrics;
 mod network;
 mod node;
@@ -45,10 +46,9 @@ mod passes;
 mod peers;
 mod read_queue;
 mod reads;
+mod repair;
 mod sampling;
 mod scrub;
-mod strangers;
-mod turns;
 mod upkeep;
 mod work;
 
@@ -112,7 +112,7 @@ async fn serve(
     let node = Arc::new(Node::new(&config, opened, engines, archives)?);
     tracing::info!(node = %config.name, address = %config.listen, segments = node.segment_count(), "node.start");
 
-    let (work, work_queue) = mpsc::channel(turns::QUEUE_MAX);
+    let (work, work_queue) = mpsc::channel(group_commit::QUEUE_MAX);
     let read_queue = ReadQueue::open(reads::QUEUE_MAX);
     let (copies, copy_queue) = mpsc::channel(reads::QUEUE_MAX);
     let (shares, share_queue) = mpsc::channel(reads::QUEUE_MAX);
@@ -135,7 +135,7 @@ async fn serve(
             .build()
             .map_err(StorageError::Thread)?;
         let journal = move || {
-            if let Err(reason) = runtime.block_on(turns::run(served, work_queue, log_connections, questions)) {
+            if let Err(reason) = runtime.block_on(group_commit::run(served, work_queue, log_connections, questions)) {
                 // If nobody waits for it, the node is ending anyway.
                 let _ = closed.send(reason);
             }
@@ -191,8 +191,8 @@ async fn serve(
             .enable_all()
             .build()
             .map_err(StorageError::Thread)?;
-        let mend = move || runtime.block_on(mend::run(&node, &caller, &work, &stop));
-        named("mend").spawn(mend).map_err(StorageError::Thread)?;
+        let repair = move || runtime.block_on(repair::run(&node, &caller, &work, &stop));
+        named("repair").spawn(repair).map_err(StorageError::Thread)?;
     }
     // The journal thread ends with the last of its connections, but not before it has said farewell.
     let _connections = logs.clone();

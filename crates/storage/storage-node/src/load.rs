@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Looks that a time of syncs is the mean of: at one a second, what a disk did in the last ten seconds. A single slow sync,
-/// such as by a merge of layers, says little.
+/// such as by a compaction of layers, says little.
 const LOOKS_MAX: usize = 10;
 
 /// The load of the node in this process.

@@ -6,130 +6,129 @@ use wire_format::message::{Refusal, Request};
 telemetry::metrics! {
     /// A storage node.
     pub STORAGE;
-    /// Bytes of each batch of log that was written to the journal; their sum and their count are the log that came in.
+    /// Size of each WAL batch written to the journal. The sum is the WAL received.
     pub(crate) APPEND_BYTES: Histogram<9> = Histogram::bytes("storage_log_append_bytes");
-    /// How long the journal takes to write what has come in and to sync it: every acknowledgement waits for that. The count
-    /// is that of syncs.
+    /// Duration of each group commit: the journal write and sync for which every acknowledgement waits.
     pub(crate) SYNC_SECONDS: Histogram<16> = Histogram::seconds("storage_journal_sync_seconds");
-    /// Times that the journal could not be written or synced; nothing of what was refused is acknowledged.
+    /// Failed journal writes and syncs. The affected WAL is not acknowledged.
     pub(crate) SYNCS_FAILED: Counter = Counter::new("storage_journal_syncs_failed_total");
-    /// Whether the node takes no more log (1), such as for a full disk or a failed sync.
+    /// Whether the node has stopped accepting WAL (1), for example after a full disk or a failed sync.
     pub(crate) JOURNAL_STOPPED: Sampled = Sampled::gauge("storage_journal_stopped", &[]);
-    /// Requests that wait for the journal's thread.
+    /// Requests waiting for the journal thread.
     pub(crate) JOURNAL_QUEUE: Sampled = Sampled::gauge("storage_journal_queue", &[]);
-    /// Bytes of journal files, what is kept for copies that are behind included.
+    /// Size of the journal files, including WAL retained for lagging segments.
     pub(crate) JOURNAL_BYTES: Sampled = Sampled::gauge("storage_journal_bytes", &[]);
-    /// Bytes of journal that are kept at most.
+    /// Limit on the retained journal.
     pub(crate) JOURNAL_BYTES_MAX: Sampled = Sampled::gauge("storage_journal_limit_bytes", &[]);
-    /// Journal files that nobody needed any more.
+    /// Journal files that were recycled.
     pub(crate) JOURNAL_RECYCLED: Sampled = Sampled::counter("storage_journal_files_recycled_total", &[]);
-    /// Links of batches that are held in memory.
+    /// Links between WAL batches that are held in memory.
     pub(crate) LINKS: Sampled = Sampled::gauge("storage_links", &[]);
-    /// Links of batches that are held in memory at most; beyond it, the oldest durable ones are forgotten.
+    /// Limit on the links in memory. At this limit, the oldest durable links are evicted.
     pub(crate) LINKS_LIMIT: Sampled = Sampled::gauge("storage_links_limit", &[]);
-    /// Segments by their state. `complete`: all log that is known to be durable is here; `catching_up`: some is on its way
-    /// from the peers; `copying`: it was born as a copy of others and is not whole yet; `stranded`: it takes what no journal
-    /// has any more from the layers of its peers; `mending`: what it lost is being taken from its peers, until then it has no vote;
-    /// `damaged`: something that was acknowledged is lost, so that it has no vote.
+    /// Segments by state. `complete`: has all WAL known to be durable. `catching_up`: is fetching missing WAL from its
+    /// peers. `copying`: is being rebuilt. `stranded`: is catching up from its peers' layer files, because their
+    /// journals no longer have the WAL. `mending`: is being repaired and is excluded from the quorum until then.
+    /// `damaged`: has lost acknowledged data and is excluded from the quorum.
     pub(crate) SEGMENTS: Sampled = Sampled::gauge("storage_segments", &["state"]);
-    /// Log that is known to be durable and is not complete in this copy, in bytes: what its acknowledgements lag behind.
+    /// WAL between the segment's complete LSN and the durable LSN.
     pub(crate) SEGMENT_LAG_BYTES: Sampled = Sampled::gauge("storage_segment_lag_bytes", &["segment"]);
-    /// Log between the floor, below which nobody reads, and the durable position, in bytes: versions that have to be kept.
+    /// WAL between the GC horizon and the durable LSN. Page versions in this range must be retained.
     pub(crate) SEGMENT_FLOOR_LAG_BYTES: Sampled = Sampled::gauge("storage_segment_floor_lag_bytes", &["segment"]);
-    /// Bytes of the segment's layer files.
+    /// Size of the segment's layer files.
     pub(crate) SEGMENT_LAYER_BYTES: Sampled = Sampled::gauge("storage_segment_layer_bytes", &["segment"]);
-    /// Bytes of the segment's layers that a restore has left in the backup, and that are still to be fetched.
+    /// Layer data of a restored segment that still has to be fetched from the backup repository.
     pub(crate) SEGMENT_UNFETCHED_BYTES: Sampled = Sampled::gauge("storage_segment_unfetched_bytes", &["segment"]);
-    /// Bytes that the segment took from the layers of its peers since it last began to.
+    /// Data copied from the peers' layer files in the segment's latest rebuild or catch-up.
     pub(crate) SEGMENT_COPIED_BYTES: Sampled = Sampled::gauge("storage_segment_repair_copied_bytes", &["segment"]);
-    /// Bytes that the segment takes from the layers of its peers all in all, about.
+    /// Estimated total that the segment's rebuild or catch-up copies from the peers' layer files.
     pub(crate) SEGMENT_COPIED_BYTES_EXPECTED: Sampled = Sampled::gauge("storage_segment_repair_expected_bytes", &["segment"]);
     /// Layer files of all segments.
     pub(crate) LAYERS: Sampled = Sampled::gauge("storage_layers", &[]);
-    /// Bytes of all layer files.
+    /// Size of all layer files.
     pub(crate) LAYER_BYTES: Sampled = Sampled::gauge("storage_layer_bytes", &[]);
-    /// Memory tables that became layers.
+    /// Memtables flushed to layer files.
     pub(crate) TABLES_WRITTEN: Sampled = Sampled::counter("storage_tables_written_total", &[]);
-    /// Merges of layers.
+    /// Compactions of layer files.
     pub(crate) MERGES: Sampled = Sampled::counter("storage_merges_total", &[]);
-    /// Bytes of layers that were read to be merged.
+    /// Layer data read by compactions.
     pub(crate) MERGE_BYTES_READ: Sampled = Sampled::counter("storage_merge_read_bytes_total", &[]);
-    /// Bytes of layers that were written, from memory tables (`table`), by merges (`merge`), and from versions that peers gave
-    /// to copies that were behind (`repair`) or damaged (`mend`).
+    /// Layer data written by memtable flushes (`table`), compactions (`merge`), rebuilds and catch-up from peers
+    /// (`repair`), and repairs of corruption (`mend`).
     pub(crate) LAYER_BYTES_WRITTEN: Sampled = Sampled::counter("storage_layer_written_bytes_total", &["from"]);
-    /// Bytes at rest that were read again and compared with their checksums.
+    /// Stored data that scrubs have verified against its checksums.
     pub(crate) SCRUB_BYTES: Counter = Counter::new("storage_scrub_read_bytes_total");
-    /// Passes over everything at rest that came to their end.
+    /// Completed scrubs.
     pub(crate) SCRUB_PASSES: Counter = Counter::new("storage_scrub_passes_total");
-    /// Passes that met with a disk that could not be read.
+    /// Scrubs that failed because the disk could not be read.
     pub(crate) SCRUB_FAILED: Counter = Counter::new("storage_scrub_passes_failed_total");
-    /// When the last pass ended, in seconds since 1970; zero: none has yet.
+    /// Unix time at which the last scrub ended, or zero if none has ended.
     pub(crate) SCRUB_ENDED: Sampled = Sampled::gauge("storage_scrub_last_pass_timestamp", &[]);
-    /// Whether a pass is under way (1).
+    /// Whether a scrub is in progress (1) or not (0).
     pub(crate) SCRUB_UNDER_WAY: Sampled = Sampled::gauge("storage_scrub_running", &[]);
-    /// Files found damaged, by a pass or by a read that needed them: their segment has no vote until they are mended.
+    /// Corrupt files found by scrubs or reads. Their segments are excluded from the quorum until they are repaired.
     pub(crate) SCRUB_FOUND: Sampled = Sampled::counter("storage_scrub_damaged_files_total", &[]);
-    /// Of these, files whose content is whole again.
+    /// Corrupt files that were repaired.
     pub(crate) SCRUB_MENDED: Sampled = Sampled::counter("storage_scrub_mended_files_total", &[]);
-    /// Bytes of versions that peers gave to mend what was damaged here.
+    /// Page versions received from peers to repair corruption.
     pub(crate) MEND_BYTES: Counter = Counter::new("storage_mend_received_bytes_total");
-    /// Attempts to mend a segment that came to nothing; they are repeated.
+    /// Attempts to repair a segment that failed and are retried.
     pub(crate) MEND_FAILED: Counter = Counter::new("storage_mend_failed_total");
-    /// Steps of background work that failed: the node goes on, and tries them again.
+    /// Background tasks, such as memtable flushes and compactions, that failed and are retried.
     pub(crate) UPKEEP_FAILED: Counter = Counter::new("storage_upkeep_failed_total");
-    /// Pages that were read.
+    /// Pages read.
     pub(crate) PAGES_READ: Sampled = Sampled::counter("storage_pages_read_total", &[]);
-    /// How long a read of pages takes, from the thread that takes it up to its answer. The count is that of requests.
+    /// Time to serve a page read request, excluding its time in the queue.
     pub(crate) PAGE_READ_SECONDS: Histogram<16> = Histogram::seconds("storage_page_read_seconds");
-    /// Reads by what they ask for.
+    /// Read requests, by kind.
     pub(crate) READS: CounterBy<5> = CounterBy::new("storage_reads_total", &["kind"], [
         "pages", "catalog", "flush_header", "log", "other"
     ]);
-    /// Reads that were refused; another copy is asked then, or one that waits for a backup again.
+    /// Refused read requests. The caller tries another segment, or retries if the data is being fetched from a backup.
     pub(crate) READS_REFUSED: CounterBy<7> = CounterBy::new("storage_reads_refused_total", &["reason"], [
         "stale_epoch", "not_complete", "below_floor", "log_collected", "damaged", "redo", "other"
     ]);
-    /// Reads that wait for a thread.
+    /// Read requests waiting for a thread.
     pub(crate) READ_QUEUE: Sampled = Sampled::gauge("storage_read_queue", &[]);
-    /// Bytes that memory tables hold.
+    /// Size of the memtables.
     pub(crate) TABLE_BYTES: Sampled = Sampled::gauge("storage_table_bytes", &[]);
-    /// Bytes that caches hold: blocks and indexes of layers, and pages as they were made.
+    /// Size of the caches for layer blocks, layer indexes and materialized pages.
     pub(crate) CACHE_BYTES: Sampled = Sampled::gauge("storage_cache_bytes", &["cache"]);
-    /// Questions that a cache had the answer to.
+    /// Cache hits.
     pub(crate) CACHE_HITS: Sampled = Sampled::counter("storage_cache_hits_total", &["cache"]);
-    /// Questions that a cache had no answer to.
+    /// Cache misses.
     pub(crate) CACHE_MISSES: Sampled = Sampled::counter("storage_cache_misses_total", &["cache"]);
-    /// Memory that the node may use, as it is set.
+    /// The configured memory limit of the node.
     pub(crate) MEMORY_LIMIT_BYTES: Sampled = Sampled::gauge("storage_memory_limit_bytes", &[]);
-    /// Questions to peers: for log or versions that are missing here, or how far they are.
+    /// Requests to peers for missing WAL, missing page versions or their progress.
     pub(crate) CATCH_UP_QUESTIONS: Counter = Counter::new("storage_catch_up_questions_total");
-    /// Questions to peers that were not answered.
+    /// Requests to peers that got no response.
     pub(crate) CATCH_UP_UNANSWERED: Counter = Counter::new("storage_catch_up_questions_failed_total");
-    /// Bytes of log that peers gave to this node.
+    /// WAL received from peers.
     pub(crate) CATCH_UP_BYTES: Counter = Counter::new("storage_catch_up_received_bytes_total");
-    /// Bytes of log that this node gave to peers.
+    /// WAL sent to peers.
     pub(crate) CATCH_UP_SERVED_BYTES: Counter = Counter::new("storage_catch_up_served_bytes_total");
-    /// Bytes of versions that peers gave to this node out of their layers, and that were written here.
+    /// Page versions received from peers' layer files and written, for rebuilds and catch-up.
     pub(crate) REPAIR_BYTES: Counter = Counter::new("storage_repair_received_bytes_total");
-    /// Bytes of versions that this node gave to peers out of its layers.
+    /// Page versions sent to peers from this node's layer files.
     pub(crate) REPAIR_SERVED_BYTES: Counter = Counter::new("storage_repair_served_bytes_total");
-    /// Times that versions of peers could not be written; they are asked for again.
+    /// Failed writes of page versions received from peers. They are requested again.
     pub(crate) REPAIR_FAILED: Counter = Counter::new("storage_repair_writes_failed_total");
-    /// Bytes that this node has read from backups.
+    /// Data read from backup repositories.
     pub(crate) FETCHED_BYTES: Counter = Counter::new("storage_fetched_bytes_total");
-    /// Times that a piece of a backup could not be fetched; it is tried again.
+    /// Reads from a backup repository that failed and are retried.
     pub(crate) FETCH_FAILED: Counter = Counter::new("storage_fetches_failed_total");
-    /// Bytes of versions a second that repair gives and takes at most while log comes in, as it is set.
+    /// The configured rate limit for rebuild traffic while the node receives WAL, in bytes per second.
     pub(crate) REPAIR_LIMIT: Sampled = Sampled::gauge("storage_repair_limit_bytes", &[]);
-    /// Connections of instances and peers that are open.
+    /// Open connections from instances and peers.
     pub(crate) CONNECTIONS: Gauge = Gauge::new("storage_connections");
-    /// Connections that were refused, since too many are open.
+    /// Connections refused at the connection limit.
     pub(crate) CONNECTIONS_REFUSED: Counter = Counter::new("storage_connections_refused_total");
-    /// Bytes of this node's journal and layers on its disk.
+    /// Disk space used by this node's journal and layer files.
     pub(crate) DISK_USED_BYTES: Sampled = Sampled::gauge("storage_disk_used_bytes", &[]);
-    /// Bytes that are free on the node's disk.
+    /// Free space on the node's file system.
     pub(crate) DISK_FREE_BYTES: Sampled = Sampled::gauge("storage_disk_free_bytes", &[]);
-    /// Bytes of the node's disk, whatever uses them.
+    /// Total size of the node's file system.
     pub(crate) DISK_SIZE_BYTES: Sampled = Sampled::gauge("storage_disk_size_bytes", &[]);
 }
 

@@ -16,11 +16,11 @@ use wire_format::message::Response;
 
 use crate::answers::Answers;
 use crate::error::StorageError;
+use crate::handshakes::PendingHandshakes;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
 use crate::node::Node;
 use crate::read_queue::ReadQueue;
 use crate::reads;
-use crate::strangers::Strangers;
 use crate::work::{ReadWork, ReplyTo, Work};
 
 /// How long a caller may take for its greeting.
@@ -65,7 +65,7 @@ pub(crate) async fn serve(
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
     let mut connections = 0;
     let places = Arc::new(Semaphore::new(connections_max));
-    let mut strangers = Strangers::new(connections_max);
+    let mut handshakes = PendingHandshakes::new(connections_max);
     let credentials = Arc::new(credentials);
     loop {
         let (stream, caller) = match listener.accept().await {
@@ -87,7 +87,7 @@ pub(crate) async fn serve(
                 Err(error) => note_end(number, &error),
             }
         });
-        if !strangers.admit(greeting.abort_handle()) {
+        if !handshakes.admit(greeting.abort_handle()) {
             CONNECTIONS_REFUSED.increment();
             tracing::warn!(%caller, "connection.refuse: {connections_max} callers have not proved yet who they are");
         }

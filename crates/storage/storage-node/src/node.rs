@@ -28,8 +28,8 @@ pub(crate) struct Node {
     pub(crate) store: PageStore,
     segments: Mutex<Segments>,
     pub(crate) pages_read: AtomicU64,
-    /// Bytes that memory tables held when the background thread last looked: a look goes through all segments.
-    pub(crate) table_bytes: AtomicU64,
+    /// Bytes that memtables held when the background thread last looked: a look goes through all segments.
+    pub(crate) memtable_bytes: AtomicU64,
     /// Why it takes no more log.
     stopped: Mutex<Option<String>>,
     pub(crate) journal_retained_bytes_max: u64,
@@ -66,7 +66,7 @@ impl Node {
             store: opened.store,
             segments: Mutex::new(segments),
             pages_read: AtomicU64::new(0),
-            table_bytes: AtomicU64::new(0),
+            memtable_bytes: AtomicU64::new(0),
             stopped: Mutex::default(),
             journal_retained_bytes_max: config.journal_retained_bytes_max,
             repair_bytes_per_second_busy: config.repair_bytes_per_second_busy,
@@ -165,7 +165,7 @@ impl Node {
         let activity = self.store.activity();
         ScrubStatus {
             damaged: activity.damaged_files,
-            mended: activity.mended_files,
+            mended: activity.repaired_files,
             ..self.scrub.status()
         }
     }
@@ -199,7 +199,7 @@ impl Node {
                 copied_through: segment.complete(),
                 copied_bytes: segment.copied_bytes().0,
                 copied_bytes_expected: segment.copied_bytes().1,
-                mending: segment.is_to_be_mended() && self.store.is_mendable(segment.id()),
+                mending: segment.is_to_be_repaired() && self.store.is_repairable(segment.id()),
                 unfetched_bytes: self.store.unfetched_bytes(segment.id()),
             }
         };
@@ -209,7 +209,7 @@ impl Node {
                 None => segments.values().map(one).collect(),
             },
             journal_bytes,
-            memory_table_bytes: self.table_bytes.load(Ordering::Relaxed),
+            memory_table_bytes: self.memtable_bytes.load(Ordering::Relaxed),
             pages_read: self.pages_read.load(Ordering::Relaxed),
             stopped: self.stopped(),
             scrub: self.scrub_status(),

@@ -1,8 +1,8 @@
-//! The mending thread: it carries out what the [`Mender`] asks for, and yields to everything else.
+//! The repair thread: it carries out what the [`Repairer`] asks for, and yields to everything else.
 
 use std::time::Duration;
 
-use node_core::mender::{MendEffect, MendError, MendInput, Mender, Subject};
+use node_core::repairer::{RepairEffect, RepairError, RepairInput, Repairer, Subject};
 use node_link::Caller;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -26,24 +26,24 @@ const BYTES_MAX: u32 = 1 << 20;
 /// Runs until the node stops.
 pub(crate) async fn run(node: &Node, caller: &Caller, work: &mpsc::Sender<Work>, stop: &watch::Receiver<bool>) {
     upkeep::yield_to_others();
-    let mut mender = Mender::new(RETRY_PAUSE, BYTES_MAX);
-    let (mut input, mut connection) = (MendInput::Rested, None);
+    let mut repairer = Repairer::new(RETRY_PAUSE, BYTES_MAX);
+    let (mut input, mut connection) = (RepairInput::Rested, None);
     while !*stop.borrow() {
-        input = match mender.step(node.now(), input, &node.store, &|| node.segments()) {
-            MendEffect::Rest => {
+        input = match repairer.step(node.now(), input, &node.store, &|| node.segments()) {
+            RepairEffect::Rest => {
                 connection = None;
                 tokio::time::sleep(PAUSE).await;
-                MendInput::Rested
+                RepairInput::Rested
             }
-            MendEffect::Ask(peer, request) => MendInput::Answer(ask(caller, &mut connection, peer, &request).await),
-            MendEffect::Step(segment, step) => {
+            RepairEffect::Ask(peer, request) => RepairInput::Answer(ask(caller, &mut connection, peer, &request).await),
+            RepairEffect::Step(segment, step) => {
                 let (done, is_done) = oneshot::channel();
-                let is_queued = work.send(Work::Mending { segment, step, done }).await.is_ok();
-                MendInput::Stepped(is_queued && is_done.await == Ok(true))
+                let is_queued = work.send(Work::Repairing { segment, step, done }).await.is_ok();
+                RepairInput::Stepped(is_queued && is_done.await == Ok(true))
             }
-            MendEffect::Ended(subject, outcome) => {
+            RepairEffect::Ended(subject, outcome) => {
                 log(subject, outcome);
-                MendInput::Rested
+                RepairInput::Rested
             }
         };
     }
@@ -73,17 +73,23 @@ async fn ask(
     Ok(response.into())
 }
 
-fn log(subject: Subject, outcome: Result<(), MendError>) {
-    MEND_FAILED.add(u64::from(!matches!(outcome, Ok(()) | Err(MendError::Forgone))));
+fn log(subject: Subject, outcome: Result<(), RepairError>) {
+    MEND_FAILED.add(u64::from(!matches!(outcome, Ok(()) | Err(RepairError::Forgone))));
     match (subject, outcome) {
         (Subject::JournalFile(start), Ok(())) => {
-            tracing::info!(start, "journal.mend: what a file had lost is in place again")
+            tracing::info!(start, "journal.repair: completed")
         }
-        (Subject::JournalFile(start), Err(error @ MendError::Forgone)) => tracing::info!(start, %error, "journal.mend"),
-        (Subject::JournalFile(start), Err(error)) => tracing::warn!(start, %error, "journal.mend: it is tried again"),
+        (Subject::JournalFile(start), Err(error @ RepairError::Forgone)) => {
+            tracing::info!(start, %error, "journal.repair")
+        }
+        (Subject::JournalFile(start), Err(error)) => {
+            tracing::warn!(start, %error, "journal.repair: failed and will be retried")
+        }
         (Subject::Segment(segment), Ok(())) => {
-            tracing::info!(%segment, "segment.mend: what it had lost is in place again")
+            tracing::info!(%segment, "segment.repair: completed")
         }
-        (Subject::Segment(segment), Err(error)) => tracing::warn!(%segment, %error, "segment.mend: it is tried again"),
+        (Subject::Segment(segment), Err(error)) => {
+            tracing::warn!(%segment, %error, "segment.repair: failed and will be retried")
+        }
     }
 }

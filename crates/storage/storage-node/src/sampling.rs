@@ -8,10 +8,10 @@ use units::Position;
 use wire_format::message::SegmentHealth;
 
 use crate::disk_space::DiskSpace;
+use crate::group_commit;
 use crate::metrics;
 use crate::network::Served;
 use crate::node::{LINKS_MAX, Node};
-use crate::turns;
 
 /// States of segments, as the metrics call them.
 const HEALTHS: [&str; 6] = ["complete", "catching_up", "copying", "stranded", "mending", "damaged"];
@@ -19,7 +19,7 @@ const HEALTHS: [&str; 6] = ["complete", "catching_up", "copying", "stranded", "m
 /// How the node is just now.
 pub(crate) fn look_up(served: &Served, directory: &Path, memory_bytes: u64, scrape: &mut Scrape) {
     let node = &*served.node;
-    let queued_count = turns::QUEUE_MAX.saturating_sub(served.work.capacity());
+    let queued_count = group_commit::QUEUE_MAX.saturating_sub(served.work.capacity());
     scrape.set(&metrics::JOURNAL_QUEUE, &[], queued_count as u64);
     scrape.set(&metrics::READ_QUEUE, &[], served.reads.count() as u64);
     scrape.set(&metrics::JOURNAL_STOPPED, &[], u64::from(node.stopped().is_some()));
@@ -58,7 +58,7 @@ fn segments(node: &Node, scrape: &mut Scrape) {
             SegmentHealth::CatchingUp => 1,
             SegmentHealth::Copying => 2,
             SegmentHealth::Stranded => 3,
-            SegmentHealth::Mending => 4,
+            SegmentHealth::Repairing => 4,
             SegmentHealth::Damaged => 5,
         };
         by_health[at] += 1;
@@ -75,7 +75,7 @@ fn store(node: &Node, scrape: &mut Scrape) {
     let status = node.store.status();
     let layer_bytes = status.layer_file_bytes;
     scrape.set(&metrics::JOURNAL_BYTES, &[], status.journal_bytes);
-    scrape.set(&metrics::TABLE_BYTES, &[], status.table_bytes);
+    scrape.set(&metrics::TABLE_BYTES, &[], status.memtable_bytes);
     scrape.set(&metrics::LAYERS, &[], status.layers_count as u64);
     scrape.set(&metrics::LAYER_BYTES, &[], layer_bytes);
     scrape.set(&metrics::DISK_USED_BYTES, &[], status.journal_bytes + layer_bytes);
@@ -83,17 +83,29 @@ fn store(node: &Node, scrape: &mut Scrape) {
     scrape.set(&metrics::PAGES_READ, &[], pages_read);
     let activity = node.store.activity();
     scrape.set(&metrics::JOURNAL_RECYCLED, &[], activity.journal_files_recycled);
-    scrape.set(&metrics::TABLES_WRITTEN, &[], activity.tables_written);
-    scrape.set(&metrics::MERGES, &[], activity.merges);
-    scrape.set(&metrics::MERGE_BYTES_READ, &[], activity.merge_bytes_read);
-    scrape.set(&metrics::LAYER_BYTES_WRITTEN, &["table"], activity.table_bytes_written);
-    scrape.set(&metrics::LAYER_BYTES_WRITTEN, &["merge"], activity.merge_bytes_written);
+    scrape.set(&metrics::TABLES_WRITTEN, &[], activity.memtables_written);
+    scrape.set(&metrics::MERGES, &[], activity.compactions);
+    scrape.set(&metrics::MERGE_BYTES_READ, &[], activity.compaction_bytes_read);
+    scrape.set(
+        &metrics::LAYER_BYTES_WRITTEN,
+        &["table"],
+        activity.memtable_bytes_written,
+    );
+    scrape.set(
+        &metrics::LAYER_BYTES_WRITTEN,
+        &["merge"],
+        activity.compaction_bytes_written,
+    );
     scrape.set(
         &metrics::LAYER_BYTES_WRITTEN,
         &["repair"],
-        activity.repair_bytes_written,
+        activity.rebuild_bytes_written,
     );
-    scrape.set(&metrics::LAYER_BYTES_WRITTEN, &["mend"], activity.mended_bytes_written);
+    scrape.set(
+        &metrics::LAYER_BYTES_WRITTEN,
+        &["mend"],
+        activity.repaired_bytes_written,
+    );
     let scrub = node.scrub_status();
     scrape.set(&metrics::SCRUB_ENDED, &[], scrub.ended_at);
     scrape.set(&metrics::SCRUB_UNDER_WAY, &[], u64::from(scrub.is_under_way));

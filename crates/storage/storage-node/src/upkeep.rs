@@ -1,4 +1,4 @@
-//! The background thread: tables become layers, layers are merged, the journal is recycled.
+//! The background thread: memtables become layers, layers are compacted, the journal is recycled.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -16,13 +16,13 @@ const IDLE_PAUSE: Duration = Duration::from_millis(100);
 const QUIET_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after work that failed: a full disk does not get emptier by trying.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
-/// Keys merged between two short rests, so that a merge never takes a core for itself.
+/// Keys compacted between two short rests, so that a compaction never takes a core for itself.
 const KEYS_PER_REST: u32 = 512;
 const REST: Duration = Duration::from_millis(1);
-/// How much this thread yields to the others (nice level): an acknowledgement that waits for a core waits behind no merge
+/// How much this thread yields to the others (nice level): an acknowledgement that waits for a core waits behind no compaction
 /// of its node. It keeps a tenth of a busy core.
 const NICE: i32 = 10;
-/// How long a merge gives way before it looks again.
+/// How long a compaction gives way before it looks again.
 const WAY: Duration = Duration::from_millis(25);
 /// How often a resting thread looks whether log still comes in.
 pub(crate) const BUSY_LOOK: Duration = Duration::from_millis(50);
@@ -56,7 +56,7 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
     let keys = Cell::new(0u32);
     let pace = || {
         keys.set(keys.get().wrapping_add(1));
-        // A node that is asked to end waits for a table that is being written out.
+        // A node that is asked to end waits for a memtable that is being written out.
         if keys.get().is_multiple_of(KEYS_PER_REST) && !*stop.borrow() {
             std::thread::sleep(REST);
         }
@@ -68,7 +68,7 @@ pub(crate) fn run(node: &Node, stop: &watch::Receiver<bool>) {
         if weighed_at.is_none_or(|at| QUIET_PAUSE <= at.elapsed()) {
             let status = node.store.status();
             LOAD.hold(status.journal_bytes + status.layer_file_bytes);
-            node.table_bytes.store(status.table_bytes, Ordering::Relaxed);
+            node.memtable_bytes.store(status.memtable_bytes, Ordering::Relaxed);
             weighed_at = Some(Instant::now());
         }
         let journal_offset = node.store.journal_offset();

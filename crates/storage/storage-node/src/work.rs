@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use segment::{MendStep, PartId, Taken};
+use segment::{PartId, RepairStep, Taken};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use units::SegmentId;
 use wire_format::frame::{encode_response, posted_tag};
@@ -63,15 +63,15 @@ pub(crate) enum Work {
         part: PartId,
         taken: Taken,
     },
-    /// A copy that lost something is being mended.
-    Mending {
+    /// A copy that lost something is being repaired.
+    Repairing {
         segment: SegmentId,
-        step: MendStep,
+        step: RepairStep,
         /// Told once the step is synced, and not refused.
         done: oneshot::Sender<bool>,
     },
     Tick,
-    /// The node ends: what all copies have is forgotten, and no more turns are taken.
+    /// The node ends: what all copies have is forgotten, and no more group commits follow.
     End {
         /// Told once that is synced.
         done: oneshot::Sender<()>,

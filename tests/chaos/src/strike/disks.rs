@@ -1,4 +1,4 @@
-//! Faults of disks: full, read-only, slow, failing; bits that flip, files that are gone. And what mends them.
+//! Faults of disks: full, read-only, slow, failing; bits that flip, files that are gone. And what repairs them.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -11,21 +11,21 @@ use anyhow::{Context, Result, bail};
 use harness::{SmallDisk, run_tool};
 
 use super::{Done, Hand, POLL, SLOW_SYNC, Undo, VICTIM_LIMIT};
-use crate::fault::{Fault, Files, Node, Rot};
+use crate::corruption;
+use crate::fault::{Corruption, Fault, Files, Node};
 use crate::machine::Trace;
-use crate::rot;
 
 const FULL: &str = "pwrite64,pwritev,pwritev2,fallocate,ftruncate:error=ENOSPC";
 const READ_ONLY: &str = "pwrite64,pwritev,pwritev2,fallocate,ftruncate,rename,renameat,renameat2,unlink,unlinkat,mkdir,\
                          mkdirat:error=EROFS";
-/// How long a pass over what a node has at rest may take, with the mending of what it finds.
+/// How long a pass over what a node has at rest may take, with the repair of what it finds.
 const SCRUB_LIMIT: Duration = Duration::from_secs(180);
 /// How long it may take to make the copies of a node anew.
 const REPLACE_LIMIT: Duration = Duration::from_secs(180);
 
 /// How damaged copies became whole.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mended {
+pub enum Repaired {
     /// What was lost came from the others.
     InPlace,
     /// The copies were made anew, on a new disk.
@@ -61,28 +61,28 @@ impl Hand<'_> {
         self.cluster.directory().join("storage").join(node.to_string())
     }
 
-    /// Has everything damaged mended while the load goes on, and tells how, and how long it took. What a pass over everything at
-    /// rest cannot have mended is made anew: a copy whose log was lost while its node was down, or that lost everything.
-    pub fn mend(&mut self) -> Result<Vec<(Node, Mended, Duration)>> {
-        let mut mended = Vec::new();
-        while let Some((node, files)) = self.rotten.first_key_value().map(|(node, files)| (*node, *files)) {
+    /// Has everything damaged repaired while the load goes on, and tells how, and how long it took. What a pass over everything at
+    /// rest cannot have repaired is made anew: a copy whose log was lost while its node was down, or that lost everything.
+    pub fn repair(&mut self) -> Result<Vec<(Node, Repaired, Duration)>> {
+        let mut repaired = Vec::new();
+        while let Some((node, files)) = self.corrupted.first_key_value().map(|(node, files)| (*node, *files)) {
             let started = Instant::now();
             let how = if files != Files::All && self.scrub(node, files)? {
-                Mended::InPlace
+                Repaired::InPlace
             } else {
                 self.replace(node)?;
-                Mended::Anew
+                Repaired::Anew
             };
-            self.rotten.remove(&node);
+            self.corrupted.remove(&node);
             let now = self.book.now();
             for strike in &mut self.strikes {
                 if matches!(strike.fault, Fault::BitFlipped(of, _) if of == node) {
                     strike.ended.get_or_insert(now);
                 }
             }
-            mended.push((node, how, started.elapsed()));
+            repaired.push((node, how, started.elapsed()));
         }
-        Ok(mended)
+        Ok(repaired)
     }
 
     /// Whether a pass leaves everything sound. If only a layer was hit, it has to.
@@ -166,26 +166,26 @@ impl Hand<'_> {
         }
     }
 
-    pub(super) fn flip(&mut self, node: Node, rot: &Rot) -> Result<Done> {
+    pub(super) fn flip(&mut self, node: Node, corruption: &Corruption) -> Result<Done> {
         let name = node.to_string();
-        let while_down = rot.while_down || rot.files == Files::All;
+        let while_down = corruption.while_down || corruption.files == Files::All;
         if while_down {
             self.must(&["stop", &name])?;
         }
-        let flipped = match rot.files {
+        let flipped = match corruption.files {
             Files::All => self.wipe(node).map(|()| Some("all of its files are gone".to_owned())),
-            Files::Journal | Files::Layer => rot::flip(&self.folder(node), rot),
+            Files::Journal | Files::Layer => corruption::flip(&self.folder(node), corruption),
         };
         if while_down {
             self.must(&["start", &name])?;
-        } else if rot.place.is_multiple_of(2) {
+        } else if corruption.place.is_multiple_of(2) {
             // What it has read already it reads again only at its next start, or when it scrubs.
             self.try_order(&["kill", &name]);
         }
         let Some(what) = flipped? else {
             return Ok(Done::Missed("it has no such file yet".to_owned()));
         };
-        self.rotten.insert(node, rot.files);
+        self.corrupted.insert(node, corruption.files);
         Ok(Done::So(what))
     }
 

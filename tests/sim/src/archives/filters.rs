@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::{
-    ArchiveError, Catalog, Left, List, Look, Object, ObjectName, Ownership, Plan, Settings, Source, Task, read,
+    ArchiveError, Catalog, Left, Look, Manifest, Object, ObjectName, Ownership, Plan, Settings, Source, Task, read,
 };
 use bytes::Bytes;
 use object_store::{Creation, Store, StoreError};
@@ -20,8 +20,8 @@ use crate::Broken;
 pub(super) fn step(world: &mut World, task: Task, broken: Option<Broken>) -> Result<(), ArchiveError> {
     let (archiver, store, volume) = (&mut world.archiver, &world.store, &mut world.volume);
     let stepped = match broken {
-        Some(Broken::FloorPassesArchive) => archiver.step(task, store, &mut SilentFloor(volume)),
-        Some(broken @ (Broken::RemovedBeforeList | Broken::LeaseIgnored)) => {
+        Some(Broken::FloorPassesArchive) => archiver.step(task, store, &mut SilentGcHorizon(volume)),
+        Some(broken @ (Broken::RemovedBeforeManifest | Broken::LeaseIgnored)) => {
             archiver.step(task, &Careless { store, broken }, volume)
         }
         _ => archiver.step(task, store, volume),
@@ -41,9 +41,9 @@ pub(super) fn scan(world: &mut World, broken: Option<Broken>) {
 }
 
 /// A volume whose answers never tell that its floor has moved.
-struct SilentFloor<'a>(&'a mut Volume);
+struct SilentGcHorizon<'a>(&'a mut Volume);
 
-impl Source for SilentFloor<'_> {
+impl Source for SilentGcHorizon<'_> {
     fn look(&mut self) -> Result<Look, ArchiveError> {
         let floor = Lsn::ZERO;
         self.0.look().map(|look| Look { floor, ..look })
@@ -113,12 +113,18 @@ struct Careless<'a> {
 }
 
 impl Careless<'_> {
-    /// The objects that only the rounds below the list's first name.
-    fn given_up(&self, list: &List) -> Result<BTreeSet<String>, ArchiveError> {
+    /// The objects that only the increments below the manifest's first name.
+    fn given_up(&self, manifest: &Manifest) -> Result<BTreeSet<String>, ArchiveError> {
         let catalog = Catalog::load(&self.store.as_it_is())?;
-        let old = catalog.rounds().iter().filter(|round| round.number < list.first);
-        let mut names: BTreeSet<String> = old.flat_map(|round| &round.data).map(ObjectName::text).collect();
-        for snapshot in &list.snapshots {
+        let old = catalog
+            .increments()
+            .iter()
+            .filter(|increment| increment.number < manifest.first);
+        let mut names: BTreeSet<String> = old
+            .flat_map(|increment| &increment.data)
+            .map(ObjectName::text)
+            .collect();
+        for snapshot in &manifest.snapshots {
             let plan: Plan = read(&self.store.as_it_is(), &snapshot.plan)?;
             names.retain(|name| !plan.objects().any(|kept| kept.text() == *name));
         }
@@ -128,12 +134,12 @@ impl Careless<'_> {
 
 impl Store for Careless<'_> {
     fn create(&self, name: &str, content: &Bytes) -> Result<Creation, StoreError> {
-        if self.broken == Broken::RemovedBeforeList
+        if self.broken == Broken::RemovedBeforeManifest
             && self.store.as_it_is().get(name)?.is_none()
-            && let Ok(list) = List::decode(content.clone())
+            && let Ok(manifest) = Manifest::decode(content.clone())
         {
-            // No harm comes of it if the list is made now.
-            let (given_up, mut contents) = (self.given_up(&list).unwrap_or_default(), self.store.contents());
+            // No harm comes of it if the manifest is made now.
+            let (given_up, mut contents) = (self.given_up(&manifest).unwrap_or_default(), self.store.contents());
             contents.objects.retain(|name, _| !given_up.contains(name));
             contents.has_removed = true;
         }

@@ -20,7 +20,7 @@ use crate::random::Random;
 const TURNS: u64 = 2500;
 const TURNS_PER_CHECK: u64 = 50;
 const RESTORES_MAX: usize = 2;
-/// Beyond the backlog a round may begin by the floor of one copy, and meet another that has folded more.
+/// Beyond the backlog an increment may begin by the floor of one copy, and meet another that has folded more.
 const OVERTAKEN_MAX: usize = 40;
 
 struct History {
@@ -118,7 +118,7 @@ impl History {
             6..10 => store.contents().is_down = self.random.chance(200),
             10..16 => store.contents().let_slow_ones_arrive(),
             16 => volume.settings = volume.settings.wrapping_add(1),
-            17 => archiver.want_list(),
+            17 => archiver.want_manifest(),
             19 if self.random.chance(200) => volume.sealed.iter_mut().for_each(|sealed| sealed.is_lost = true),
             20 if self.random.chance(200) => drop(volume.sealed.drain(..volume.sealed.len().div_ceil(2))),
             18..60 => volume.write(),
@@ -153,10 +153,10 @@ impl History {
         let attempts_max = if self.is_rough { OVERTAKEN_MAX } else { 0 };
         let work = |world: &mut World| {
             world.restart(KEEP_US);
-            let mut done = world.write_round();
+            let mut done = world.write_increment();
             for _ in 0..attempts_max {
                 if let Err(ArchiveError::Overtaken { .. }) = done {
-                    done = world.finish(Task::Round);
+                    done = world.finish(Task::Increment);
                 }
             }
             let done = done.and_then(|()| TASKS.into_iter().try_for_each(|task| world.finish(task)));
@@ -178,11 +178,11 @@ impl History {
         if !verdict.faults.is_empty() || verdict.spans != catalog.spans() {
             return Err(Promise::NamedObjectsStay.broken(format!("{verdict:?}")));
         }
-        // What is half written of a list goes with that list.
-        let (contents, first) = (world.store.contents(), archive::List::name(catalog.list.first));
-        let is_kept_list = |name: &&String| name.starts_with("lists/") && first <= **name;
-        let others_count = contents.objects.keys().filter(|name| !is_kept_list(name)).count();
-        match 1 < catalog.list.first && others_count == verdict.objects_count {
+        // What is half written of a manifest goes with that manifest.
+        let (contents, first) = (world.store.contents(), archive::Manifest::name(catalog.manifest.first));
+        let is_kept_manifest = |name: &&String| name.starts_with("lists/") && first <= **name;
+        let others_count = contents.objects.keys().filter(|name| !is_kept_manifest(name)).count();
+        match 1 < catalog.manifest.first && others_count == verdict.objects_count {
             true => Ok(()),
             false => Err(behind(format!(
                 "from {first} on it names {} objects of {others_count}",

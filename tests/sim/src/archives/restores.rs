@@ -29,7 +29,7 @@ impl Restore {
     /// Of what is soonest to go: a snapshot, or the oldest time. `None`: the store fails.
     pub(super) fn begin(world: &World, random: &mut Random) -> Option<Restore> {
         let catalog = Catalog::load(&world.store).ok()?;
-        let wanted = match catalog.list.snapshots.get(random.below(3) as usize) {
+        let wanted = match catalog.manifest.snapshots.get(random.below(3) as usize) {
             Some(snapshot) => Wanted::Snapshot(snapshot.name.clone()),
             None => Wanted::Time(catalog.spans().first()?.from_us),
         };

@@ -1,5 +1,5 @@
-//! A store in memory that fails as real ones do: it is down, drops requests, loses answers, is so slow that a write arrives after its
-//! writer has given up, keeps what is half written, and lists behind.
+//! A store in memory that fails as real ones do: it is down, drops requests, loses answers, is so slow that a write arrives
+//! after its writer has given up, keeps what is half written, and manifests behind.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

@@ -16,15 +16,15 @@ impl World {
         World::with_limits(seed, keep_us, SMALL)
     }
 
-    fn write_rounds(&mut self, count: usize) {
-        (0..count).for_each(|_| self.write_round().unwrap());
+    fn write_increments(&mut self, count: usize) {
+        (0..count).for_each(|_| self.write_increment().unwrap());
     }
 
-    /// Rounds, each with what it makes due beside.
+    /// Increments, each with what it makes due beside.
     fn write_levels(&mut self, count: usize) {
         for _ in 0..count {
-            self.write_rounds(1);
-            self.finish(Task::Beside).unwrap();
+            self.write_increments(1);
+            self.finish(Task::Consolidate).unwrap();
         }
     }
 
@@ -41,10 +41,10 @@ impl World {
 fn a_gap_is_refused_with_the_nearest_times_on_both_sides() {
     let mut world = World::new(1, u64::MAX);
     world.volume.backlog = 100;
-    world.write_rounds(2);
+    world.write_increments(2);
     let last_us = world.volume.now_us;
     (0..100).for_each(|_| world.volume.write());
-    world.write_rounds(1);
+    world.write_increments(1);
     let catalog = world.catalog();
     let Err(ArchiveError::NotThen { before_us, after_us }) = catalog.plan(&world.store, &Wanted::Time(last_us + 1))
     else {
@@ -56,9 +56,9 @@ fn a_gap_is_refused_with_the_nearest_times_on_both_sides() {
 }
 
 #[test]
-fn backtracks_between_two_rounds_leave_no_gap() {
+fn backtracks_between_two_increments_leave_no_gap() {
     let mut world = World::new(7, u64::MAX);
-    world.write_rounds(2);
+    world.write_increments(2);
     let (first_us, early, path) = (world.volume.now_us, world.volume.end(), world.volume.path.clone());
     (0..30).for_each(|_| world.volume.write());
     let late = world.volume.end();
@@ -67,7 +67,7 @@ fn backtracks_between_two_rounds_leave_no_gap() {
         world.volume.backtrack_to(&path, cut);
         (0..writes_count).for_each(|_| world.volume.write());
     }
-    world.finish(Task::Round).unwrap();
+    world.finish(Task::Increment).unwrap();
     let catalog = world.catalog();
     assert_eq!(catalog.spans().len(), 1);
     assert!(
@@ -80,13 +80,13 @@ fn backtracks_between_two_rounds_leave_no_gap() {
 #[test]
 fn a_history_that_was_left_and_lost_holds_the_present_one_up_for_some_attempts_only() {
     let mut world = World::new(8, u64::MAX);
-    world.write_rounds(2);
+    world.write_increments(2);
     let (early, path) = (world.volume.end(), world.volume.path.clone());
     (0..5).for_each(|_| world.volume.write());
     let lost_us = world.volume.now_us;
     world.volume.backtrack_to(&path, early);
     world.volume.sealed[0].is_lost = true;
-    assert_eq!((0..20).position(|_| world.write_round().is_ok()), Some(10));
+    assert_eq!((0..20).position(|_| world.write_increment().is_ok()), Some(10));
     let catalog = world.catalog();
     assert!(!world.has(&catalog, lost_us) && world.has(&catalog, world.volume.now_us));
 }
@@ -94,10 +94,10 @@ fn a_history_that_was_left_and_lost_holds_the_present_one_up_for_some_attempts_o
 #[test]
 fn a_time_that_the_clock_showed_twice_means_the_later_one() {
     let mut world = World::new(2, u64::MAX);
-    world.write_rounds(20);
+    world.write_increments(20);
     let highest_us = world.volume.now_us;
     world.volume.now_us -= 10_000_000;
-    world.write_rounds(3);
+    world.write_increments(3);
     let catalog = world.catalog();
     assert!((0..20).all(|back| world.has(&catalog, highest_us - back * 1_000_000)));
 }
@@ -105,7 +105,7 @@ fn a_time_that_the_clock_showed_twice_means_the_later_one() {
 #[test]
 fn an_lsn_means_the_last_cut_at_or_below_it() {
     let mut world = World::new(3, u64::MAX);
-    world.write_rounds(5);
+    world.write_increments(5);
     let catalog = world.catalog();
     for pair in world.volume.flushes[9..].windows(2) {
         let below_next = units::Lsn::from_raw(pair[1].cut.position.lsn.raw() - 1);
@@ -126,8 +126,8 @@ fn a_directory_that_was_put_back_or_runs_twice_changes_nothing() {
     let mut world = World::new(4, KEEP_US);
     let (mut twin, mut of_twin) = (world.volume.clone(), Archiver::with_limits(KEEP_US, SMALL));
     twin.random = Random::new(99);
-    of_twin.step(Task::Round, &world.store, &mut twin).unwrap();
-    world.write_rounds(2);
+    of_twin.step(Task::Increment, &world.store, &mut twin).unwrap();
+    world.write_increments(2);
     twin.write();
     assert_eq!(
         of_twin.create_snapshot("late", &world.store, &mut twin),
@@ -150,33 +150,33 @@ fn a_store_that_was_emptied_gets_a_first_copy_again() {
     let mut world = World::new(5, KEEP_US);
     world.store.contents().objects.clear();
     world.volume.write();
-    assert!(matches!(world.finish(Task::Round), Err(ArchiveError::Missing(_))));
-    world.write_rounds(1);
+    assert!(matches!(world.finish(Task::Increment), Err(ArchiveError::Missing(_))));
+    world.write_increments(1);
     world.check().unwrap();
 }
 
 #[test]
-fn without_the_right_to_delete_rounds_go_on() {
+fn without_the_right_to_delete_increments_go_on() {
     let mut world = World::new(6, 0);
     world.store.contents().refuses_removals = true;
-    world.write_rounds(3);
-    world.finish(Task::Beside).unwrap();
-    world.write_rounds(3);
+    world.write_increments(3);
+    world.finish(Task::Consolidate).unwrap();
+    world.write_increments(3);
     assert!(matches!(world.finish(Task::Sweep), Err(ArchiveError::Store(_))));
-    world.write_rounds(1);
+    world.write_increments(1);
     assert!(world.has(&world.catalog(), world.volume.now_us));
 }
 
 #[test]
-fn a_sweep_leaves_the_way_to_lists_that_the_store_does_not_name_yet() {
+fn a_sweep_leaves_the_way_to_manifests_that_the_store_does_not_name_yet() {
     let mut world = World::new(6, 0);
     world.write_levels(8);
-    let List { first, number, .. } = world.catalog().list;
+    let Manifest { first, number, .. } = world.catalog().manifest;
     assert!(3 < first);
-    world.store.contents().unlisted = (first..=number).map(List::name).collect();
+    world.store.contents().unlisted = (first..=number).map(Manifest::name).collect();
     world.finish(Task::Sweep).unwrap();
-    assert!(!world.store.contents().objects.contains_key(&List::name(1)));
-    assert_eq!(Catalog::load(&world.store).unwrap().list.number, number);
+    assert!(!world.store.contents().objects.contains_key(&Manifest::name(1)));
+    assert_eq!(Catalog::load(&world.store).unwrap().manifest.number, number);
 }
 
 #[test]
@@ -184,15 +184,15 @@ fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_
     let mut world = World::new(7, u64::MAX);
     world.write_levels(3);
     world.restart(0);
-    world.finish(Task::Beside).unwrap();
+    world.finish(Task::Consolidate).unwrap();
     world.restart(u64::MAX);
     world.write_levels(3);
-    world.write_rounds(1);
-    let newest = world.catalog().list.number;
+    world.write_increments(1);
+    let newest = world.catalog().manifest.number;
     let sound = world.store.contents().objects.clone();
     for (name, content) in sound
         .iter()
-        .filter(|(name, _)| **name != List::name(newest) && **name != List::name(1))
+        .filter(|(name, _)| **name != Manifest::name(newest) && **name != Manifest::name(1))
     {
         let mut changed = content.to_vec();
         changed[content.len() / 2] ^= 1;
@@ -203,7 +203,7 @@ fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_
             world.store.contents().objects = objects;
             let catalog = world.catalog();
             let verdict = verify(&world.store, &catalog, &mut |_, _| ()).unwrap();
-            // The sixteenth list stands for those before it.
+            // The sixteenth manifest stands for those before it.
             let is_named = verdict.faults.iter().any(|fault| fault.to_string().contains(name));
             assert!(is_named || name.starts_with("lists"), "{name}");
             for span in verdict.spans {
@@ -219,7 +219,7 @@ fn any_object_that_is_changed_or_missing_is_named_and_what_verify_leaves_can_be_
 #[test]
 fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
     let mut world = World::new(8, KEEP_US);
-    world.write_rounds(10);
+    world.write_increments(10);
     let World {
         volume,
         store,
@@ -251,11 +251,15 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
 #[test]
 fn another_version_of_the_format_is_refused_with_both_numbers() {
     let world = World::new(9, KEEP_US);
-    let mut list = world.store.contents().objects[&List::name(2)].to_vec();
-    list.truncate(list.len() - 4);
-    list[7] = FORMAT_VERSION + 1;
-    list.extend(crc32c::crc32c(&list).to_le_bytes());
-    world.store.contents().objects.insert(List::name(2), list.into());
+    let mut manifest = world.store.contents().objects[&Manifest::name(2)].to_vec();
+    manifest.truncate(manifest.len() - 4);
+    manifest[7] = FORMAT_VERSION + 1;
+    manifest.extend(crc32c::crc32c(&manifest).to_le_bytes());
+    world
+        .store
+        .contents()
+        .objects
+        .insert(Manifest::name(2), manifest.into());
     let refused = Catalog::load(&world.store).unwrap_err().to_string();
     assert!(
         refused.ends_with("has format version 2, this build reads version 1"),

@@ -1,6 +1,6 @@
 //! A volume, its archiver and their store, and what must be true of them.
 
-use archive::{ArchiveError, Archiver, Catalog, Limits, ObjectName, Progress, Round, Scope, Task, Wanted};
+use archive::{ArchiveError, Archiver, Catalog, Increment, Limits, ObjectName, Progress, Scope, Task, Wanted};
 
 use super::store::SimulatedStore;
 use super::volume::Volume;
@@ -9,10 +9,10 @@ use crate::outcome::Promise;
 
 /// The time of which every moment is to be restorable.
 pub(super) const KEEP_US: u64 = 40_000_000;
-pub(super) const TASKS: [Task; 3] = [Task::Round, Task::Beside, Task::Sweep];
-/// So small that a short history has every level, and rounds of several objects.
+pub(super) const TASKS: [Task; 3] = [Task::Increment, Task::Consolidate, Task::Sweep];
+/// So small that a short history has every level, and increments of several objects.
 pub(super) const SMALL: Limits = Limits {
-    rounds_per_level: 2,
+    increments_per_level: 2,
     generation_bytes_min: 2 << 10,
     object_bytes: 64,
     cuts_max: 12,
@@ -41,7 +41,7 @@ impl World {
             archiver: Archiver::with_limits(keep_us, limits),
             limits,
         };
-        world.finish(Task::Round).expect("nothing fails yet");
+        world.finish(Task::Increment).expect("nothing fails yet");
         world
     }
 
@@ -81,7 +81,12 @@ impl World {
                 }
             }
         }
-        for snapshot in claimed.list.snapshots.iter().filter(|one| !claimed.damage.affects(one)) {
+        for snapshot in claimed
+            .manifest
+            .snapshots
+            .iter()
+            .filter(|one| !claimed.damage.affects(one))
+        {
             let plan = catalog.plan(&store, &Wanted::Snapshot(snapshot.name.clone()));
             self.volume.check(&store, &plan.map_err(inexact)?)?;
         }
@@ -100,10 +105,10 @@ impl World {
         }
     }
 
-    /// A few flushes, and the round that has them.
-    pub(super) fn write_round(&mut self) -> Result<(), ArchiveError> {
+    /// A few flushes, and the increment that has them.
+    pub(super) fn write_increment(&mut self) -> Result<(), ArchiveError> {
         (0..3).for_each(|_| self.volume.write());
-        self.finish(Task::Round)
+        self.finish(Task::Increment)
     }
 
     /// What a new reader finds.
@@ -125,12 +130,16 @@ impl World {
         self.volume.check(&self.store.as_it_is(), &plan).map(|()| true)
     }
 
-    /// The store has every object that its newest list names.
+    /// The store has every object that its newest manifest names.
     pub(super) fn check_named(&self) -> Result<(), Violation> {
         let (catalog, contents) = (self.read()?, self.store.contents());
-        let mut names = catalog.rounds().iter().flat_map(Round::objects).map(ObjectName::text);
+        let mut names = catalog
+            .increments()
+            .iter()
+            .flat_map(Increment::objects)
+            .map(ObjectName::text);
         match names.find(|name| !contents.objects.contains_key(name)) {
-            Some(name) => Err(Promise::NamedObjectsStay.broken(format!("a list names {name}, which has gone"))),
+            Some(name) => Err(Promise::NamedObjectsStay.broken(format!("a manifest names {name}, which has gone"))),
             None => Ok(()),
         }
     }
@@ -145,7 +154,7 @@ impl World {
             let at_us = self.volume.now_us - self.volume.random.below(2 * KEEP_US);
             self.check_time(&catalog, at_us)?;
         }
-        let (snapshots, store) = (catalog.list.snapshots.iter(), self.store.as_it_is());
+        let (snapshots, store) = (catalog.manifest.snapshots.iter(), self.store.as_it_is());
         let snapshots = snapshots.map(|snapshot| Wanted::Snapshot(snapshot.name.clone()));
         for wanted in snapshots.chain([Wanted::Newest]) {
             let plan = catalog.plan(&store, &wanted).map_err(inexact)?;

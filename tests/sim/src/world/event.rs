@@ -21,7 +21,7 @@ pub(crate) enum Event {
         boot: u64,
         arrival: Arrival,
     },
-    Turn {
+    GroupCommit {
         node: usize,
         boot: u64,
     },
@@ -37,8 +37,8 @@ pub(crate) enum Event {
         node: usize,
         boot: u64,
     },
-    /// The node's mender looks what there is to do.
-    Mend {
+    /// The node's repairer looks what there is to do.
+    Repair {
         node: usize,
         boot: u64,
     },
@@ -141,11 +141,11 @@ impl Event {
         match self {
             Event::Arrive { node, .. }
             | Event::ArriveAtBoot { node, .. }
-            | Event::Turn { node, .. }
+            | Event::GroupCommit { node, .. }
             | Event::Synced { node, .. }
             | Event::NodeTick { node, .. }
             | Event::Maintain { node, .. }
-            | Event::Mend { node, .. }
+            | Event::Repair { node, .. }
             | Event::Read { node, .. } => Some(*node),
             _ => None,
         }

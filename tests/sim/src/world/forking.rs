@@ -1,5 +1,5 @@
 //! Forks of the volume, and of forks, amid all faults: the real [`Fork`] asks the real nodes. Nobody writes to a fork here; whatever
-//! its source writes, folds, loses and mends afterwards, each copy of it that has a vote shows exactly the history up to its cut.
+//! its source writes, folds, loses and repairs afterwards, each copy of it that has a vote shows exactly the history up to its cut.
 
 use std::time::Duration;
 
@@ -193,7 +193,7 @@ impl World {
                 let copy = self.nodes[*node]
                     .segments
                     .get(segment)
-                    .filter(|_| !self.nodes[*node].disk.rots());
+                    .filter(|_| !self.nodes[*node].disk.corruptions());
                 copy.is_some_and(|copy| copy.kind() == SegmentKind::Full && copy.vouches() && !copy.is_copying())
             };
             let sound: Vec<_> = copies.filter(has_vote).collect();

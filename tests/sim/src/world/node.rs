@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use node_core::reads::is_read;
-use node_core::{Segments, Turn};
+use node_core::{GroupCommit, Segments};
 use page_store::{Amid, AppendError};
-use segment::{MendStep, PartId, Segment};
+use segment::{PartId, RepairStep, Segment};
 use units::{Position, SegmentId};
 use wire_format::message::{Request, Response, VersionCursor};
 
@@ -27,8 +27,8 @@ use crate::tally::Fault;
 use crate::told::Told;
 use crate::world::World;
 use crate::world::event::Event;
-use crate::world::mending::Mending;
 use crate::world::network::Asked;
+use crate::world::repair::Repairing;
 
 /// Changes of the disk after which a crash strikes, at most, in the middle of a start, a journal write, or background work.
 const START_CHANGES: u64 = 12;
@@ -50,7 +50,7 @@ pub(crate) enum ReplyTo {
     Caller { writer: WriterId, segment: SegmentId },
     /// To who makes this fork.
     Fork { number: usize, asked: Box<Request> },
-    /// To the segment of another node, or to the mender there, as long as that has not been restarted.
+    /// To the segment of another node, or to the repairer there, as long as that has not been restarted.
     Peer {
         node: usize,
         boot: u64,
@@ -84,10 +84,10 @@ pub(crate) enum Arrival {
         question: u64,
         response: Option<Response>,
     },
-    /// A copy is being mended.
-    Mending {
+    /// A copy is being repaired.
+    Repairing {
         segment: SegmentId,
-        step: MendStep,
+        step: RepairStep,
     },
     Tick,
 }
@@ -101,7 +101,7 @@ pub(crate) struct Node {
     /// Number of its starts: what an earlier life asked for is not for this one.
     pub(crate) boot: u64,
     arrivals: Vec<Arrival>,
-    turn: Turn<ReplyTo>,
+    group_commit: GroupCommit<ReplyTo>,
     busy: bool,
     /// What waits for a paused node; `None`: it runs.
     pub(crate) frozen: Option<Vec<Event>>,
@@ -114,7 +114,7 @@ pub(crate) struct Node {
     /// What its segments told others, and a power cut must not take.
     pub(crate) told: BTreeMap<SegmentId, Told>,
     /// Gets back what copies here lost.
-    pub(crate) mending: Mending,
+    pub(crate) repairing: Repairing,
     /// Since when it is down.
     pub(crate) down_since: Option<Duration>,
 }
@@ -127,14 +127,14 @@ impl Node {
             up: false,
             boot: 0,
             arrivals: Vec::new(),
-            turn: Turn::default(),
+            group_commit: GroupCommit::default(),
             busy: false,
             frozen: None,
             slow_until: Duration::ZERO,
             layered: BTreeMap::new(),
             clock_began: Duration::ZERO,
             told: BTreeMap::new(),
-            mending: Mending::new(random.fork()),
+            repairing: Repairing::new(random.fork()),
             down_since: None,
         }
     }
@@ -195,8 +195,8 @@ impl World {
         }
         self.schedule(self.now(), Event::NodeTick { node: at, boot });
         self.schedule(self.now(), Event::Maintain { node: at, boot });
-        if self.weather.mends {
-            self.schedule(self.now(), Event::Mend { node: at, boot });
+        if self.weather.repairs {
+            self.schedule(self.now(), Event::Repair { node: at, boot });
         }
         Ok(())
     }
@@ -226,13 +226,13 @@ impl World {
         node.down_since = Some(self.now);
         node.segments = Segments::default();
         node.arrivals.clear();
-        node.turn = Turn::default();
+        node.group_commit = GroupCommit::default();
         node.busy = false;
         node.frozen = None;
         node.slow_until = Duration::ZERO;
         // What it was about to put in place stays where it is.
         node.disk.stop_after(0);
-        node.mending.forget();
+        node.repairing.forget();
         self.cut_power(at, power_cut);
         self.break_links_of(at);
     }
@@ -262,16 +262,16 @@ impl World {
             node.busy = true;
             let boot = node.boot;
             let pause = self.random.micros(1, 300);
-            self.schedule(self.now() + pause, Event::Turn { node: at, boot });
+            self.schedule(self.now() + pause, Event::GroupCommit { node: at, boot });
         }
     }
 
     /// Everything that arrived is decided and journaled.
-    pub(crate) fn turn(&mut self, at: usize) -> Result<(), Violation> {
+    pub(crate) fn group_commit(&mut self, at: usize) -> Result<(), Violation> {
         for arrival in std::mem::take(&mut self.nodes[at].arrivals) {
             self.decide(at, arrival);
         }
-        if !self.nodes[at].turn.entries.is_empty() {
+        if !self.nodes[at].group_commit.entries.is_empty() {
             if self.strikes(Fault::WriteFailed, 5) {
                 let room = self.random.below(300) as usize;
                 self.note(Fault::WriteFailed, Some(at));
@@ -281,7 +281,7 @@ impl World {
                 self.nodes[at].disk.stop_after(self.random.below(APPEND_CHANGES));
             }
             let node = &mut self.nodes[at];
-            let appended = node.disk.append(&node.turn.entries);
+            let appended = node.disk.append(&node.group_commit.entries);
             if node.disk.stopped() {
                 self.crash_here(at, Fault::CrashInAppend);
                 return Ok(());
@@ -310,7 +310,7 @@ impl World {
 
     /// The sync came back.
     pub(crate) fn synced(&mut self, at: usize) -> Result<(), Violation> {
-        if !self.nodes[at].turn.entries.is_empty() {
+        if !self.nodes[at].group_commit.entries.is_empty() {
             let fails = self.strikes(Fault::SyncFailed, 3);
             let crashes = !fails && self.strikes(Fault::CrashInSync, 3);
             let believed = fails && self.broken == Some(Broken::FailedSyncTrusted);
@@ -332,9 +332,9 @@ impl World {
                 return Ok(());
             }
             let node = &mut self.nodes[at];
-            node.segments.synced(&node.turn);
-            node.turn.entries.clear();
-            node.turn.removed.clear();
+            node.segments.synced(&node.group_commit);
+            node.group_commit.entries.clear();
+            node.group_commit.removed.clear();
             // What they took from the layers of peers stands for the batches.
             let (segments, disk, checker) = (&node.segments, &mut node.disk, &self.checker);
             node.layered.retain(|id, layered| {
@@ -353,19 +353,19 @@ impl World {
         let more = !node.arrivals.is_empty();
         node.busy = more;
         let boot = node.boot;
-        let kept = node.mending.kept.take();
+        let kept = node.repairing.kept.take();
         self.send_answers(at)?;
         if more {
-            self.schedule(self.now(), Event::Turn { node: at, boot });
+            self.schedule(self.now(), Event::GroupCommit { node: at, boot });
         }
         if let Some(kept) = kept {
-            self.mending_told(at, kept);
+            self.repairing_told(at, kept);
         }
         Ok(())
     }
 
     fn send_answers(&mut self, at: usize) -> Result<(), Violation> {
-        for (to, response) in std::mem::take(&mut self.nodes[at].turn.answers) {
+        for (to, response) in std::mem::take(&mut self.nodes[at].group_commit.answers) {
             if let Some((id, group)) = told_by(&response).and_then(|id| Some((id, self.homes.get(&id)?.group)))
                 && self.nodes[at].segments.contains_key(&id)
                 && !self.is_heir(id)
@@ -408,7 +408,7 @@ impl World {
             self.crash_here(at, Fault::CrashInUpkeep);
             return;
         }
-        let excused = sync_fails || disk.is_full() || disk.rots();
+        let excused = sync_fails || disk.is_full() || disk.corruptions();
         assert!(
             done.is_ok() || excused,
             "background work on a sound disk failed: {done:?}"
@@ -420,8 +420,8 @@ impl World {
         if self.broken == Some(Broken::SharedLayerRemoved) {
             self.nodes[at].disk.remove_what_one_gave_up();
         }
-        if self.broken != Some(Broken::RotForgotten) && self.nodes[at].disk.rots() {
-            self.note_rot(at);
+        if self.broken != Some(Broken::RotForgotten) && self.nodes[at].disk.corruptions() {
+            self.note_corruption(at);
         }
         let pause = self.random.millis(1, 80);
         self.schedule(self.now() + pause, Event::Maintain { node: at, boot });

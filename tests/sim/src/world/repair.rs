@@ -1,9 +1,9 @@
-//! The shell around the real [`Mender`], in the place of a storage node's mending thread. Planted mistakes are filters around it.
+//! The shell around the real [`Repairer`], in the place of a storage node's repair thread. Injected bugs are filters around it.
 
 use std::time::Duration;
 
 use node_core::Segments;
-use node_core::mender::{MendEffect, MendInput, Mender, Subject};
+use node_core::repairer::{RepairEffect, RepairInput, Repairer, Subject};
 use segment::Segment;
 use units::Lsn;
 use wire_format::message::{Member, Request, Response};
@@ -26,11 +26,11 @@ const SCRUBS: u64 = 200;
 const CRASHES: u64 = 20;
 const CHANGES: u64 = 12;
 
-/// The mending thread of a node that runs.
+/// The repair thread of a node that runs.
 #[derive(Debug)]
-pub(crate) struct Mending {
+pub(crate) struct Repairing {
     random: Random,
-    mender: Mender,
+    repairer: Repairer,
     /// It waits neither for a peer nor for a turn.
     rests: bool,
     /// The question that an answer is awaited to, and until when.
@@ -39,10 +39,10 @@ pub(crate) struct Mending {
     pub(crate) kept: Option<bool>,
 }
 
-impl Mending {
-    pub(crate) fn new(mut random: Random) -> Mending {
-        Mending {
-            mender: Mender::new(random.millis(20, 200), BYTES_MAX),
+impl Repairing {
+    pub(crate) fn new(mut random: Random) -> Repairing {
+        Repairing {
+            repairer: Repairer::new(random.millis(20, 200), BYTES_MAX),
             random,
             rests: true,
             asked: None,
@@ -50,37 +50,37 @@ impl Mending {
         }
     }
 
-    /// The process ends: what it was about to mend is forgotten.
+    /// The process ends: what it was about to repair is forgotten.
     pub(crate) fn forget(&mut self) {
-        *self = Mending::new(self.random.fork());
+        *self = Repairing::new(self.random.fork());
     }
 }
 
 impl World {
     /// The thread looks what there is to do.
-    pub(crate) fn mend(&mut self, at: usize, boot: u64) {
-        let mending = &mut self.nodes[at].mending;
-        let pause = mending.random.millis(5, 120);
-        let scrubs = mending.random.chance(SCRUBS);
-        self.schedule(self.now() + pause, Event::Mend { node: at, boot });
+    pub(crate) fn repair(&mut self, at: usize, boot: u64) {
+        let repairing = &mut self.nodes[at].repairing;
+        let pause = repairing.random.millis(5, 120);
+        let scrubs = repairing.random.chance(SCRUBS);
+        self.schedule(self.now() + pause, Event::Repair { node: at, boot });
         let node = &self.nodes[at];
-        if !node.disk.rots() || self.broken == Some(Broken::RotForgotten) {
+        if !node.disk.corruptions() || self.broken == Some(Broken::RotForgotten) {
             return;
         }
         if scrubs && node.disk.scrub() && node.segments.values().all(Segment::vouches) {
             self.nodes[at].disk.is_sound_again();
         }
-        self.note_rot(at);
-        let mending = &mut self.nodes[at].mending;
-        if mending.rests {
-            self.step_mender(at, MendInput::Rested);
-        } else if let Some((number, _)) = mending.asked.filter(|(_, until)| *until < self.now) {
+        self.note_corruption(at);
+        let repairing = &mut self.nodes[at].repairing;
+        if repairing.rests {
+            self.step_repairer(at, RepairInput::Rested);
+        } else if let Some((number, _)) = repairing.asked.filter(|(_, until)| *until < self.now) {
             self.given_back(at, number, None);
         }
     }
 
     /// What the store of a node found lost costs its segments their votes.
-    pub(crate) fn note_rot(&mut self, at: usize) {
+    pub(crate) fn note_corruption(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         for id in node.disk.store().damaged() {
             if let Some(segment) = node.segments.get_mut(&id) {
@@ -92,7 +92,7 @@ impl World {
     fn ask_for_lost(&mut self, at: usize, peer: &Member, request: Request) {
         let number = self.next_number();
         let node = &mut self.nodes[at];
-        node.mending.asked = Some((number, self.now + ANSWER_LIMIT));
+        node.repairing.asked = Some((number, self.now + ANSWER_LIMIT));
         let from = ReplyTo::Peer {
             node: at,
             boot: node.boot,
@@ -109,40 +109,40 @@ impl World {
         }
         // Otherwise the thread had given up waiting.
         if self.nodes[at]
-            .mending
+            .repairing
             .asked
             .take_if(|(asked, _)| *asked == number)
             .is_some()
         {
-            self.step_mender(at, MendInput::Answer(response.map(Box::new).ok_or_else(String::new)));
+            self.step_repairer(at, RepairInput::Answer(response.map(Box::new).ok_or_else(String::new)));
         }
     }
 
     /// A segment's step is synced, or was not taken.
-    pub(crate) fn mending_told(&mut self, at: usize, kept: bool) {
-        self.step_mender(at, MendInput::Stepped(kept));
+    pub(crate) fn repairing_told(&mut self, at: usize, kept: bool) {
+        self.step_repairer(at, RepairInput::Stepped(kept));
     }
 
     /// One step, in which a crash may strike.
-    fn step_mender(&mut self, at: usize, input: MendInput) {
+    fn step_repairer(&mut self, at: usize, input: RepairInput) {
         let faulty = self.faulty() && 0 < self.weather.strength(Fault::CrashInUpkeep);
         let node = &mut self.nodes[at];
-        if faulty && node.mending.random.chance(CRASHES) {
-            node.disk.stop_after(node.mending.random.below(CHANGES));
+        if faulty && node.repairing.random.chance(CRASHES) {
+            node.disk.stop_after(node.repairing.random.below(CHANGES));
         }
         let (store, none) = (node.disk.store(), Segments::default());
-        let claims_nothing = self.broken == Some(Broken::LostLogLeftOut) && !store.rotten_journal_files().is_empty();
+        let claims_nothing = self.broken == Some(Broken::LostLogLeftOut) && !store.corrupted_journal_files().is_empty();
         let segments = if claims_nothing { &none } else { &node.segments };
-        let effect = node.mending.mender.step(self.now, input, store, &|| segments);
+        let effect = node.repairing.repairer.step(self.now, input, store, &|| segments);
         if node.disk.stopped() {
             return self.crash_here(at, Fault::CrashInUpkeep);
         }
-        node.mending.rests = matches!(effect, MendEffect::Rest | MendEffect::Ended(..));
+        node.repairing.rests = matches!(effect, RepairEffect::Rest | RepairEffect::Ended(..));
         match effect {
-            MendEffect::Ask(peer, request) => self.ask_for_lost(at, &peer, *request),
-            MendEffect::Step(segment, step) => self.arrive(at, Arrival::Mending { segment, step }),
-            MendEffect::Ended(Subject::Segment(_), Ok(())) => self.mended += 1,
-            MendEffect::Ended(..) | MendEffect::Rest => {}
+            RepairEffect::Ask(peer, request) => self.ask_for_lost(at, &peer, *request),
+            RepairEffect::Step(segment, step) => self.arrive(at, Arrival::Repairing { segment, step }),
+            RepairEffect::Ended(Subject::Segment(_), Ok(())) => self.repaired += 1,
+            RepairEffect::Ended(..) | RepairEffect::Rest => {}
         }
     }
 }

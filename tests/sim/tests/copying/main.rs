@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::{Engine, EngineError, Touch};
+use engine::Engine;
 use io::MemoryDisk;
 use page_store::{Horizon, JournalEntry, PageStore, PassPart, StoreConfig};
 use segment::{Effect, Link, PartId, Read, Segment, SegmentState, Taken};
 use timeline::{Branch, Path};
-use units::{EngineId, Epoch, ForkKey, GroupId, Lsn, Page, PageKey, Position, RelationKey, SegmentId, VolumeId, Zone};
+use toy_engine::{FORK, Toy, UNSUPPORTED};
+use units::{Epoch, GroupId, Lsn, Page, Position, SegmentId, VolumeId, Zone};
 use wire_format::message::{Member, Refusal, Request, Response, VersionsAsked};
 use wire_format::{Batch, EncodedBatch, FlushHeader, Item};
 
@@ -27,39 +28,6 @@ const NEWBORN: usize = 3;
 const BLOCKS: u32 = 5;
 /// So much log that journals forget all but the last sixteen flushes.
 const FLUSH_BYTES: u64 = 16 << 10;
-const FORK: ForkKey = ForkKey {
-    relation: RelationKey {
-        tablespace: 1663,
-        database: 5,
-        relation: 16384,
-    },
-    fork: 0,
-};
-
-/// A record changes the block that its first byte names, depending on what was there.
-struct Toy;
-
-impl Engine for Toy {
-    fn id(&self) -> EngineId {
-        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
-    }
-
-    fn touches(&self, record: &[u8], _: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
-        touches.push(Touch::Page {
-            key: FORK.page(u32::from(record[0])),
-            from_nothing: false,
-        });
-        Ok(())
-    }
-
-    fn apply(&self, record: &[u8], _: Lsn, _: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
-        let bytes = page;
-        bytes[0] = bytes[0].wrapping_mul(31).wrapping_add(record[1]);
-        let at = 1 + usize::from(record[1]);
-        bytes[at] = bytes[at].wrapping_add(bytes[0]);
-        Ok(())
-    }
-}
 
 /// splitmix64
 struct Random(u64);
@@ -129,14 +97,14 @@ struct World {
 
 fn config() -> StoreConfig {
     StoreConfig {
-        table_bytes_max: 2000,
+        memtable_bytes_max: 2000,
         cache_bytes_max: 16 << 10,
         index_cache_bytes_max: 1 << 10,
         page_cache_bytes_max: 32 << 10,
         journal_file_bytes: 3000,
         journal_retained_bytes_max: 9000,
         chain_deltas_max: 3,
-        merge_layers: 3,
+        compaction_layers: 3,
         ..StoreConfig::default()
     }
 }
@@ -233,7 +201,7 @@ impl World {
         node.disk.stop_after(Some(self.random.below(12)));
         let store = node.store.take().expect("it runs");
         // However far it comes.
-        let _ = store.write_tables().and_then(|()| store.maintain(&|| ()));
+        let _ = store.write_memtables().and_then(|()| store.maintain(&|| ()));
         drop(store);
         node.disk.cut_power(self.random.below(300) as usize);
         node.disk.stop_after(None);
@@ -244,7 +212,11 @@ impl World {
         let end = Position::new(self.path.epoch(), self.last.lsn.advanced_by(FLUSH_BYTES));
         let item = |at: u64, random: &mut Random| Item::Record {
             end: Lsn::from_raw(end.lsn.raw() - at),
-            bytes: vec![random.below(u64::from(BLOCKS)) as u8, random.below(250) as u8].into(),
+            bytes: vec![
+                random.below(u64::from(BLOCKS)) as u8,
+                UNSUPPORTED + 1 + random.below(240) as u8,
+            ]
+            .into(),
         };
         let batch = EncodedBatch::new(Batch {
             volume: VOLUME,

@@ -1,12 +1,12 @@
 //! A fork, such as a clone, while its source goes on: with its writers, its openers and its folding (holes 30 to 32).
 //!
-//! Heirs do not depend on each other, so the first stands for all. From its beginning on a fork is a volume like the one that the
+//! Child segments do not depend on each other, so the first stands for all. From its beginning on a fork is a volume like the one that the
 //! rest of the model describes. Its pin is left out: a pin may lapse, and only keeps a fork from being refused.
 
 use crate::action::Action;
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::{Model, State};
-use crate::names::{Epoch, FlushSet, Lsn, Seat, Seats};
+use crate::names::{Epoch, FlushSet, Lsn, Slot, Slots};
 
 /// The one fork that is made.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -18,12 +18,12 @@ pub struct Fork {
     /// and where.
     pub cut: Lsn,
     /// Once a copy has shared its layers.
-    pub heir: Option<Heir>,
+    pub child: Option<Child>,
 }
 
 /// A copy of the fork, as it begins.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Heir {
+pub struct Child {
     /// What its path sees of the shared layers.
     pub sees: FlushSet,
     /// What its group has of the history up to the cut.
@@ -37,7 +37,7 @@ pub struct Heir {
 pub struct Reach {
     /// Its last batch at or below the cut, without a gap before it.
     pub last: Lsn,
-    /// How far it had folded by then. Only a mistake goes by that.
+    /// How far it had folded by then. Only an injected bug goes by that.
     pub folded: Lsn,
 }
 
@@ -46,7 +46,7 @@ impl Model {
     pub(crate) fn next_epoch(&self, state: &State) -> Option<Epoch> {
         let of_fork = state
             .fork
-            .filter(|_| self.mistake != Some(Mistake::TwoCountersOfEpochs));
+            .filter(|_| self.bug != Some(InjectedBug::TwoCountersOfEpochs));
         let last = of_fork
             .map_or(Epoch::NONE, |fork| fork.epoch)
             .max(state.descriptor.taken);
@@ -62,16 +62,16 @@ impl Model {
                     actions.extend(cuts.map(|cut| Action::Fork { timeline, cut }));
                 }
             }
-            Some(fork) if fork.heir.is_none() => {
-                for seat in self.configuration.every_seat().iter() {
-                    let segment = state.segment(seat);
+            Some(fork) if fork.child.is_none() => {
+                for slot in self.configuration.every_slot().iter() {
+                    let segment = state.segment(slot);
                     // To fold before the fork is to fold right after its first step, and below the cut it changes nothing.
-                    if segment.folded.max(fork.cut) < self.foldable(state, seat) {
-                        actions.push(Action::Fold { seat });
+                    if segment.folded.max(fork.cut) < self.foldable(state, slot) {
+                        actions.push(Action::Fold { slot });
                     }
                     match segment.reach {
-                        None => actions.push(Action::Reach { seat }),
-                        Some(reach) if self.may_share(state, fork, seat, reach) => actions.push(Action::Share { seat }),
+                        None => actions.push(Action::Reach { slot }),
+                        Some(reach) if self.may_share(state, fork, slot, reach) => actions.push(Action::Share { slot }),
                         Some(_) => {}
                     }
                 }
@@ -86,74 +86,74 @@ impl Model {
             epoch: self.next_epoch(state).expect("only enabled with an epoch left"),
             timeline,
             cut,
-            heir: None,
+            child: None,
         });
     }
 
     /// The highest floor that a copy may have been told, as far as the copy is complete.
-    pub(crate) fn foldable(&self, state: &State, seat: Seat) -> Lsn {
-        let segment = state.segment(seat);
+    pub(crate) fn foldable(&self, state: &State, slot: Slot) -> Lsn {
+        let segment = state.segment(slot);
         let complete = segment.told(segment.promise).complete;
         complete.min(state.writer(segment.promise).acknowledged)
     }
 
     /// Step 2.
-    pub(crate) fn reach(&self, state: &mut State, seat: Seat) {
+    pub(crate) fn reach(&self, state: &mut State, slot: Slot) {
         let fork = state.fork.expect("only enabled with a fork");
-        let (due, segment) = (self.due(state, fork, seat), state.segment(seat));
+        let (due, segment) = (self.due(state, fork, slot), state.segment(slot));
         let history = Lsn::ZERO
             .up_to(fork.cut)
             .map(|lsn| state.descriptor.flush_at(fork.timeline, lsn));
         let batches = history.filter(|flush| due.contains(*flush));
         let last = batches.take_while(|flush| segment.held.contains(*flush)).last();
-        let looks_early = self.mistake == Some(Mistake::FloorAskedBeforeSharing);
-        state.segment_mut(seat).reach = Some(Reach {
+        let looks_early = self.bug == Some(InjectedBug::FloorAskedBeforeSharing);
+        state.segment_mut(slot).reach = Some(Reach {
             last: last.map_or(Lsn::ZERO, |flush| flush.lsn),
             folded: if looks_early { segment.folded } else { Lsn::ZERO },
         });
     }
 
     /// Whether a read quorum has told that this copy has its group's last batch, and it has folded nothing above the cut.
-    fn may_share(&self, state: &State, fork: Fork, seat: Seat, reach: Reach) -> bool {
-        let told = self.group_of(seat).iter().filter_map(|peer| state.segment(peer).reach);
+    fn may_share(&self, state: &State, fork: Fork, slot: Slot, reach: Reach) -> bool {
+        let told = self.group_of(slot).iter().filter_map(|peer| state.segment(peer).reach);
         let told: Vec<Reach> = told.collect();
-        let quorum = self.configuration.fence - u8::from(self.mistake == Some(Mistake::OneReachFewer));
-        let folded = match self.mistake {
-            Some(Mistake::FloorAskedBeforeSharing) => reach.folded,
-            _ => state.segment(seat).folded,
+        let quorum = self.configuration.fence - u8::from(self.bug == Some(InjectedBug::OneReachFewer));
+        let folded = match self.bug {
+            Some(InjectedBug::FloorAskedBeforeSharing) => reach.folded,
+            _ => state.segment(slot).folded,
         };
         usize::from(quorum) <= told.len() && told.iter().all(|peer| peer.last <= reach.last) && folded <= fork.cut
     }
 
     /// Steps 3 and 4. The layers have all that the copy holds, also what lies above the cut or on other timelines.
-    pub(crate) fn share(&self, state: &mut State, seat: Seat) {
+    pub(crate) fn share(&self, state: &mut State, slot: Slot) {
         let fork = state.fork.expect("only enabled with a fork");
-        let (history, segment) = (state.descriptor.history(fork.timeline, fork.cut), state.segment(seat));
+        let (history, segment) = (state.descriptor.history(fork.timeline, fork.cut), state.segment(slot));
         let layers = segment.held.iter();
         let sees =
             layers.filter(|flush| history.contains(*flush) || (flush.epoch == fork.epoch && fork.cut < flush.lsn));
-        let heir = Some(Heir {
+        let child = Some(Child {
             sees: sees.collect(),
-            due: self.due(state, fork, seat),
+            due: self.due(state, fork, slot),
             folded: segment.folded,
         });
-        state.fork = Some(Fork { heir, ..fork });
+        state.fork = Some(Fork { child, ..fork });
         for segment in &mut state.segments {
             (segment.reach, segment.folded) = (None, Lsn::ZERO);
         }
     }
 
-    fn group_of(&self, seat: Seat) -> Seats {
-        match self.configuration.in_group_0(seat) {
+    fn group_of(&self, slot: Slot) -> Slots {
+        match self.configuration.in_group_0(slot) {
             true => self.configuration.group_0(),
             false => self.configuration.group_1(),
         }
     }
 
-    /// What the group of this seat has of the history up to the cut.
-    fn due(&self, state: &State, fork: Fork, seat: Seat) -> FlushSet {
+    /// What the group of this slot has of the history up to the cut.
+    fn due(&self, state: &State, fork: Fork, slot: Slot) -> FlushSet {
         let history = state.descriptor.history(fork.timeline, fork.cut);
-        match self.configuration.in_group_0(seat) {
+        match self.configuration.in_group_0(slot) {
             true => history,
             false => history.intersection(state.wide),
         }

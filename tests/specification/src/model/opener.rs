@@ -3,11 +3,11 @@
 
 use crate::action::Action;
 use crate::descriptor::{Membership, Timeline};
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;
 use crate::model::{Model, State};
-use crate::names::{Epoch, Flush, FlushSet, LSNS_MAX, Lsn, Seat, Seats};
+use crate::names::{Epoch, Flush, FlushSet, LSNS_MAX, Lsn, Slot, Slots};
 
 /// How far an opener has come.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
@@ -74,23 +74,23 @@ impl Model {
     }
 
     /// Step 2, and the late fence of step 6: a promise and what the segment holds.
-    pub(crate) fn promise_actions(&self, state: &State, epoch: Epoch, seats: Seats, actions: &mut Vec<Action>) {
-        for seat in seats.iter().filter(|seat| state.segment(*seat).accepts(epoch)) {
-            let reply = state.segment(seat).told(epoch);
-            if self.mistake == Some(Mistake::LookBeforeFencing) {
+    pub(crate) fn promise_actions(&self, state: &State, epoch: Epoch, slots: Slots, actions: &mut Vec<Action>) {
+        for slot in slots.iter().filter(|slot| state.segment(*slot).accepts(epoch)) {
+            let reply = state.segment(slot).told(epoch);
+            if self.bug == Some(InjectedBug::LookBeforeFencing) {
                 match (reply.answer, reply.promised) {
-                    (None, _) => actions.push(Action::Look { epoch, seat }),
-                    (Some(_), false) => actions.push(Action::Promise { epoch, seat }),
+                    (None, _) => actions.push(Action::Look { epoch, slot }),
+                    (Some(_), false) => actions.push(Action::Promise { epoch, slot }),
                     (Some(_), true) => {}
                 }
             } else if !reply.promised {
-                actions.push(Action::Promise { epoch, seat });
+                actions.push(Action::Promise { epoch, slot });
             }
         }
     }
 
-    pub(crate) fn promise(&self, state: &mut State, epoch: Epoch, seat: Seat) {
-        let segment = state.segment_mut(seat);
+    pub(crate) fn promise(&self, state: &mut State, epoch: Epoch, slot: Slot) {
+        let segment = state.segment_mut(slot);
         segment.promise(epoch, self.journals_promises());
         let held = segment.held;
         let reply = segment.tell(epoch);
@@ -98,42 +98,42 @@ impl Model {
         reply.answer.get_or_insert(held);
     }
 
-    /// The mistake of looking first and fencing later (hole 6).
-    pub(crate) fn look(&self, state: &mut State, epoch: Epoch, seat: Seat) {
-        let segment = state.segment_mut(seat);
+    /// The injected bug of looking first and fencing later (hole 6).
+    pub(crate) fn look(&self, state: &mut State, epoch: Epoch, slot: Slot) {
+        let segment = state.segment_mut(slot);
         segment.tell(epoch).answer = Some(segment.held);
     }
 
     /// Whether the promises that were heard stop every older writer.
     fn is_fenced(&self, state: &State, epoch: Epoch) -> bool {
-        let promised = state.seats_where(|segment| segment.told(epoch).promised);
+        let promised = state.slots_where(|segment| segment.told(epoch).promised);
         let membership = state.opener_membership(epoch);
-        let fence = match self.mistake {
-            Some(Mistake::OnePromiseFewer) => self.configuration.fence - 1,
+        let fence = match self.bug {
+            Some(InjectedBug::OnePromiseFewer) => self.configuration.fence - 1,
             _ => self.configuration.fence,
         };
-        match self.mistake {
-            Some(Mistake::OrFence) => membership.has_of_either(fence, promised),
+        match self.bug {
+            Some(InjectedBug::OrFence) => membership.has_of_either(fence, promised),
             _ => membership.each(|list| self.configuration.is_fence(list, promised, fence)),
         }
     }
 
     /// Whether enough of group 1 have promised this epoch.
     pub(crate) fn is_group_1_fenced(&self, state: &State, epoch: Epoch) -> bool {
-        let promised = state.seats_where(|segment| segment.told(epoch).promised);
+        let promised = state.slots_where(|segment| segment.told(epoch).promised);
         self.configuration.fence <= self.configuration.group_1().count_among(promised)
     }
 
-    /// Everything that the answers of these seats contain.
-    pub(crate) fn answered(&self, state: &State, epoch: Epoch, seats: Seats) -> FlushSet {
-        let answers = seats.iter().filter_map(|seat| state.segment(seat).told(epoch).answer);
+    /// Everything that the answers of these slots contain.
+    pub(crate) fn answered(&self, state: &State, epoch: Epoch, slots: Slots) -> FlushSet {
+        let answers = slots.iter().filter_map(|slot| state.segment(slot).told(epoch).answer);
         answers.fold(FlushSet::EMPTY, FlushSet::union)
     }
 
     /// The highest LSN known to be durable on the last opened timeline: its branch, or announced with its epoch.
     fn known_durable(&self, state: &State, epoch: Epoch, answered: FlushSet) -> Lsn {
         let parent = state.opener(epoch).parent;
-        let counts = |flush: &Flush| flush.epoch == parent || self.mistake == Some(Mistake::DurableLsnOfAnyEpoch);
+        let counts = |flush: &Flush| flush.epoch == parent || self.bug == Some(InjectedBug::DurableLsnOfAnyEpoch);
         let announced = answered.iter().filter(counts);
         let announced = announced.map(|flush| state.writer(flush.epoch).announced_with(flush.lsn));
         announced.fold(state.descriptor.branch(parent), Lsn::max)
@@ -149,7 +149,7 @@ impl Model {
     }
 
     fn knows_parts(&self) -> bool {
-        self.mistake != Some(Mistake::NoListOfParts)
+        self.bug != Some(InjectedBug::NoListOfParts)
     }
 
     /// Step 3: follows the flush headers upward to the first flush that misses a part. `None` while a group that they name is
@@ -161,7 +161,7 @@ impl Model {
         let (mut candidate, mut names_group_1) = (self.known_durable(state, epoch, headers), false);
         for lsn in candidate.up_to(Lsn::ZERO.plus(LSNS_MAX as u8)) {
             let flush = Flush { epoch: parent, lsn };
-            let of_any_epoch = self.mistake == Some(Mistake::CandidateOfAnyEpoch) && headers.contains_lsn(lsn);
+            let of_any_epoch = self.bug == Some(InjectedBug::CandidateOfAnyEpoch) && headers.contains_lsn(lsn);
             if !headers.contains(flush) && !of_any_epoch {
                 break;
             }
@@ -197,15 +197,15 @@ impl Model {
     }
 
     /// The end of step 3. The answers have done their work; that they showed complete copies is all that is kept of them.
-    pub(crate) fn decide(&self, state: &mut State, epoch: Epoch, replaced: Option<(Seat, Seat)>) {
+    pub(crate) fn decide(&self, state: &mut State, epoch: Epoch, replaced: Option<(Slot, Slot)>) {
         let phase = self.candidate(state, epoch);
         state.opener_mut(epoch).phase = phase.expect("only enabled with a candidate");
-        for seat in state.seats_where(|segment| segment.told(epoch).answer.is_some()).iter() {
-            let answer = state.segment(seat).told(epoch).answer.expect("it was asked for");
-            let complete = self.complete(state, seat, answer, epoch);
-            let reply = state.segment_mut(seat).tell(epoch);
+        for slot in state.slots_where(|segment| segment.told(epoch).answer.is_some()).iter() {
+            let answer = state.segment(slot).told(epoch).answer.expect("it was asked for");
+            let complete = self.complete(state, slot, answer, epoch);
+            let reply = state.segment_mut(slot).tell(epoch);
             reply.complete = complete;
-            if self.configuration.group_0_and_spares().contains(seat) {
+            if self.configuration.group_0_and_spares().contains(slot) {
                 (reply.promised, reply.answer) = (false, None);
             }
         }
@@ -218,7 +218,7 @@ impl Model {
 
     /// Step 4, one batch at a time. A segment that has everything already says so when it is sent something again.
     fn copy_actions(&self, state: &State, epoch: Epoch, candidate: Lsn, actions: &mut Vec<Action>) {
-        let mut seats = state.opener_membership(epoch).everybody();
+        let mut slots = state.opener_membership(epoch).everybody();
         if matches!(
             state.opener(epoch).phase,
             Phase::Copying {
@@ -226,12 +226,12 @@ impl Model {
                 ..
             }
         ) {
-            seats = seats.union(self.configuration.group_1());
+            slots = slots.union(self.configuration.group_1());
         }
         let parent = state.opener(epoch).parent;
-        for seat in seats.iter().filter(|seat| state.segment(*seat).accepts(epoch)) {
-            if state.segment(seat).told(epoch).complete < candidate {
-                self.catch_up_actions(state, epoch, parent, candidate, seat, actions);
+        for slot in slots.iter().filter(|slot| state.segment(*slot).accepts(epoch)) {
+            if state.segment(slot).told(epoch).complete < candidate {
+                self.catch_up_actions(state, epoch, parent, candidate, slot, actions);
             }
         }
     }
@@ -243,44 +243,44 @@ impl Model {
         epoch: Epoch,
         timeline: Epoch,
         through: Lsn,
-        seat: Seat,
+        slot: Slot,
         actions: &mut Vec<Action>,
     ) {
         let before = actions.len();
         let mut newest = None;
         for lsn in Lsn::ZERO.up_to(through) {
             let mut flush = state.descriptor.flush_at(timeline, lsn);
-            if self.mistake == Some(Mistake::CandidateOfAnyEpoch) {
+            if self.bug == Some(InjectedBug::CandidateOfAnyEpoch) {
                 let taken_for_it = epoch.below().map(|epoch| Flush { epoch, lsn });
                 let there = |flush: &Flush| state.segments.iter().any(|segment| segment.held.contains(*flush));
                 flush = taken_for_it.rev().find(there).unwrap_or(flush);
             }
-            if !self.configuration.in_group_0(seat) && !state.wide.contains(flush) {
+            if !self.configuration.in_group_0(slot) && !state.wide.contains(flush) {
                 continue;
             }
             newest = Some(flush);
             let given = || state.segments.iter().any(|segment| segment.gives(flush));
-            if !state.segment(seat).has(flush) && (self.configuration.tails == 0 || given()) {
-                actions.push(Action::Copy { epoch, seat, flush });
+            if !state.segment(slot).has(flush) && (self.configuration.tails == 0 || given()) {
+                actions.push(Action::Copy { epoch, slot, flush });
             }
         }
         let says_so = |flush: &Flush| {
-            let segment = state.segment(seat);
+            let segment = state.segment(slot);
             segment.unsynced.is_empty() && segment.told(epoch).complete < flush.lsn
         };
         if actions.len() == before
             && let Some(flush) = newest.filter(says_so)
         {
-            actions.push(Action::Copy { epoch, seat, flush });
+            actions.push(Action::Copy { epoch, slot, flush });
         }
     }
 
     /// Whether every group that the candidate needs has a write quorum of complete copies.
     fn is_copied(&self, state: &State, epoch: Epoch, candidate: Lsn) -> bool {
-        if self.mistake == Some(Mistake::SkippedCopying) {
+        if self.bug == Some(InjectedBug::SkippedCopying) {
             return true;
         }
-        let complete = |through: Lsn| state.seats_where(|segment| through <= segment.told(epoch).complete);
+        let complete = |through: Lsn| state.slots_where(|segment| through <= segment.told(epoch).complete);
         let write = self.configuration.write;
         let is_durable = |list| self.configuration.is_durable(list, complete(candidate));
         if !state.opener_membership(epoch).each(is_durable) {
@@ -299,7 +299,7 @@ impl Model {
 
     fn open_actions(&self, state: &State, epoch: Epoch, candidate: Lsn, actions: &mut Vec<Action>) {
         // The compare-and-swap: by the holder of the taken epoch, on what it read. If it is refused, nothing happens.
-        let unchanged = state.descriptor.taken == epoch || self.mistake == Some(Mistake::NoCheckOfDescriptor);
+        let unchanged = state.descriptor.taken == epoch || self.bug == Some(InjectedBug::NoCheckOfDescriptor);
         if !unchanged || !self.is_copied(state, epoch, candidate) {
             return;
         }

@@ -8,10 +8,10 @@
 //! - A promise and the answer to it are one step, and both are synced before anybody hears of them.
 //! - `complete` counts an unbroken prefix, never single batches.
 
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::forks::Reach;
 use crate::model::{Model, State};
-use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Seat};
+use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Slot};
 
 /// What the opener or writer of one epoch has heard from a segment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -100,7 +100,7 @@ impl Segment {
         self.promise = self.journaled_promise;
     }
 
-    /// The disk is replaced by an empty one, and the segment goes on as if it were the same: a mistake (hole 5).
+    /// The disk is replaced by an empty one, and the segment goes on as if it were the same: an injected bug (hole 5).
     pub fn wipe(&mut self) {
         self.held = FlushSet::EMPTY;
         self.unsynced = FlushSet::EMPTY;
@@ -112,54 +112,54 @@ impl Segment {
 impl Model {
     /// A batch arrives under `sender`'s epoch: its own flush, or an older one that it copies. An accepted message raises the
     /// promise, since every message carries the path of its epoch's timeline.
-    pub(crate) fn take(&self, state: &mut State, seat: Seat, sender: Epoch, flush: Flush) {
-        let segment = state.segment_mut(seat);
+    pub(crate) fn take(&self, state: &mut State, slot: Slot, sender: Epoch, flush: Flush) {
+        let segment = state.segment_mut(slot);
         assert!(segment.accepts(sender));
         if segment.promise < sender {
             segment.promise(sender, self.journals_promises());
         }
         if self.configuration.restarts {
             segment.unsynced.insert(flush);
-            if self.mistake == Some(Mistake::AcknowledgeBeforeSync) {
+            if self.bug == Some(InjectedBug::AcknowledgeBeforeSync) {
                 let received = segment.held.union(segment.unsynced);
-                self.acknowledge_prefix(state, seat, received);
+                self.acknowledge_prefix(state, slot, received);
             }
         } else {
             // Received and synced in one step: what is lost before its sync was never received, as far as anybody can tell.
             segment.held.insert(flush);
             let held = segment.held;
-            self.acknowledge_prefix(state, seat, held);
+            self.acknowledge_prefix(state, slot, held);
         }
     }
 
     /// The journal is synced, and the sender of what was in it hears of it.
-    pub(crate) fn sync(&self, state: &mut State, seat: Seat) {
-        let segment = state.segment_mut(seat);
+    pub(crate) fn sync(&self, state: &mut State, slot: Slot) {
+        let segment = state.segment_mut(slot);
         segment.held = segment.held.union(segment.unsynced);
         segment.unsynced = FlushSet::EMPTY;
         let held = segment.held;
-        self.acknowledge_prefix(state, seat, held);
+        self.acknowledge_prefix(state, slot, held);
     }
 
     /// Tells the epoch that the segment follows how far it is complete on that epoch's timeline.
-    fn acknowledge_prefix(&self, state: &mut State, seat: Seat, held: FlushSet) {
-        let epoch = state.segment(seat).promise;
-        let complete = self.complete(state, seat, held, epoch);
-        let reply = state.segment_mut(seat).tell(epoch);
+    fn acknowledge_prefix(&self, state: &mut State, slot: Slot, held: FlushSet) {
+        let epoch = state.segment(slot).promise;
+        let complete = self.complete(state, slot, held, epoch);
+        let reply = state.segment_mut(slot).tell(epoch);
         reply.complete = reply.complete.max(complete);
     }
 
     /// How far a segment that holds this much is complete on the timeline that `epoch` writes, or on the one that it recovers.
-    pub(crate) fn complete(&self, state: &State, seat: Seat, held: FlushSet, epoch: Epoch) -> Lsn {
+    pub(crate) fn complete(&self, state: &State, slot: Slot, held: FlushSet, epoch: Epoch) -> Lsn {
         let Some((timeline, through)) = state.recovered_or_written(epoch) else {
             return Lsn::ZERO;
         };
-        let by_lsn_alone = match self.mistake {
-            Some(Mistake::LinksByLsnAlone) => true,
-            Some(Mistake::CandidateOfAnyEpoch) => timeline != epoch,
+        let by_lsn_alone = match self.bug {
+            Some(InjectedBug::LinksByLsnAlone) => true,
+            Some(InjectedBug::CandidateOfAnyEpoch) => timeline != epoch,
             _ => false,
         };
-        let in_every_flush = self.configuration.in_group_0(seat);
+        let in_every_flush = self.configuration.in_group_0(slot);
         let mut complete = Lsn::ZERO;
         for lsn in Lsn::ZERO.up_to(through) {
             let flush = state.descriptor.flush_at(timeline, lsn);
@@ -177,6 +177,6 @@ impl Model {
 
     /// Whether a promise stands in the journal before it is given.
     pub(crate) fn journals_promises(&self) -> bool {
-        self.mistake != Some(Mistake::ForgottenPromise)
+        self.bug != Some(InjectedBug::ForgottenPromise)
     }
 }

@@ -4,7 +4,7 @@
 use crate::action::Action;
 use crate::configuration::Configuration;
 use crate::descriptor::Membership;
-use crate::mistake::Mistake;
+use crate::injected_bug::InjectedBug;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, LSNS_MAX, Lsn};
 
@@ -74,7 +74,7 @@ impl Model {
     fn send_actions(&self, state: &State, epoch: Epoch, actions: &mut Vec<Action>) {
         actions.push(Action::Send { epoch, wide: false });
         if self.configuration.groups == 2 {
-            let skips_fence = self.mistake == Some(Mistake::NoLateFence);
+            let skips_fence = self.bug == Some(InjectedBug::NoLateFence);
             if self.has_used_group_1(state, epoch) || self.is_group_1_fenced(state, epoch) || skips_fence {
                 actions.push(Action::Send { epoch, wide: true });
             } else {
@@ -98,8 +98,8 @@ impl Model {
             let visible = shown.intersection(state.descriptor.history(epoch, branch));
             let linked = visible.iter().map(|flush| flush.lsn).max().unwrap_or_default();
             state.writer_mut(epoch).misled = linked != state.last_wide(epoch, branch);
-            for seat in self.configuration.group_1().iter() {
-                let reply = state.segment_mut(seat).tell(epoch);
+            for slot in self.configuration.group_1().iter() {
+                let reply = state.segment_mut(slot).tell(epoch);
                 (reply.promised, reply.answer) = (false, None);
             }
         }
@@ -115,14 +115,14 @@ impl Model {
 
     /// Any message may arrive at any later time, in any order, again, or never.
     fn receive_actions(&self, state: &State, flush: Flush, actions: &mut Vec<Action>) {
-        let mut seats = self.configuration.group_0_and_spares();
+        let mut slots = self.configuration.group_0_and_spares();
         if state.wide.contains(flush) {
-            seats = seats.union(self.configuration.group_1());
+            slots = slots.union(self.configuration.group_1());
         }
-        for seat in seats.iter() {
-            let segment = state.segment(seat);
+        for slot in slots.iter() {
+            let segment = state.segment(slot);
             if segment.accepts(flush.epoch) && !segment.has(flush) {
-                actions.push(Action::Receive { seat, flush });
+                actions.push(Action::Receive { slot, flush });
             }
         }
     }
@@ -135,7 +135,7 @@ impl Model {
             return false;
         }
         let write = self.configuration.write;
-        let complete = |through: Lsn| state.seats_where(|segment| through <= segment.told(epoch).complete);
+        let complete = |through: Lsn| state.slots_where(|segment| through <= segment.told(epoch).complete);
         let counts = writer.counts.expect("an open reign counts by some list");
         if !counts.each(|list| self.configuration.is_durable(list, complete(lsn))) {
             return false;
@@ -151,10 +151,10 @@ impl Model {
 
     /// A copy that slept, or is new, is brought up to the branch by its peers.
     fn repair_actions(&self, state: &State, epoch: Epoch, branch: Lsn, actions: &mut Vec<Action>) {
-        for seat in self.configuration.every_seat().iter() {
-            let segment = state.segment(seat);
+        for slot in self.configuration.every_slot().iter() {
+            let segment = state.segment(slot);
             if segment.accepts(epoch) && segment.told(epoch).complete < branch {
-                self.catch_up_actions(state, epoch, epoch, branch, seat, actions);
+                self.catch_up_actions(state, epoch, epoch, branch, slot, actions);
             }
         }
     }

@@ -377,7 +377,7 @@ fn a_segment_is_in_one_word_what_matters_most() {
         mending: true,
         ..damaged
     };
-    assert_eq!(mending.health(), SegmentHealth::Mending);
+    assert_eq!(mending.health(), SegmentHealth::Repairing);
 }
 
 #[test]

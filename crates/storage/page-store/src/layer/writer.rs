@@ -20,7 +20,7 @@ use crate::layer::{
 };
 use crate::settled::{SettledBlocks, Settling};
 
-/// Runs in one answer, at most: each has a layer being written. Merging keeps them far fewer.
+/// Runs in one answer, at most: each has a layer being written. Compacting keeps them far fewer.
 const RUNS_MAX: usize = 1024;
 
 /// Bytes that go to the file at once.

@@ -1,4 +1,4 @@
-//! Merges of layers that have little in common: blocks go over as they are, and are folded as soon as they can be.
+//! Compactions of layers that have little in common: blocks go over as they are, and are materialized as soon as they can be.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use super::toy::*;
 use super::world::*;
 use crate::key::Key;
 use crate::layer::{BlockCache, Layer};
-use crate::upkeep::{MERGES_BEHIND_MAX, WAYS_GIVEN_MAX};
+use crate::upkeep::{COMPACTIONS_BEHIND_MAX, WAYS_GIVEN_MAX};
 use crate::{Amid, Progress};
 
 /// Changes of each page, more than a chain may have.
@@ -28,7 +28,7 @@ fn load(world: &mut World, part: u8, changes: u8) {
         }
     }
     world.sync();
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
 }
 
 fn blocks(part: u8) -> Range<u32> {
@@ -63,7 +63,7 @@ fn blocks_that_meet_nothing_go_over_as_they_are_until_they_can_be_folded() {
         world.upkeep();
     }
     let activity = world.store.activity();
-    let (passed_on, written) = (activity.merge_bytes_passed_on, activity.merge_bytes_written);
+    let (passed_on, written) = (activity.compaction_bytes_passed_on, activity.compaction_bytes_written);
     assert!(written / 4 < passed_on, "{passed_on} of {written} bytes");
     assert!(
         versions(&world, 0..9)
@@ -126,7 +126,7 @@ fn settled_blocks_stay_until_a_truncation_takes_them() {
     let left = usize::from(CHANGES_LEFT);
     assert!(versions(&world, 0..9).iter().all(|count| *count == left));
 
-    // After a start nobody knows it, until the next merge has looked.
+    // After a start nobody knows it, until the next compaction has looked.
     world.restart(Some(0));
     assert_eq!(settled_blocks(&world).1, 0);
     world.append(&[vec![TRUNCATE, 2 * PART_BLOCKS]], 0);
@@ -154,8 +154,8 @@ fn settled_blocks_stay_until_a_truncation_takes_them() {
 
 #[test]
 fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
-    for (amid, merged_at, more) in [(Amid::Burst, 6, 3), (Amid::Fork, 12, 1)] {
-        let (mut world, layers_counts) = (World::new(), (1..merged_at).chain(1..=more));
+    for (amid, compacted_at, more) in [(Amid::Burst, 6, 3), (Amid::Fork, 12, 1)] {
+        let (mut world, layers_counts) = (World::new(), (1..compacted_at).chain(1..=more));
         for (part, layers_count) in (0..).zip(layers_counts.clone()) {
             load(&mut world, part, CHANGES_LEFT);
             world.announce(0, true);
@@ -170,11 +170,11 @@ fn a_merge_waits_for_more_layers_amid_a_burst_or_a_fork() {
 
 #[test]
 fn a_merge_gives_way_for_a_while_and_not_once_layers_pile_up() {
-    let few = config().merge_layers;
+    let few = config().compaction_layers;
     let cases = [
         (few, false, 1),
         (few, true, WAYS_GIVEN_MAX),
-        (MERGES_BEHIND_MAX * few, true, 0),
+        (COMPACTIONS_BEHIND_MAX * few, true, 0),
     ];
     for (layers_count, is_wanted, expected) in cases {
         let (mut world, asked_count) = (World::new(), Cell::new(0));
@@ -193,14 +193,14 @@ fn a_merge_gives_way_for_a_while_and_not_once_layers_pile_up() {
 #[test]
 fn within_a_window_a_merge_ends_a_long_chain_with_an_image_and_a_short_one_not() {
     let mut world = World::new();
-    for _ in 0..config().merge_layers {
+    for _ in 0..config().compaction_layers {
         for _ in 0..CHANGES_LEFT {
             world.append(&[vec![1, 20]], 0);
         }
         world.append(&[vec![2, 20]], 0);
         world.sync();
         world.announce(u64::MAX, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
     }
     assert_eq!(versions(&world, 0..1)[1..3], [6, 3]);
     world.upkeep();
@@ -217,7 +217,7 @@ fn a_read_takes_no_block_that_lies_below_an_image() {
     }
     world.sync();
     world.announce(0, true);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     assert_eq!(world.store.status().layers_count, 2);
     let blocks_asked = || {
         let blocks = world.store.activity().blocks;

@@ -214,13 +214,13 @@ enum Step {
     FillHoles,
     Announce(u64, bool),
     Maintain,
-    WriteTables,
+    WriteMemtables,
     Branch(u64),
     Restart,
     Copy(usize, u32, bool),
     Fetch,
     CopyMaintains,
-    CopyWritesTables,
+    CopyWritesMemtables,
     CopyRestarts(Option<usize>),
     Check,
 }
@@ -237,13 +237,13 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => Just(Step::FillHoles),
         4 => (0..60u64, any::<bool>()).prop_map(|(lag, recycle)| Step::Announce(lag, recycle)),
         3 => Just(Step::Maintain),
-        2 => Just(Step::WriteTables),
+        2 => Just(Step::WriteMemtables),
         1 => (0..4u64).prop_map(Step::Branch),
         1 => Just(Step::Restart),
         10 => (any::<usize>(), 1..400u32, any::<bool>()).prop_map(|(pick, bytes, twice)| Step::Copy(pick, bytes, twice)),
         1 => Just(Step::Fetch),
         2 => Just(Step::CopyMaintains),
-        1 => Just(Step::CopyWritesTables),
+        1 => Just(Step::CopyWritesMemtables),
         1 => prop::option::of(0..200usize).prop_map(Step::CopyRestarts),
         3 => Just(Step::Check),
     ];
@@ -270,7 +270,7 @@ proptest! {
                 }
                 Step::Announce(lag, recycle) => world.announce(lag, recycle),
                 Step::Maintain => world.upkeep(),
-                Step::WriteTables => world.store.write_tables().expect("a good disk"),
+                Step::WriteMemtables => world.store.write_memtables().expect("a good disk"),
                 Step::Branch(back) => world.branch(back),
                 Step::Restart => world.restart(Some(0)),
                 Step::Copy(pick, bytes, twice) => target.copy(&world, pick, bytes, twice),
@@ -278,7 +278,7 @@ proptest! {
                 Step::Fetch if target.complete == Position::ZERO => {}
                 Step::Fetch => target.fetch(&world),
                 Step::CopyMaintains => target.upkeep(&world),
-                Step::CopyWritesTables => target.store.write_tables().expect("a good disk"),
+                Step::CopyWritesMemtables => target.store.write_memtables().expect("a good disk"),
                 Step::CopyRestarts(torn) => target.restart(torn),
                 Step::Check => target.check(&world),
             }
@@ -308,7 +308,7 @@ fn a_removed_segment_leaves_nothing_behind() {
     for restarts in [false, true] {
         let mut world = World::new();
         appended(&mut world, 300);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         assert!(!world.disk.list("layers").expect("it can be listed").is_empty());
         world.store.append(&[JournalEntry::removal(SEGMENT)]).expect("room");
         world.store.sync().expect("a good disk");

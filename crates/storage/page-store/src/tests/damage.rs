@@ -19,7 +19,7 @@ pub(super) fn written_file(disk: &MemoryDisk) -> (String, u64) {
     (file_name(file.start), file.valid_through - file.start)
 }
 
-/// protocol.md, hole 5: what was acknowledged and rots must cost the segment its vote.
+/// protocol.md, hole 5: what was acknowledged and becomes corrupt must cost the segment its vote.
 #[test]
 fn rot_below_a_synced_offset_costs_the_vote() {
     let mut world = World::new();
@@ -74,7 +74,7 @@ fn a_damaged_layer_is_an_error_never_a_wrong_page() {
     let mut world = World::new();
     appended(&mut world, 50);
     world.announce(0, true);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     let layer = format!("layers/{}", world.disk.list("layers").unwrap()[0]);
     world.disk.flip_bit(&layer, 20);
     let read = world
@@ -87,7 +87,7 @@ fn a_damaged_layer_is_an_error_never_a_wrong_page() {
 fn a_store_without_its_manifest_is_not_taken_for_an_empty_one() {
     let mut world = World::new();
     appended(&mut world, 50);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.disk.remove("manifest").unwrap();
     let opened = PageStore::open(Arc::new(world.disk.clone()), config(), Arc::new(Toy));
     assert!(matches!(opened, Err(OpenError::Damaged(_))));
@@ -118,7 +118,7 @@ fn a_lost_layer_costs_the_vote_for_good() {
         let mut world = World::new();
         appended(&mut world, 50);
         world.announce(0, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         let layer = format!("layers/{}", world.disk.list("layers").unwrap()[0]);
         harm(&world.disk, &layer);
         for _ in 0..2 {
@@ -130,18 +130,18 @@ fn a_lost_layer_costs_the_vote_for_good() {
     }
 }
 
-/// A block in the middle of a layer: no start reads it, a merge does.
+/// A block in the middle of a layer: no start reads it, a compaction does.
 #[test]
 fn rot_that_a_merge_finds_costs_the_vote_and_the_other_layers_are_merged() {
     let mut world = World::new();
     let layer = |world: &mut World| {
         appended(world, 20);
         world.announce(0, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
     };
     layer(&mut world);
-    let rotten = format!("layers/{}", world.disk.list("layers").unwrap()[0]);
-    world.disk.flip_bit(&rotten, 20);
+    let corrupted = format!("layers/{}", world.disk.list("layers").unwrap()[0]);
+    world.disk.flip_bit(&corrupted, 20);
     layer(&mut world);
     assert!(world.store.damaged().is_empty());
     layer(&mut world);
@@ -151,7 +151,7 @@ fn rot_that_a_merge_finds_costs_the_vote_and_the_other_layers_are_merged() {
     for _ in 0..20 {
         layer(&mut world);
         world.upkeep();
-        assert!(world.disk.list("layers").unwrap().len() <= config().merge_layers);
+        assert!(world.disk.list("layers").unwrap().len() <= config().compaction_layers);
     }
     let Opened { store, segments } = open(&world.disk);
     assert!(!segments[0].vouches);
@@ -173,7 +173,7 @@ proptest! {
         let mut world = World::new();
         appended(&mut world, 70);
         world.announce(0, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         appended(&mut world, 20);
         let disk = &world.disk;
         let mut files = vec!["manifest".to_owned()];

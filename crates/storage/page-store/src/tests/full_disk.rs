@@ -159,21 +159,21 @@ fn layers_that_do_not_fit_on_a_full_disk_leave_nothing_behind() {
     for room in 0..1200 {
         world.disk.set_capacity(Some(world.disk.bytes_used() + room));
         let before = world.disk.list("layers").unwrap();
-        if world.store.write_tables().is_ok() {
+        if world.store.write_memtables().is_ok() {
             break;
         }
         assert_eq!(world.disk.list("layers").unwrap(), before, "with {room} bytes of room");
         world.check();
     }
     world.disk.set_capacity(None);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.restart(Some(0));
     world.check();
 }
 
-/// A copy was down, and the journal was kept for it: when it is back, what was kept for it makes the room that a table needs.
+/// A copy was down, and the journal was kept for it: when it is back, what was kept for it makes the room that a memtable needs.
 #[test]
-fn journal_that_is_no_longer_wanted_goes_even_if_a_table_that_is_due_does_not_fit() {
+fn journal_that_is_no_longer_wanted_goes_even_if_a_memtable_that_is_due_does_not_fit() {
     let mut world = World::new();
     for _ in 0..10 {
         appended(&mut world, 50);
@@ -181,7 +181,7 @@ fn journal_that_is_no_longer_wanted_goes_even_if_a_table_that_is_due_does_not_fi
         world.upkeep();
     }
     appended(&mut world, 40);
-    assert!(config().table_bytes_max <= world.store.status().table_bytes as usize);
+    assert!(config().memtable_bytes_max <= world.store.status().memtable_bytes as usize);
     world.disk.set_capacity(Some(world.disk.bytes_used()));
     assert!(world.store.maintain(&|| ()).is_err());
     let kept = world.store.status().journal_bytes;
@@ -192,7 +192,7 @@ fn journal_that_is_no_longer_wanted_goes_even_if_a_table_that_is_due_does_not_fi
         assert!(steps < 100, "it does not come to an end");
     }
     assert!(world.store.status().journal_bytes < kept / 2);
-    assert!((world.store.status().table_bytes as usize) < config().table_bytes_max);
+    assert!((world.store.status().memtable_bytes as usize) < config().memtable_bytes_max);
     appended(&mut world, 1);
     world.check();
 }
@@ -263,7 +263,7 @@ fn a_store_that_was_never_given_room_is_read_as_it_was() {
 fn damage_that_could_not_be_noted_still_costs_the_vote_when_its_trace_is_gone() {
     let mut world = World::new();
     appended(&mut world, 10);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     let (file, end) = written_file(&world.disk);
     world.disk.flip_bit(&file, end / 2);
     world.disk.set_capacity(Some(0));

@@ -49,7 +49,7 @@ pub(super) fn images(world: &mut World, flushes: u64) -> BTreeMap<u32, Page> {
         world.append_batch(EncodedBatch::new(batch));
         world.sync();
     }
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     last
 }
 
@@ -116,7 +116,7 @@ fn layers_are_given_block_by_block_and_nothing_invisible() {
     }
 }
 
-/// Who gives looks at every byte: what has rotted is not handed on, and costs the giver its vote.
+/// Who gives looks at every byte: what is corrupt is not handed on, and costs the giver its vote.
 #[test]
 fn a_block_that_has_rotted_is_not_given() {
     let mut world = World::new();
@@ -204,8 +204,8 @@ fn what_a_peer_cannot_mean_is_refused_and_leaves_nothing() {
         change(&mut wrong.runs[0]);
         wrong
     };
-    let mut rotten = given.content.to_vec();
-    rotten[10] ^= 1;
+    let mut corrupted = given.content.to_vec();
+    corrupted[10] ^= 1;
     let block = |first_key: u32| BlockName {
         first_key: key(first_key),
         ..given.runs[0].blocks[0].clone()
@@ -216,7 +216,7 @@ fn what_a_peer_cannot_mean_is_refused_and_leaves_nothing() {
     };
     let wrong = [
         Versions {
-            content: rotten.into(),
+            content: corrupted.into(),
             ..given.clone()
         },
         Versions {

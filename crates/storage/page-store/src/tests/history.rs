@@ -17,7 +17,7 @@ enum Step {
     Sync,
     Announce(u64, bool),
     Maintain,
-    WriteTables,
+    WriteMemtables,
     Branch(u64),
     Restart,
     PowerCut(usize),
@@ -40,7 +40,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         6 => Just(Step::Sync),
         3 => (0..60u64, any::<bool>()).prop_map(|(lag, recycle)| Step::Announce(lag, recycle)),
         3 => Just(Step::Maintain),
-        1 => Just(Step::WriteTables),
+        1 => Just(Step::WriteMemtables),
         1 => (0..4u64).prop_map(Step::Branch),
         1 => Just(Step::Restart),
         1 => (0..200usize).prop_map(Step::PowerCut),
@@ -64,7 +64,7 @@ proptest! {
                 Step::Sync => world.sync(),
                 Step::Announce(lag, recycle) => world.announce(lag, recycle),
                 Step::Maintain => world.upkeep(),
-                Step::WriteTables => world.store.write_tables().expect("a good disk"),
+                Step::WriteMemtables => world.store.write_memtables().expect("a good disk"),
                 Step::Branch(back) => world.branch(back),
                 Step::Restart => world.restart(None),
                 Step::PowerCut(torn) => world.restart(Some(torn)),
@@ -130,7 +130,7 @@ fn nothing_acknowledged_is_lost_wherever_it_stops() {
             }
             world.append(&[vec![1, 99]], 1);
             world.sync();
-            world.store.write_tables().expect("a good disk");
+            world.store.write_memtables().expect("a good disk");
             world.check();
             stops += 1;
         }

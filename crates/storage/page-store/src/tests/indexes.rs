@@ -6,7 +6,7 @@ use io::Disk;
 use units::Page;
 
 use super::given::{WIDE_BLOCKS, images};
-use super::mend::Twins;
+use super::repair::Twins;
 use super::toy::*;
 use super::world::*;
 use crate::ReadError;
@@ -49,7 +49,7 @@ fn every_page_is_found_and_no_more_of_an_index_is_kept_than_there_is_memory_for(
 /// Found while the store is open, when a page is asked for whose entry is in that part, and by a scrub; what it names comes from a
 /// peer.
 #[test]
-fn a_part_of_an_index_that_rots_is_found_and_mended() {
+fn a_part_of_an_index_that_rots_is_found_and_repaired() {
     for tenth in [0, 3, 6, 9] {
         let (world, pages) = wide();
         let layer = {
@@ -88,13 +88,13 @@ fn a_part_of_an_index_that_rots_is_found_and_mended() {
         );
         drop(layer);
         let mut twins = Twins {
-            rotten: world,
+            corrupted: world,
             peer: wide().0,
         };
-        twins.mend();
+        twins.repair();
         for (block, page) in &pages {
             assert!(
-                read(&twins.rotten, *block).is_ok_and(|read| read == *page),
+                read(&twins.corrupted, *block).is_ok_and(|read| read == *page),
                 "block {block}"
             );
         }

@@ -92,7 +92,7 @@ fn a_segment_at_rest_does_not_pin_the_journal() {
     for _ in 0..3 {
         // Written out while the file is still growing: its later part must not count as the idle segment's.
         world.store.set_horizon(idle, horizon.clone());
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         for _ in 0..30 {
             appended(&mut world, 100);
             world.announce(0, true);
@@ -154,7 +154,7 @@ fn files_that_are_kept_for_later_are_few_also_over_restarts() {
     for _ in 0..4 {
         through_several_files(&mut world);
         // All of the journal may go but the file that is written.
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         world.upkeep();
         let files = journal_files(&world.disk);
         assert!(files.len() <= 1 + 1 + SPARES_MAX, "{files:?}");
@@ -173,7 +173,7 @@ fn entries_of_an_earlier_life_of_a_file_do_not_come_back() {
         through_several_files(&mut world);
         // So that the end is in the middle of a file in its second life, or at the very end or beginning of one.
         appended(&mut world, seed as usize % 70);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         let batches = world.model.batches.len();
         for _ in 0..5 {
             world.append(&[vec![2, 30]], 3);
@@ -258,7 +258,7 @@ fn appends_longer_than_a_file_are_journaled_like_any_other() {
         appended(&mut world, 2);
     }
     world.announce(0, true);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.upkeep();
     let files = journal_files(&world.disk);
     assert!(files.iter().all(|(_, length)| *length <= 6 * file_bytes), "{files:?}");
@@ -329,7 +329,7 @@ fn a_file_stays_until_the_one_after_it_is_durable() {
     while written_file(&world.disk).0 == file {
         world.sync();
         world.announce(0, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         world.append(&[vec![2, 30]], 3);
         filling += 1;
     }

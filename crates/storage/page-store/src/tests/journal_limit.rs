@@ -11,9 +11,9 @@ use super::world::*;
 use crate::{Horizon, JournalEntry, PageStore, Progress};
 
 const BUSY: SegmentId = SegmentId::from_bytes([8; 16]);
-/// Far enough apart for a part of the log each, so that a merge has many keys.
+/// Far enough apart for a part of the log each, so that a compaction has many keys.
 const APART: u64 = 1 << 22;
-/// Only a merge takes more steps at once.
+/// Only a compaction takes more steps at once.
 const LONG: u32 = 500;
 /// What one of the batches here takes in the journal, at least.
 const BATCH_BYTES: u64 = 100;
@@ -47,12 +47,12 @@ fn a_long_merge_does_not_keep_journal_files_that_nobody_needs() {
         append(&world.store, &world.path, SEGMENT, &first, APART);
     }
     let limit = config().journal_retained_bytes_max;
-    let (mut during_a_merge, most) = (0, Cell::new(0));
-    while during_a_merge * BATCH_BYTES < 3 * limit {
+    let (mut during_a_compaction, most) = (0, Cell::new(0));
+    while during_a_compaction * BATCH_BYTES < 3 * limit {
         let (keys, begun) = (Cell::new(0u32), busy.get().lsn);
         let progress = world.store.maintain(&|| {
             keys.set(keys.get() + 1);
-            // Who appends may have to write a table out, and this may be called by somebody who does.
+            // Who appends may have to write a memtable out, and this may be called by somebody who does.
             let is_free = world.store.writing.is_free();
             if is_free && LONG < keys.get() && keys.get().is_multiple_of(4) {
                 append(&world.store, &world.path, BUSY, &busy, 10);
@@ -61,8 +61,8 @@ fn a_long_merge_does_not_keep_journal_files_that_nobody_needs() {
         });
         let appended = (busy.get().lsn.raw() - begun.raw()) / 10;
         match progress.expect("a good disk") {
-            Progress::LayersMerged => during_a_merge = appended.max(during_a_merge),
-            Progress::Idle => panic!("only {during_a_merge} batches came during one merge"),
+            Progress::LayersCompacted => during_a_compaction = appended.max(during_a_compaction),
+            Progress::Idle => panic!("only {during_a_compaction} batches came during one merge"),
             _ => {}
         }
     }

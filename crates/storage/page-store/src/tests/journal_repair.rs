@@ -1,4 +1,4 @@
-//! Files of the journal that rot while the store runs, and are written anew.
+//! Files of the journal that become corrupt while the store runs, and are written anew.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use proptest::prelude::*;
 use units::{Lsn, Position};
 
 use super::copies::Target;
-use super::mend::Twins;
+use super::repair::Twins;
 use super::toy::*;
 use super::world::*;
 use crate::journal_files::file_name;
 use crate::journal_scan::scan;
-use crate::{JournalEntry, JournalMend};
+use crate::{JournalEntry, JournalRepair};
 
 /// A journal of several files: name, and how many bytes count.
 fn with_journal() -> (World, Vec<(u64, u64)>) {
@@ -37,23 +37,23 @@ fn journaled(mut world: World) -> (World, Vec<(u64, u64)>) {
     (world, files)
 }
 
-fn begin(world: &World, start: u64) -> JournalMend {
-    let begun = world.store.begin_journal_mend(start).expect("a disk that answers");
+fn begin(world: &World, start: u64) -> JournalRepair {
+    let begun = world.store.begin_journal_repair(start).expect("a disk that answers");
     begun.expect("the file is there")
 }
 
-fn mend(world: &World, start: u64) {
-    let mend = begin(world, start);
-    let lost: Vec<_> = mend.lost().collect();
+fn repair(world: &World, start: u64) {
+    let repair = begin(world, start);
+    let lost: Vec<_> = repair.lost().collect();
     let given: BTreeMap<_, _> = lost
         .into_iter()
         .map(|lost| (lost, world.model.batches[&lost.position].clone()))
         .collect();
-    world.store.end_journal_mend(mend, &given).expect("a good disk");
+    world.store.end_journal_repair(repair, &given).expect("a good disk");
 }
 
 /// Something in the middle of a file is gone, and a pass finds that.
-fn rot(world: &World, start: u64, at: u64) {
+fn inject_corruption(world: &World, start: u64, at: u64) {
     let written = world.disk.write_at(&file_name(start), at, &[0; 10]);
     written.expect("a good disk");
     assert_eq!(world.store.scrub(&|_| true).expect("a disk that answers").damaged, 1);
@@ -64,7 +64,7 @@ proptest! {
 
     /// Whatever is written over whatever part of the journal while the store runs.
     #[test]
-    fn a_rotten_file_of_the_journal_is_written_anew(
+    fn a_corrupted_file_of_the_journal_is_written_anew(
         which in any::<prop::sample::Index>(),
         at in any::<prop::sample::Index>(),
         garbage in prop::collection::vec(any::<u8>(), 1..2000),
@@ -82,10 +82,10 @@ proptest! {
         }
         let found = world.store.scrub(&|_| true).expect("a disk that answers").damaged;
         appended(&mut world, later);
-        prop_assert_eq!(world.store.rotten_journal_files().len() as u64, found);
-        for start in world.store.rotten_journal_files() {
+        prop_assert_eq!(world.store.corrupted_journal_files().len() as u64, found);
+        for start in world.store.corrupted_journal_files() {
             prop_assert_eq!(world.store.holders_of(start), [SEGMENT]);
-            mend(&world, start);
+            repair(&world, start);
         }
         prop_assert!(world.store.damaged().is_empty());
         prop_assert_eq!(world.store.scrub(&|_| true).expect("a good disk").damaged, 0);
@@ -105,13 +105,13 @@ proptest! {
 fn what_nobody_has_is_forgotten() {
     let (mut world, files) = with_journal();
     let (start, bytes) = files[0];
-    rot(&world, start, bytes / 2);
-    let mend = begin(&world, start);
-    let lost: Vec<_> = mend.lost().collect();
+    inject_corruption(&world, start, bytes / 2);
+    let repair = begin(&world, start);
+    let lost: Vec<_> = repair.lost().collect();
     assert!(!lost.is_empty());
     world
         .store
-        .end_journal_mend(mend, &BTreeMap::new())
+        .end_journal_repair(repair, &BTreeMap::new())
         .expect("a good disk");
     for batch in &lost {
         assert_eq!(
@@ -141,7 +141,7 @@ fn a_file_that_was_given_up_is_nobodys_loss() {
     assert!(open(&world.disk).segments[0].vouches);
 }
 
-/// What nobody asks for any more may be in nobody's journal: it is not asked of others either. A table that alone has it is written
+/// What nobody asks for any more may be in nobody's journal: it is not asked of others either. A memtable that alone has it is written
 /// out first.
 #[test]
 fn what_nobody_wants_is_done_without() {
@@ -158,12 +158,12 @@ fn what_nobody_wants_is_done_without() {
     let last = world.last.lsn;
     let before = pages(&world, last);
     let (start, bytes) = *files.last().expect("a file");
-    rot(&world, start, bytes / 2);
-    let mend = begin(&world, start);
-    assert_eq!(mend.lost().count(), 0);
+    inject_corruption(&world, start, bytes / 2);
+    let repair = begin(&world, start);
+    assert_eq!(repair.lost().count(), 0);
     world
         .store
-        .end_journal_mend(mend, &BTreeMap::new())
+        .end_journal_repair(repair, &BTreeMap::new())
         .expect("a good disk");
     assert!(world.store.damaged().is_empty());
     world.restart(None);
@@ -179,21 +179,21 @@ fn a_tail_takes_from_layers_what_no_journal_has_any_more() {
     let (mut tail, files) = journaled(tail);
     tail.announce(0, true);
     let (start, bytes) = files[0];
-    rot(&tail, start, bytes / 2);
-    let mend = begin(&tail, start);
-    assert!(0 < mend.lost().count() && mend.lost().all(|batch| mend.is_replaceable(batch)));
+    inject_corruption(&tail, start, bytes / 2);
+    let repair = begin(&tail, start);
+    assert!(0 < repair.lost().count() && repair.lost().all(|batch| repair.is_replaceable(batch)));
     tail.store
-        .end_journal_mend(mend, &BTreeMap::new())
+        .end_journal_repair(repair, &BTreeMap::new())
         .expect("a good disk");
-    assert!(tail.store.rotten_journal_files().is_empty());
+    assert!(tail.store.corrupted_journal_files().is_empty());
     assert_eq!(tail.store.damaged(), [SEGMENT], "it has no vote without the versions");
 
     let mut twins = Twins {
-        rotten: tail,
+        corrupted: tail,
         peer: with_journal().0,
     };
-    twins.mend();
+    twins.repair();
     let mut lagging = Target::new();
-    lagging.finish_pass(&twins.rotten);
-    lagging.check(&twins.rotten);
+    lagging.finish_pass(&twins.corrupted);
+    lagging.check(&twins.corrupted);
 }

@@ -25,7 +25,7 @@ fn a_record_that_is_longer_than_an_answer_comes_in_pieces() {
     let long: Vec<u8> = long.chunks(2).flat_map(|pair| [pair[0] % 5, pair[1]]).collect();
     world.append(&[vec![1, 50], long.clone(), vec![2, 60]], 1);
     world.sync();
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     let (mut record, mut whole, mut answers) = (Vec::new(), Vec::new(), 0);
     let (mut after, mut offset) = (Lsn::ZERO, 0);
     while after < world.last.lsn {
@@ -61,9 +61,9 @@ fn a_record_that_is_longer_than_an_answer_comes_in_pieces() {
     world.check();
 }
 
-/// What lies below the fold point is gone from layers, and nobody gets a part of it.
+/// What lies below the materialization point is gone from layers, and nobody gets a part of it.
 #[test]
-fn log_below_the_fold_point_is_refused_and_takes_no_room() {
+fn log_below_the_materialize_point_is_refused_and_takes_no_room() {
     let mut world = World::new();
     let mut most = 0;
     for _ in 0..40 {

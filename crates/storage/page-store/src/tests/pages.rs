@@ -81,7 +81,7 @@ fn a_long_record_counts_when_its_last_piece_is_there_even_over_a_restart() {
     let second = piece(&world, [20, 30], end, 4, 2, &[2, 60]);
     world.store.append(&[first]).unwrap();
     world.store.sync().unwrap();
-    world.store.write_tables().unwrap();
+    world.store.write_memtables().unwrap();
     world.store = open(&world.disk).store;
     world.store.append(&[second]).unwrap();
     world.store.sync().unwrap();
@@ -104,7 +104,7 @@ fn a_long_record_that_was_finished_before_the_restart_does_not_pin_the_journal()
     append(&world, piece(&world, [0, 20], late, 4, 0, &[1, 50]));
     append(&world, piece(&world, [30, 40], later, 4, 0, &[2, 60]));
     append(&world, piece(&world, [20, 30], late, 4, 2, &[1, 51]));
-    world.store.write_tables().unwrap();
+    world.store.write_memtables().unwrap();
     let (file, _) = written_file(&world.disk);
     world.store = open(&world.disk).store;
     append(&world, piece(&world, [40, 60], later, 4, 2, &[2, 61]));
@@ -147,7 +147,7 @@ fn of_several_catalog_entries_of_one_record_the_last_one_counts() {
         if flush == 1 {
             world.announce(0, false);
         }
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
         assert_eq!(size(&world), expected, "in a layer");
         world.restart(Some(0));
         assert_eq!(size(&world), expected, "after a restart");
@@ -174,7 +174,7 @@ fn a_catalog_of_long_values_comes_in_several_answers() {
         world.append_batch(EncodedBatch::new(batch));
         world.sync();
         if value == 20 {
-            world.store.write_tables().expect("a good disk");
+            world.store.write_memtables().expect("a good disk");
         }
     }
     let (mut found, mut answers) = (Vec::new(), 0);
@@ -195,7 +195,7 @@ fn a_catalog_of_long_values_comes_in_several_answers() {
     assert!(found.iter().map(|entry| entry.key.clone()).eq((0..30).map(key)));
 }
 
-/// However much else comes in meanwhile, and however long the journal becomes: no table is written in vain.
+/// However much else comes in meanwhile, and however long the journal becomes: no memtable is written in vain.
 #[test]
 fn a_long_record_that_comes_in_slowly_does_not_make_a_layer_of_every_flush() {
     let mut world = World::new();
@@ -208,7 +208,7 @@ fn a_long_record_that_comes_in_slowly_does_not_make_a_layer_of_every_flush() {
     assert!(config().journal_retained_bytes_max < world.store.status().journal_bytes);
     for _ in 0..8 {
         appended(&mut world, 1);
-        assert_ne!(world.store.maintain(&|| ()), Ok(Progress::TableWritten));
+        assert_ne!(world.store.maintain(&|| ()), Ok(Progress::MemtableWritten));
     }
     world.check();
     let last = world.last.lsn.raw();
@@ -220,9 +220,9 @@ fn a_long_record_that_comes_in_slowly_does_not_make_a_layer_of_every_flush() {
     assert!(world.store.status().journal_bytes < config().journal_retained_bytes_max);
 }
 
-/// Who looked for the journal's end before the last piece came must not put the record into a table that ends there.
+/// Who looked for the journal's end before the last piece came must not put the record into a memtable that ends there.
 #[test]
-fn a_table_holds_nothing_from_behind_its_end() {
+fn a_memtable_holds_nothing_from_behind_its_end() {
     let world = World::new();
     let end = Lsn::from_raw(30);
     let append = |entry: JournalEntry| {
@@ -234,9 +234,9 @@ fn a_table_holds_nothing_from_behind_its_end() {
     append(piece(&world, [20, 30], end, 4, 2, &[2, 60]));
     let segment = &world.store.all_segments()[0];
     segment.index_arrivals(between);
-    let table = segment.freeze(0).expect("a flush header");
+    let memtable = segment.freeze(0).expect("a flush header");
     let is_page = |key: &Key| matches!(key, Key::Page(_));
-    assert!(table.through_offset < between && !table.versions.keys().any(is_page));
+    assert!(memtable.through_offset < between && !memtable.versions.keys().any(is_page));
     let pages = world.store.read_pages(SEGMENT, &world.path, end, FORK.page(1), 2);
     assert!(pages.unwrap().iter().all(|page| !page.is_zeroed()));
 }
@@ -286,7 +286,7 @@ fn pieces_of_records_too_long_to_wait_for_are_not_held_and_the_record_is_an_erro
         &[1, 82, 1, 83, 1, 84, 1, 85, 1, 86],
     ));
     append(piece(&world, [60, 70], at(70), 8, 0, &[1, 90, 1, 91, 1, 92, 1, 93]));
-    world.store.write_tables().unwrap();
+    world.store.write_memtables().unwrap();
     assert!(read(41).is_ok());
     assert!(read(60).is_err());
 }
@@ -307,7 +307,7 @@ fn after_a_record_that_cannot_be_read_no_page_is_guessed() {
         ));
     };
     check(&world);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.restart(Some(0));
     check(&world);
 }
@@ -326,7 +326,7 @@ fn after_a_panic_while_log_was_indexed_no_page_is_made_without_it() {
         };
         let read = std::panic::catch_unwind(std::panic::AssertUnwindSafe(read));
         assert!(read.is_err(), "it was answered: {read:?}");
-        let written = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.store.write_tables()));
+        let written = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.store.write_memtables()));
         assert!(written.is_err(), "the journal would go");
     }
 }
@@ -347,7 +347,7 @@ fn pages_of_a_dropped_relation_leave_the_disk() {
         world.announce(0, true);
         world.upkeep();
     }
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.upkeep();
     world.check();
     let layer_bytes = world.store.status().layer_file_bytes;
@@ -385,14 +385,14 @@ fn a_record_makes_no_versions_of_other_groups_pages() {
     }
 }
 
-/// Nobody calls `maintain` here: appending itself keeps tables bounded.
+/// Nobody calls `maintain` here: appending itself keeps memtables bounded.
 #[test]
-fn tables_stay_bounded_when_upkeep_does_not_come_round() {
+fn memtables_stay_bounded_when_upkeep_does_not_come_round() {
     let mut world = World::new();
     for _ in 0..40 {
         appended(&mut world, 50);
-        let table_bytes = world.store.status().table_bytes as usize;
-        assert!(table_bytes < 4 * config().table_bytes_max, "{table_bytes}");
+        let memtable_bytes = world.store.status().memtable_bytes as usize;
+        assert!(memtable_bytes < 4 * config().memtable_bytes_max, "{memtable_bytes}");
     }
     world.check();
     world.restart(Some(0));
@@ -409,7 +409,7 @@ fn an_image_holds_what_came_late_and_lies_in_another_layer() {
         }
         world.sync();
         world.announce(0, true);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
     };
     records(&mut world, 6);
     world.miss(&[vec![1, 77]], 1);
@@ -418,8 +418,8 @@ fn an_image_holds_what_came_late_and_lies_in_another_layer() {
     world.fill_holes();
     world.sync();
     world.announce(0, true);
-    assert_eq!(world.store.maintain(&|| ()), Ok(Progress::LayersMerged));
+    assert_eq!(world.store.maintain(&|| ()), Ok(Progress::LayersCompacted));
     world.check();
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.check();
 }

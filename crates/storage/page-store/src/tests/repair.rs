@@ -1,4 +1,4 @@
-//! Layers that lost something and are mended from another store, against the naive model.
+//! Layers that lost something and are repaired from another store, against the naive model.
 
 use bytes::Bytes;
 use io::Disk;
@@ -8,51 +8,51 @@ use wire_format::message::VersionsAsked;
 
 use super::toy::*;
 use super::world::*;
-use crate::{Mend, Opened, ReadError};
+use crate::{Opened, ReadError, Repair};
 
-/// Two stores that take the same log; each writes tables and folds when it pleases.
+/// Two stores that take the same log; each writes memtables and materializes when it pleases.
 pub(super) struct Twins {
-    pub(super) rotten: World,
+    pub(super) corrupted: World,
     pub(super) peer: World,
 }
 
 impl Twins {
     fn each(&mut self, mut act: impl FnMut(&mut World)) {
-        act(&mut self.rotten);
+        act(&mut self.corrupted);
         act(&mut self.peer);
     }
 
-    /// Three layers of several blocks in both. The peer has folded further.
+    /// Three layers of several blocks in both. The peer has materialized further.
     fn new() -> Twins {
         let mut twins = Twins {
-            rotten: World::new(),
+            corrupted: World::new(),
             peer: World::new(),
         };
         for _ in 0..3 {
             twins.each(|world| appended(world, 60));
-            twins.rotten.announce(300, false);
-            twins.rotten.store.write_tables().expect("a good disk");
+            twins.corrupted.announce(300, false);
+            twins.corrupted.store.write_memtables().expect("a good disk");
         }
         twins.each(|world| appended(world, 10));
         twins.peer.announce(100, false);
-        twins.peer.store.write_tables().expect("a good disk");
+        twins.peer.store.write_memtables().expect("a good disk");
         twins.peer.upkeep();
         twins
     }
 
     fn layers(&self) -> Vec<String> {
-        let names = self.rotten.disk.list("layers").expect("a folder");
+        let names = self.corrupted.disk.list("layers").expect("a folder");
         names.into_iter().map(|name| format!("layers/{name}")).collect()
     }
 
-    fn begin(&self) -> Option<Mend> {
-        self.rotten.store.begin_mend(SEGMENT).expect("a disk that answers")
+    fn begin(&self) -> Option<Repair> {
+        self.corrupted.store.begin_repair(SEGMENT).expect("a disk that answers")
     }
 
-    /// How far a peer must have everything, and no further unless it has folded more.
-    fn enough(&self, mend: &Mend) -> Position {
+    /// How far a peer must have everything, and no further unless it has materialized more.
+    fn enough(&self, repair: &Repair) -> Position {
         let newest = self.peer.newest_complete();
-        let Some(through) = mend.needs_through(&self.peer.path) else {
+        let Some(through) = repair.needs_through(&self.peer.path) else {
             return newest;
         };
         let through = through.max(self.peer.floor);
@@ -62,10 +62,10 @@ impl Twins {
     }
 
     /// Everything that is wanted, in small pieces. Answers with the highest floor that was named.
-    fn take_all(&self, mend: &mut Mend) -> Lsn {
+    fn take_all(&self, repair: &mut Repair) -> Lsn {
         let mut floor = Lsn::ZERO;
-        let through = self.enough(mend);
-        while let Some(from) = mend.wants() {
+        let through = self.enough(repair);
+        while let Some(from) = repair.wants() {
             let asked = VersionsAsked {
                 path: self.peer.path.clone(),
                 after: Position::ZERO,
@@ -77,39 +77,39 @@ impl Twins {
             };
             let versions = self.peer.store.versions(SEGMENT, &asked).expect("a sound store");
             floor = floor.max(versions.floor.lsn);
-            self.rotten.store.mend(mend, &versions).expect("a good disk");
+            self.corrupted.store.repair(repair, &versions).expect("a good disk");
         }
         floor
     }
 
-    pub(super) fn mend(&mut self) {
-        let mut mend = self.begin().expect("something to mend");
-        let floor = self.take_all(&mut mend);
+    pub(super) fn repair(&mut self) {
+        let mut repair = self.begin().expect("something to mend");
+        let floor = self.take_all(&mut repair);
         assert!(
-            self.rotten.store.end_mend(mend).expect("a good disk"),
+            self.corrupted.store.end_repair(repair).expect("a good disk"),
             "nothing else is lost"
         );
-        assert!(self.rotten.store.damaged().is_empty());
-        self.rotten.floor = self.rotten.floor.max(floor);
+        assert!(self.corrupted.store.damaged().is_empty());
+        self.corrupted.floor = self.corrupted.floor.max(floor);
     }
 
-    /// It is as if nothing had been lost, also after folding and after a restart.
+    /// It is as if nothing had been lost, also after materializing and after a restart.
     fn check(&mut self) {
-        self.rotten.check();
-        let scrubbed = self.rotten.store.scrub(&|_| true).expect("a good disk");
+        self.corrupted.check();
+        let scrubbed = self.corrupted.store.scrub(&|_| true).expect("a good disk");
         assert_eq!(scrubbed.damaged, 0);
-        self.rotten.reopen();
-        self.rotten.check();
-        self.rotten.announce(0, true);
-        self.rotten.store.write_tables().expect("a good disk");
-        self.rotten.upkeep();
-        self.rotten.check();
+        self.corrupted.reopen();
+        self.corrupted.check();
+        self.corrupted.announce(0, true);
+        self.corrupted.store.write_memtables().expect("a good disk");
+        self.corrupted.upkeep();
+        self.corrupted.check();
     }
 }
 
 fn found(twins: &Twins) -> u64 {
     twins
-        .rotten
+        .corrupted
         .store
         .scrub(&|_| true)
         .expect("a disk that answers")
@@ -117,30 +117,30 @@ fn found(twins: &Twins) -> u64 {
 }
 
 #[test]
-fn a_layer_with_a_flipped_bit_is_mended_in_its_place() {
+fn a_layer_with_a_flipped_bit_is_repaired_in_its_place() {
     let mut twins = Twins::new();
     let layer = twins.layers().remove(1);
-    twins.rotten.disk.flip_bit(&layer, 20);
+    twins.corrupted.disk.flip_bit(&layer, 20);
     assert_eq!(found(&twins), 1);
-    twins.mend();
+    twins.repair();
     assert!(!twins.layers().contains(&layer), "its file is gone");
     twins.check();
 }
 
-/// Not only in memory: after a restart it still counts as lost, and is mended then.
+/// Not only in memory: after a restart it still counts as lost, and is repaired then.
 #[test]
-fn what_a_restart_finds_rotten_is_mended_after_it() {
+fn what_a_restart_finds_corrupted_is_repaired_after_it() {
     let mut twins = Twins::new();
     let layers = twins.layers();
-    twins.rotten.disk.flip_bit(&layers[0], 20);
+    twins.corrupted.disk.flip_bit(&layers[0], 20);
     assert_eq!(found(&twins), 1);
     // A part of one, and another as a whole.
-    let end = twins.rotten.disk.length(&layers[2]).expect("it is there");
-    twins.rotten.disk.flip_bit(&layers[2], end - 1);
-    let Opened { store, segments } = open(&twins.rotten.disk);
+    let end = twins.corrupted.disk.length(&layers[2]).expect("it is there");
+    twins.corrupted.disk.flip_bit(&layers[2], end - 1);
+    let Opened { store, segments } = open(&twins.corrupted.disk);
     assert!(!segments[0].vouches);
-    twins.rotten.store = store;
-    twins.mend();
+    twins.corrupted.store = store;
+    twins.repair();
     twins.check();
 }
 
@@ -149,30 +149,34 @@ fn what_a_restart_finds_rotten_is_mended_after_it() {
 fn a_start_tells_a_layer_by_its_number() {
     let mut twins = Twins::new();
     let layers = twins.layers();
-    let other = twins.rotten.disk.read_all(&layers[0]).expect("it is there");
-    twins.rotten.disk.truncate(&layers[1], 0).expect("a good disk");
-    twins.rotten.disk.write_at(&layers[1], 0, &other).expect("a good disk");
-    let Opened { store, segments } = open(&twins.rotten.disk);
+    let other = twins.corrupted.disk.read_all(&layers[0]).expect("it is there");
+    twins.corrupted.disk.truncate(&layers[1], 0).expect("a good disk");
+    twins
+        .corrupted
+        .disk
+        .write_at(&layers[1], 0, &other)
+        .expect("a good disk");
+    let Opened { store, segments } = open(&twins.corrupted.disk);
     assert!(!segments[0].vouches);
-    twins.rotten.store = store;
-    twins.mend();
+    twins.corrupted.store = store;
+    twins.repair();
     twins.check();
 }
 
 #[test]
-fn what_is_found_lost_while_it_is_mended_is_mended_too() {
+fn what_is_found_lost_while_it_is_repaired_is_repaired_too() {
     let mut twins = Twins::new();
     let layers = twins.layers();
-    twins.rotten.disk.flip_bit(&layers[0], 20);
+    twins.corrupted.disk.flip_bit(&layers[0], 20);
     assert_eq!(found(&twins), 1);
-    let mut mend = twins.begin().expect("something to mend");
-    twins.take_all(&mut mend);
-    twins.rotten.disk.flip_bit(&layers[1], 20);
+    let mut repair = twins.begin().expect("something to mend");
+    twins.take_all(&mut repair);
+    twins.corrupted.disk.flip_bit(&layers[1], 20);
     assert_eq!(found(&twins), 1);
-    assert!(!twins.rotten.store.end_mend(mend).expect("a good disk"));
-    assert_eq!(twins.rotten.store.damaged(), [SEGMENT]);
+    assert!(!twins.corrupted.store.end_repair(repair).expect("a good disk"));
+    assert_eq!(twins.corrupted.store.damaged(), [SEGMENT]);
     assert_eq!(twins.layers(), layers, "what came to nothing has left no file");
-    twins.mend();
+    twins.repair();
     twins.check();
 }
 
@@ -181,44 +185,44 @@ fn what_is_found_lost_while_it_is_mended_is_mended_too() {
 fn nothing_is_folded_while_something_is_lost() {
     let mut twins = Twins::new();
     let layer = twins.layers().remove(0);
-    twins.rotten.disk.remove(&layer).expect("a good disk");
-    twins.rotten.store = open(&twins.rotten.disk).store;
+    twins.corrupted.disk.remove(&layer).expect("a good disk");
+    twins.corrupted.store = open(&twins.corrupted.disk).store;
     for _ in 0..10 {
         twins.each(|world| appended(world, 60));
-        twins.rotten.announce(0, true);
-        twins.rotten.store.write_tables().expect("a good disk");
-        twins.rotten.upkeep();
+        twins.corrupted.announce(0, true);
+        twins.corrupted.store.write_memtables().expect("a good disk");
+        twins.corrupted.upkeep();
     }
-    twins.mend();
+    twins.repair();
     twins.check();
 }
 
 /// Nobody can say what it acknowledged.
 #[test]
-fn a_store_that_lost_log_before_it_was_opened_is_not_mended() {
+fn a_store_that_lost_log_before_it_was_opened_is_not_repaired() {
     let mut twins = Twins::new();
-    let (file, end) = super::damage::written_file(&twins.rotten.disk);
-    twins.rotten.disk.flip_bit(&file, end / 2);
-    twins.rotten.store = open(&twins.rotten.disk).store;
+    let (file, end) = super::damage::written_file(&twins.corrupted.disk);
+    twins.corrupted.disk.flip_bit(&file, end / 2);
+    twins.corrupted.store = open(&twins.corrupted.disk).store;
     assert!(twins.begin().is_none());
-    assert!(!twins.rotten.store.is_mendable(SEGMENT));
+    assert!(!twins.corrupted.store.is_repairable(SEGMENT));
 }
 
 #[test]
 fn a_full_disk_leaves_everything_as_it_was() {
     let twins = Twins::new();
     let layers = twins.layers();
-    twins.rotten.disk.flip_bit(&layers[0], 20);
+    twins.corrupted.disk.flip_bit(&layers[0], 20);
     assert_eq!(found(&twins), 1);
-    let mut mend = twins.begin().expect("something to mend");
-    twins.take_all(&mut mend);
-    let used = twins.rotten.disk.bytes_used();
-    twins.rotten.disk.set_capacity(Some(used));
-    let ended = twins.rotten.store.end_mend(mend);
+    let mut repair = twins.begin().expect("something to mend");
+    twins.take_all(&mut repair);
+    let used = twins.corrupted.disk.bytes_used();
+    twins.corrupted.disk.set_capacity(Some(used));
+    let ended = twins.corrupted.store.end_repair(repair);
     assert!(matches!(ended, Err(ReadError::DiskFull { .. })), "{ended:?}");
-    twins.rotten.disk.set_capacity(None);
+    twins.corrupted.disk.set_capacity(None);
     assert_eq!(twins.layers(), layers);
-    assert_eq!(twins.rotten.store.damaged(), [SEGMENT]);
+    assert_eq!(twins.corrupted.store.damaged(), [SEGMENT]);
 }
 
 proptest! {
@@ -226,7 +230,7 @@ proptest! {
 
     /// Whatever is written over whatever part of any layer, whenever it is found.
     #[test]
-    fn any_damage_to_layers_is_mended(
+    fn any_damage_to_layers_is_repaired(
         damages in prop::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), prop::collection::vec(any::<u8>(), 1..3000)), 1..4),
         restart in any::<bool>(),
         later in 0..80usize,
@@ -236,11 +240,11 @@ proptest! {
         let layers = twins.layers();
         for (which, at, garbage) in &damages {
             let layer = which.get(&layers);
-            let length = twins.rotten.disk.length(layer).expect("it is there");
-            twins.rotten.disk.write_at(layer, at.index(length as usize) as u64, garbage).expect("a good disk");
+            let length = twins.corrupted.disk.length(layer).expect("it is there");
+            twins.corrupted.disk.write_at(layer, at.index(length as usize) as u64, garbage).expect("a good disk");
         }
         if restart {
-            twins.rotten.store = open(&twins.rotten.disk).store;
+            twins.corrupted.store = open(&twins.corrupted.disk).store;
         }
         found(&twins);
         twins.each(|world| {
@@ -250,10 +254,10 @@ proptest! {
             appended(world, later);
         });
         twins.peer.announce(50, false);
-        twins.peer.store.write_tables().expect("a good disk");
+        twins.peer.store.write_memtables().expect("a good disk");
         twins.peer.upkeep();
-        if !twins.rotten.store.damaged().is_empty() {
-            twins.mend();
+        if !twins.corrupted.store.damaged().is_empty() {
+            twins.repair();
         }
         twins.check();
     }

@@ -1,4 +1,4 @@
-//! What rots where nobody reads it.
+//! What becomes corrupt where nobody reads it.
 
 use io::Disk;
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ fn at_rest() -> (World, Vec<(String, u64)>) {
     for _ in 0..3 {
         appended(&mut world, 60);
         world.announce(300, false);
-        world.store.write_tables().expect("a good disk");
+        world.store.write_memtables().expect("a good disk");
     }
     appended(&mut world, 10);
     let layers = world.disk.list("layers").expect("a folder");
@@ -102,12 +102,12 @@ proptest! {
         let scrubbed = world.store.scrub(&|_| true).expect("a disk that answers");
         prop_assert_eq!(scrubbed.damaged, 1);
         if file == "manifest" {
-            prop_assert_eq!(scrubbed.mended, 1);
+            prop_assert_eq!(scrubbed.repaired, 1);
             world.reopen();
             world.check();
             return Ok(());
         }
-        prop_assert_eq!(scrubbed.mended, 0);
+        prop_assert_eq!(scrubbed.repaired, 0);
         prop_assert_eq!(world.store.damaged(), [SEGMENT]);
         let again = world.store.scrub(&|_| true).expect("a disk that answers");
         prop_assert_eq!(again.damaged, u64::from(file.starts_with(FOLDER)), "a rotten layer is known");

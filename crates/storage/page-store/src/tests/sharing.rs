@@ -7,7 +7,7 @@ use units::{Epoch, Lsn, Position, SegmentId};
 
 use super::toy::*;
 use super::world::{World, appended};
-use crate::sharing::TABLES_AT_ONCE_MAX;
+use crate::sharing::MEMTABLES_AT_ONCE_MAX;
 use crate::{Horizon, JournalEntry, ReadError, layer};
 
 const HEIR: SegmentId = SegmentId::from_bytes([8; 16]);
@@ -17,7 +17,7 @@ fn journal(world: &World, entry: JournalEntry) {
     world.store.sync().expect("a good disk");
 }
 
-/// A source with layers and a table, and an heir that leaves it a hundred flushes back. Answers with the heir's path.
+/// A source with layers and a memtable, and an heir that leaves it a hundred flushes back. Answers with the heir's path.
 fn forked() -> (World, Path) {
     let mut world = World::new();
     for _ in 0..10 {
@@ -82,7 +82,7 @@ fn an_heir_outlives_the_merges_the_removal_and_the_power_of_its_source() {
 }
 
 #[test]
-fn a_source_outlives_what_its_heir_writes_and_folds() {
+fn a_source_outlives_what_its_heir_writes_and_materializes() {
     let (mut world, path) = forked();
     let mut last = path.start();
     for flush in 0..2000 {
@@ -146,20 +146,20 @@ fn many_heirs_cost_the_disk_as_much_as_one_and_none_fails_for_another() {
 }
 
 #[test]
-fn more_tables_than_are_synced_at_once_all_reach_their_heirs() {
+fn more_memtables_than_are_synced_at_once_all_reach_their_heirs() {
     let mut world = World::new();
     let pairs = Vec::from_iter((100..170).map(|number| {
         let [source, heir] = [number, number + 80].map(|byte| SegmentId::from_bytes([byte; 16]));
         (source, heir)
     }));
-    assert!(TABLES_AT_ONCE_MAX < pairs.len(), "so few show nothing");
+    assert!(MEMTABLES_AT_ONCE_MAX < pairs.len(), "so few show nothing");
     let batch = world.next_batch(&[vec![1, 50]], 1);
     world.model.batches.insert(world.last, batch.clone());
     for segment in pairs.iter().flat_map(|(source, heir)| [*source, *heir]) {
         let bytes = Bytes::from_static(b"state");
         journal(&world, JournalEntry::State { segment, bytes });
     }
-    // In one turn: the store writes no table out in between.
+    // In one turn: the store writes no memtable out in between.
     let entries = Vec::from_iter(pairs.iter().map(|(segment, _)| JournalEntry::Batch {
         segment: *segment,
         batch: batch.clone(),

@@ -27,7 +27,7 @@ impl Restore {
         assert!(!target.store.has_unfetched());
         for round in 0..6 {
             appended(&mut world, 40);
-            world.store.write_tables().expect("a good disk");
+            world.store.write_memtables().expect("a good disk");
             for (number, (from, versions)) in pass(&world, target.complete, 1000).into_iter().enumerate() {
                 let outline = Outline {
                     from,
@@ -232,7 +232,7 @@ fn a_piece_that_comes_after_its_segment_has_gone_leaves_no_file() {
 }
 
 #[test]
-fn a_sparse_layer_that_rots_costs_the_vote_and_is_mended_whole() {
+fn a_sparse_layer_that_rots_costs_the_vote_and_is_repaired_whole() {
     let mut restore = Restore::new();
     let store = &restore.target.store;
     // The last piece of the largest layer stays away.
@@ -255,17 +255,20 @@ fn a_sparse_layer_that_rots_costs_the_vote_and_is_mended_whole() {
     }
     assert!(store.is_damaged(SEGMENT));
     drop((last, layers));
-    let mut mend = store.begin_mend(SEGMENT).expect("a good disk").expect("peers have it");
-    while let Some(from) = mend.wants() {
+    let mut repair = store
+        .begin_repair(SEGMENT)
+        .expect("a good disk")
+        .expect("peers have it");
+    while let Some(from) = repair.wants() {
         let given = restore
             .world
             .store
             .versions(SEGMENT, &asked(&restore.world, Position::ZERO, from, 1000));
         store
-            .mend(&mut mend, &given.expect("a good disk"))
+            .repair(&mut repair, &given.expect("a good disk"))
             .expect("a good disk");
     }
-    assert_eq!(store.end_mend(mend), Ok(true));
+    assert_eq!(store.end_repair(repair), Ok(true));
     assert!(!store.has_unfetched());
     restore.check_whole();
 }

@@ -30,7 +30,10 @@ fn a_tail_whose_full_copies_keep_up_makes_no_layers() {
         let status = world.store.status();
         assert_eq!(status.layers_count, 0);
         assert!(status.journal_bytes <= 3 * config().journal_file_bytes, "{status:?}");
-        assert!(status.table_bytes < config().table_bytes_max as u64 / 4, "{status:?}");
+        assert!(
+            status.memtable_bytes < config().memtable_bytes_max as u64 / 4,
+            "{status:?}"
+        );
     }
     world.restart(Some(0));
     assert!(world.store.damaged().is_empty());
@@ -47,13 +50,13 @@ fn what_a_tail_keeps_is_in_its_journal_alone() {
         world.announce(0, true);
         world.upkeep();
         let status = world.store.status();
-        assert_eq!((status.table_bytes, status.layers_count), (0, 0));
+        assert_eq!((status.memtable_bytes, status.layers_count), (0, 0));
     }
     full.finish_pass(&world);
     full.fetch(&world);
     full.check(&world);
     assert!(
-        0 < world.store.status().table_bytes,
+        0 < world.store.status().memtable_bytes,
         "what a copy asked for was read from the journal"
     );
 }
@@ -155,7 +158,7 @@ enum Step {
     FullTakes(usize, u32),
     Discard,
     Maintain,
-    WriteTables,
+    WriteMemtables,
     Branch(u64),
     Restart,
 }
@@ -172,7 +175,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         4 => (any::<usize>(), 1..400u32).prop_map(|(pick, bytes)| Step::FullTakes(pick, bytes)),
         4 => Just(Step::Discard),
         4 => Just(Step::Maintain),
-        2 => Just(Step::WriteTables),
+        2 => Just(Step::WriteMemtables),
         1 => (0..4u64).prop_map(Step::Branch),
         1 => Just(Step::Restart),
     ];
@@ -198,7 +201,7 @@ proptest! {
                 Step::FullTakes(pick, bytes) => full.copy(&world, pick, bytes, false),
                 Step::Discard => discard(&mut world, &mut full),
                 Step::Maintain => world.upkeep(),
-                Step::WriteTables => world.store.write_tables().expect("a good disk"),
+                Step::WriteMemtables => world.store.write_memtables().expect("a good disk"),
                 Step::Branch(back) => world.branch(back),
                 Step::Restart => world.restart(Some(0)),
             }

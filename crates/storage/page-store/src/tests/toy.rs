@@ -1,11 +1,11 @@
-//! An engine whose pages are easily checked, and small stores with it.
+//! Small stores and batches for the toy engine.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{Engine, EngineError, Touch};
 use io::MemoryDisk;
-use units::{EngineId, ForkKey, GroupId, Lsn, PageKey, Position, RelationKey, SegmentId, VolumeId};
+pub(super) use toy_engine::{FORK, PANICKING, TRUNCATE, Toy, UNREADABLE};
+use units::{GroupId, Lsn, Position, SegmentId, VolumeId};
 use wire_format::{Batch, CatalogEntry, CatalogKey, EncodedBatch, FlushHeader, Item};
 
 use crate::{Opened, PageStore, StoreConfig};
@@ -14,75 +14,9 @@ pub(super) const SEGMENT: SegmentId = SegmentId::from_bytes([7; 16]);
 
 pub(super) const BLOCKS: u32 = 6;
 
-pub(super) const FORK: ForkKey = ForkKey {
-    relation: RelationKey {
-        tablespace: 1663,
-        database: 5,
-        relation: 16384,
-    },
-    fork: 0,
-};
-
-/// Records of this engine: pairs of (block, byte to mix into the page). Block 255 truncates to the block given; a record
-/// that begins with 254 cannot be read, and one that begins with 253 finds a bug.
-pub(super) struct Toy;
-
-pub(super) const TRUNCATE: u8 = 255;
-
-pub(super) const UNREADABLE: u8 = 254;
-
-pub(super) const PANICKING: u8 = 253;
-
-impl Engine for Toy {
-    fn id(&self) -> EngineId {
-        EngineId::new("toy", 1, 8 << 10).expect("a name and a page size")
-    }
-
-    fn touches(&self, record: &[u8], end: Lsn, touches: &mut Vec<Touch>) -> Result<(), EngineError> {
-        assert!(record.first() != Some(&PANICKING), "a bug of the engine");
-        if record.first() == Some(&UNREADABLE) {
-            let what = "254".to_owned();
-            return Err(EngineError::Malformed { end, what });
-        }
-        for pair in record.chunks_exact(2) {
-            touches.push(match pair {
-                [TRUNCATE, from] => Touch::Truncate {
-                    fork: FORK,
-                    from_block: u32::from(*from),
-                },
-                [block, _] => Touch::Page {
-                    key: FORK.page(u32::from(*block)),
-                    from_nothing: false,
-                },
-                _ => unreachable!("chunks of two"),
-            });
-        }
-        Ok(())
-    }
-
-    fn apply(&self, record: &[u8], end: Lsn, key: PageKey, page: &mut [u8]) -> Result<(), EngineError> {
-        for pair in record.chunks_exact(2) {
-            if u32::from(pair[0]) == key.block {
-                if pair[1] == 13 {
-                    return Err(EngineError::Unsupported {
-                        end,
-                        kind: "thirteen".to_owned(),
-                    });
-                }
-                // Depends on what was there, so that a lost or repeated record shows.
-                let bytes = &mut *page;
-                let at = usize::from(bytes[0]) % 100 + 1;
-                bytes[0] = bytes[0].wrapping_mul(31).wrapping_add(pair[1]);
-                bytes[at] = bytes[at].wrapping_add(pair[1] ^ bytes[0]);
-            }
-        }
-        Ok(())
-    }
-}
-
 pub(super) fn config() -> StoreConfig {
     StoreConfig {
-        table_bytes_max: 6 << 10,
+        memtable_bytes_max: 6 << 10,
         cache_bytes_max: 64 << 10,
         index_cache_bytes_max: 1 << 10,
         page_cache_bytes_max: 40 << 10,
@@ -90,7 +24,7 @@ pub(super) fn config() -> StoreConfig {
         journal_retained_bytes_max: 64 << 10,
         chain_deltas_max: 4,
         block_bytes: 1 << 10,
-        merge_layers: 3,
+        compaction_layers: 3,
         ..StoreConfig::default()
     }
 }

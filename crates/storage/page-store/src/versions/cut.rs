@@ -10,13 +10,13 @@ use crate::key::{Key, Version};
 use crate::layer::Layer;
 use crate::segment_store::SegmentStore;
 
-/// Bytes that a version in a table takes besides its content, about.
+/// Bytes that a version in a memtable takes besides its content, about.
 const ENTRY_BYTES: usize = 32;
 /// Of a layer that has to be looked through, so many bytes count as one: little of it may be wanted.
 const LOOKED_THROUGH_SHARE: usize = 4;
 
-/// What a table has for an answer, sorted by key.
-pub(super) type TableVersions = Vec<(Key, Version)>;
+/// What a memtable has for an answer, sorted by key.
+pub(super) type MemtableVersions = Vec<(Key, Version)>;
 
 /// A layer with versions that may be wanted.
 pub(super) struct WantedLayer {
@@ -27,14 +27,14 @@ pub(super) struct WantedLayer {
 
 /// What an answer is made of.
 pub(super) struct Cut {
-    pub(super) tables: Vec<TableVersions>,
+    pub(super) memtables: Vec<MemtableVersions>,
     pub(super) layers: Vec<WantedLayer>,
     /// The first key that there is no room for.
     pub(super) before: Option<Key>,
 }
 
 impl Cut {
-    /// As much as `bytes_max` has room for, of every key from `from` on. Tables before layers: what moves from one to the other
+    /// As much as `bytes_max` has room for, of every key from `from` on. Memtables before layers: what moves from one to the other
     /// in between is seen twice, never missed.
     pub(super) fn of(
         segment: &SegmentStore,
@@ -42,7 +42,7 @@ impl Cut {
         from: Option<&Key>,
         bytes_max: usize,
     ) -> Result<Cut, ReadError> {
-        let (tables, of_tables) = from_tables(segment, from, bytes_max);
+        let (memtables, of_memtables) = from_memtables(segment, from, bytes_max);
         let all = segment.layers();
         let wanted = all
             .iter()
@@ -56,9 +56,9 @@ impl Cut {
         // Of all answers those from large layers come together in one.
         layers.sort_by_key(|wanted| Reverse(wanted.layer.file_bytes));
         let of_layers = cut_of(&layers, from, bytes_max)?;
-        let cuts = [of_tables, of_layers];
+        let cuts = [of_memtables, of_layers];
         Ok(Cut {
-            tables,
+            memtables,
             layers,
             before: cuts.into_iter().flatten().min(),
         })
@@ -68,9 +68,9 @@ impl Cut {
     pub(super) fn too_long(&self, from: Option<&Key>) -> Option<Key> {
         let before = self.before.as_ref()?;
         let first = from.cloned().or_else(|| {
-            let of_tables = self.tables.iter().filter_map(|table| Some(&table.first()?.0));
+            let of_memtables = self.memtables.iter().filter_map(|memtable| Some(&memtable.first()?.0));
             let of_layers = self.layers.iter().filter_map(|wanted| wanted.layer.blocks.first_key());
-            of_tables.chain(of_layers).chain([before]).min().cloned()
+            of_memtables.chain(of_layers).chain([before]).min().cloned()
         });
         first.filter(|first| before <= first)
     }
@@ -107,17 +107,21 @@ fn cut_of(layers: &[WantedLayer], from: Option<&Key>, bytes_max: usize) -> Resul
     }
 }
 
-/// What the tables hold from `from` on, as far as `bytes_max` of each has room for it, and the first key that was left out.
-fn from_tables(segment: &SegmentStore, from: Option<&Key>, bytes_max: usize) -> (Vec<TableVersions>, Option<Key>) {
-    let tables = segment.tables.read().unwrap_or_else(PoisonError::into_inner);
+/// What the memtables hold from `from` on, as far as `bytes_max` of each has room for it, and the first key that was left out.
+fn from_memtables(
+    segment: &SegmentStore,
+    from: Option<&Key>,
+    bytes_max: usize,
+) -> (Vec<MemtableVersions>, Option<Key>) {
+    let memtables = segment.memtables.read().unwrap_or_else(PoisonError::into_inner);
     let mut taken = Vec::new();
     let mut cut: Option<Key> = None;
-    for table in std::iter::once(&tables.active).chain(tables.frozen.as_deref()) {
+    for memtable in std::iter::once(&memtables.active).chain(memtables.frozen.as_deref()) {
         let mut versions = Vec::new();
         let mut bytes = 0;
         let range = match from {
-            Some(from) => table.versions.range(from.clone()..),
-            None => table.versions.range(..),
+            Some(from) => memtable.versions.range(from.clone()..),
+            None => memtable.versions.range(..),
         };
         for (key, of_key) in range {
             bytes += of_key.iter().map(|one| ENTRY_BYTES + one.bytes()).sum::<usize>();

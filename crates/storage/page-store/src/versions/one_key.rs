@@ -15,7 +15,7 @@ use crate::segment_store::SegmentStore;
 
 /// Where versions of the key come from, in the order of their positions.
 enum Source {
-    Table(vec::IntoIter<Version>),
+    Memtable(vec::IntoIter<Version>),
     Layer(Box<Scan>),
 }
 
@@ -34,7 +34,7 @@ impl Peeked<'_> {
     fn advance(&mut self) -> Result<(), ReadError> {
         loop {
             self.next = match &mut self.source {
-                Source::Table(versions) => versions.next(),
+                Source::Memtable(versions) => versions.next(),
                 Source::Layer(scan) => match scan.next()? {
                     Some((key, version)) if key == *self.key => Some(version),
                     Some((key, _)) => {
@@ -66,9 +66,9 @@ pub(super) fn give(
         before: None,
     };
     let mut sources = Vec::new();
-    // Tables before layers: what moves from one to the other in between is seen twice, never missed.
-    for (versions, behind) in from_tables(segment, key) {
-        sources.push((Source::Table(versions), behind));
+    // Memtables before layers: what moves from one to the other in between is seen twice, never missed.
+    for (versions, behind) in from_memtables(segment, key) {
+        sources.push((Source::Memtable(versions), behind));
     }
     for layer in segment.layers().iter() {
         if asked.after < layer.extent.newest() && *key <= layer.last_key {
@@ -119,17 +119,17 @@ pub(super) fn give(
     Ok((runs, behind.map(|key| (key, Position::ZERO))))
 }
 
-type OfTable = (vec::IntoIter<Version>, Option<Key>);
+type OfMemtable = (vec::IntoIter<Version>, Option<Key>);
 
-/// What each table holds of the key, in order, and its next key.
-fn from_tables(segment: &SegmentStore, key: &Key) -> Vec<OfTable> {
-    let tables = segment.tables.read().unwrap_or_else(PoisonError::into_inner);
-    let tables = std::iter::once(&tables.active).chain(tables.frozen.as_deref());
-    let of_table = |table: &crate::table::Table| {
-        let mut versions = table.versions.get(key).cloned().unwrap_or_default();
+/// What each memtable holds of the key, in order, and its next key.
+fn from_memtables(segment: &SegmentStore, key: &Key) -> Vec<OfMemtable> {
+    let memtables = segment.memtables.read().unwrap_or_else(PoisonError::into_inner);
+    let memtables = std::iter::once(&memtables.active).chain(memtables.frozen.as_deref());
+    let of_memtable = |memtable: &crate::memtable::Memtable| {
+        let mut versions = memtable.versions.get(key).cloned().unwrap_or_default();
         order(&mut versions);
-        let mut behind = table.versions.range(key.clone()..).map(|(key, _)| key);
+        let mut behind = memtable.versions.range(key.clone()..).map(|(key, _)| key);
         (versions.into_iter(), behind.find(|next| *next != key).cloned())
     };
-    tables.map(of_table).collect()
+    memtables.map(of_memtable).collect()
 }

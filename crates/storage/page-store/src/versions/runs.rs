@@ -5,7 +5,7 @@ use wire_format::codec::Writer;
 use wire_format::message::VersionsAsked;
 use wire_format::versions::{BlockName, Run};
 
-use super::cut::{TableVersions, WantedLayer};
+use super::cut::{MemtableVersions, WantedLayer};
 use crate::error::ReadError;
 use crate::key::{Key, Version, order};
 use crate::layer::{BlockEntry, Layer, pack};
@@ -44,10 +44,10 @@ impl Runs {
         (self.runs, self.content.into())
     }
 
-    /// What is wanted of a table.
-    pub(super) fn add_table(&mut self, wanted: Wanted<'_>, table: &TableVersions) {
+    /// What is wanted of a memtable.
+    pub(super) fn add_memtable(&mut self, wanted: Wanted<'_>, memtable: &MemtableVersions) {
         let mut run = RunWriter::new(&mut self.content);
-        for of_key in table.chunk_by(|one, other| one.0 == other.0) {
+        for of_key in memtable.chunk_by(|one, other| one.0 == other.0) {
             let key = &of_key[0].0;
             if !wanted.has_key(key) {
                 continue;

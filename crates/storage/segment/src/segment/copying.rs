@@ -8,7 +8,7 @@
 //! Invariants:
 //! - A pass counts once everything it brought is durable; until then nobody relies on any of it. After a restart it begins anew.
 //! - A copy that was born to take another's place has no vote before it holds everything that is durable as far as it was told.
-//! - What peers folded may lie above what the segment is complete up to: it reads nothing before it is complete up to the
+//! - What peers materialized may lie above what the segment is complete up to: it reads nothing before it is complete up to the
 //!   highest floor of those who gave.
 
 use std::time::Duration;

@@ -10,7 +10,7 @@ use crate::effect::Effect;
 use crate::segment::{Segment, malformed};
 
 impl Segment {
-    /// Whether it lacks log that its peers no longer have, as far as they told: only a whole copy can mend it.
+    /// Whether it lacks log that its peers no longer have, as far as they told: only a whole copy can repair it.
     pub fn is_stranded(&self) -> bool {
         self.catch_up.is_stranded()
     }

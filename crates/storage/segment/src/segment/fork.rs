@@ -31,7 +31,7 @@ impl Segment {
         }
         Ok(Read::Layers {
             heir,
-            floor: higher(self.fold_point(), self.state.reads_from).lsn,
+            floor: higher(self.materialization_point(), self.state.reads_from).lsn,
         })
     }
 

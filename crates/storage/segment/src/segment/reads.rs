@@ -112,8 +112,8 @@ impl Segment {
                     until: until.clone(),
                     bytes_max: *bytes_max,
                     through,
-                    // What it has of others may have been folded further than what it folded by itself.
-                    floor: higher(self.fold_point(), self.state.reads_from),
+                    // What it has of others may have been materialized further than what it materialized by itself.
+                    floor: higher(self.materialization_point(), self.state.reads_from),
                 }))
             }
             Request::ShareLayers { heir, path, needed, .. } => self.permit_sharing(*heir, path, *needed),
@@ -221,7 +221,7 @@ impl Segment {
             until: Default::default(),
             bytes_max: 0,
             through,
-            floor: higher(self.fold_point(), self.state.reads_from),
+            floor: higher(self.materialization_point(), self.state.reads_from),
         })
     }
 
@@ -240,11 +240,11 @@ impl Segment {
         Ok(self.state.path.clone())
     }
 
-    /// No version above this was folded before the last start: that goes as far as a synced state remembers, and no further
+    /// No version above this was materialized before the last start: that goes as far as a synced state remembers, and no further
     /// than the floor.
-    pub(crate) fn fold_point(&self) -> Position {
+    pub(crate) fn materialization_point(&self) -> Position {
         if self.is_tail() {
-            // It folds nothing.
+            // It materializes nothing.
             return Position::ZERO;
         }
         let (floor, complete) = (self.horizon().floor, self.state.path.reach(self.recyclable));

@@ -1,11 +1,11 @@
 //! What a copy needs that has lost something, and how it gets its vote back.
 //!
-//! The shell mends: it takes the versions that are lost from a peer. The segment says what is enough, and until everything is
+//! The shell repairs: it takes the versions that are lost from a peer. The segment says what is enough, and until everything is
 //! in its place it has no vote. This is for copies that know what they acknowledged and promised: one whose log is lost does not.
 //!
 //! Invariants:
 //! - Whatever is linked here, complete or beyond a hole, has its versions again before the segment vouches for it.
-//! - Reads below what a peer folded are refused from before the peer's versions are in place.
+//! - Reads below what a peer materialized are refused from before the peer's versions are in place.
 //! - Log is forgotten only once a synced state says that the segment is complete without it.
 
 use bytes::Bytes;
@@ -28,9 +28,9 @@ pub struct Needs {
     pub through: Lsn,
 }
 
-/// A step of the mending of a copy, which its shell takes once it is time for it.
+/// A step of the repair of a copy, which its shell takes once it is time for it.
 #[derive(Clone, Copy, Debug)]
-pub enum MendStep {
+pub enum RepairStep {
     /// What comes from peers may lack versions that only reads below need: they are refused from now on. To be synced before what
     /// came is put in place.
     LackBelow(Position),
@@ -39,7 +39,7 @@ pub enum MendStep {
     /// Before it is known here, too, that the batch is durable, the segment only asks a peer.
     Forgo(Position),
     /// Everything that was lost is in its place again, durably: the segment vouches for what it acknowledged.
-    Mended,
+    Repaired,
 }
 
 impl Needs {
@@ -87,7 +87,7 @@ impl Segment {
     }
 
     /// Whether it has lost something, and peers could give that to it. A copy that is not whole yet has nothing that is worth it.
-    pub fn is_to_be_mended(&self) -> bool {
+    pub fn is_to_be_repaired(&self) -> bool {
         !self.vouches && !self.state.copying
     }
 
@@ -101,16 +101,16 @@ impl Segment {
     }
 
     /// Takes a step. The effects journal the state.
-    pub fn mend(&mut self, step: MendStep, effects: &mut Vec<Effect>) {
+    pub fn repair(&mut self, step: RepairStep, effects: &mut Vec<Effect>) {
         match step {
-            MendStep::LackBelow(floor) => self.raise_floor(floor),
+            RepairStep::LackBelow(floor) => self.raise_floor(floor),
             // Not yet: what fills a hole before it may not be synced.
-            MendStep::Forgo(lost) if self.state.path.sees(lost) && lost.lsn <= self.durable_here().lsn => {
+            RepairStep::Forgo(lost) if self.state.path.sees(lost) && lost.lsn <= self.durable_here().lsn => {
                 self.forgone = Some(lost);
             }
             // The writer may never tell: the group sleeps, or this copy refuses its log for lack of room.
-            MendStep::Forgo(_) => return self.ask_for_standing(effects),
-            MendStep::Mended => {
+            RepairStep::Forgo(_) => return self.ask_for_standing(effects),
+            RepairStep::Repaired => {
                 self.vouches = true;
                 self.find_complete();
                 // Reads rely on what is synced: with this, it is.

@@ -274,7 +274,7 @@ fn what_cannot_be_written_ends_the_pass() {
     assert!(again[0].2.key.is_empty());
 }
 
-/// What it took was folded by the peers up to their floor: between what it is complete up to and that, versions are missing.
+/// What it took was materialized by the peers up to their floor: between what it is complete up to and that, versions are missing.
 #[test]
 fn nothing_is_read_before_it_is_complete_up_to_the_floor_of_those_who_gave() {
     let mut copy = Copy::new();

@@ -156,7 +156,7 @@ fn what_all_copies_had_of_a_left_timeline_says_nothing_about_the_next() {
     assert!(copy.segment.horizon().all_complete.lsn <= lsn(12 * FLUSH));
 }
 
-/// protocol.md, hole 4: versions that were folded away under a floor must not be asked for after a restart.
+/// protocol.md, hole 4: versions that were materialized away under a floor must not be asked for after a restart.
 #[test]
 fn nothing_is_folded_under_a_floor_that_a_restart_forgets() {
     let mut copy = Copy::new();

@@ -1,7 +1,7 @@
 //! What a copy needs that has lost something, and what it can do without.
 
 use super::*;
-use crate::MendStep;
+use crate::RepairStep;
 
 /// Five flushes, all durable, of which the journal loses the third.
 fn with_loss() -> (Copy, Position) {
@@ -24,11 +24,11 @@ fn with_hole() -> Copy {
 
 fn forgo(copy: &mut Copy, lost: Position) {
     let mut effects = Vec::new();
-    copy.segment.mend(MendStep::Forgo(lost), &mut effects);
+    copy.segment.repair(RepairStep::Forgo(lost), &mut effects);
     copy.perform(effects);
 }
 
-/// Found by simulation: peers that were short of room had let the batch go, and nobody could mend the file.
+/// Found by simulation: peers that were short of room had let the batch go, and nobody could repair the file.
 #[test]
 fn what_peers_have_let_go_is_forgotten_once_a_state_says_so() {
     let (mut copy, lost) = with_loss();
@@ -58,7 +58,7 @@ fn a_copy_that_started_without_a_vote_can_forget_it_too() {
     copy.forget();
     assert_eq!(copy.forget(), lost);
     let mut effects = Vec::new();
-    copy.segment.mend(MendStep::Mended, &mut effects);
+    copy.segment.repair(RepairStep::Repaired, &mut effects);
     copy.perform(effects);
     assert_eq!(copy.segment.acknowledged(), position(1, 500));
 }
@@ -92,7 +92,7 @@ fn a_peer_tells_what_is_durable_if_the_writer_does_not() {
     let (last, mut effects) = (position(1, 500), Vec::new());
     let mut peer = copy.segment.standing();
     peer.durable = last;
-    copy.segment.mend(MendStep::Forgo(last), &mut effects);
+    copy.segment.repair(RepairStep::Forgo(last), &mut effects);
     assert!(matches!(
         effects[..],
         [Effect::Fetch {
@@ -123,7 +123,7 @@ fn nothing_is_forgotten_over_what_is_not_synced() {
         batch: filling,
     };
     copy.segment.request(&append, &mut effects);
-    copy.segment.mend(MendStep::Forgo(position(1, 400)), &mut effects);
+    copy.segment.repair(RepairStep::Forgo(position(1, 400)), &mut effects);
     copy.segment.roll_back(before, &[position(1, 300)]);
     copy.segment.synced();
     copy.forget();

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
-use super::mending::node_status;
+use super::repair::node_status;
 use super::*;
 
 const FLUSHES: u64 = 250;
@@ -120,7 +120,7 @@ impl Tenant {
 }
 
 #[tokio::test]
-async fn two_engines_grow_are_copied_scrubbed_and_mended_side_by_side() {
+async fn two_engines_grow_are_copied_scrubbed_and_repaired_side_by_side() {
     let folder = Folder::new("engines");
     let (configs, members) = some_nodes(&folder.0, 3).await;
     let mut nodes: Vec<Running> = configs.iter().cloned().map(Running::start).collect();
@@ -155,7 +155,7 @@ async fn two_engines_grow_are_copied_scrubbed_and_mended_side_by_side() {
         tenant.check(3, &mut callers[2]).await;
     }
 
-    // A start finds each segment's engine again. Every layer has rotted meanwhile.
+    // A start finds each segment's engine again. Every layer is corrupt meanwhile.
     drop(callers);
     nodes.remove(0).end().unwrap();
     for layer in std::fs::read_dir(configs[0].directory.join("layers")).unwrap() {

@@ -119,7 +119,7 @@ async fn with_layers(configs: &[StorageConfig], members: &[Member]) -> Vec<Calle
 /// What is done to a file of this length.
 type Harm = fn(&std::fs::File, u64);
 
-/// The longest layer file of a node, once no merge is about to replace it.
+/// The longest layer file of a node, once no compaction is about to replace it.
 fn longest_layer(config: &StorageConfig) -> PathBuf {
     let list = || {
         let files = std::fs::read_dir(config.directory.join("layers")).unwrap();
@@ -145,9 +145,9 @@ fn longest_layer(config: &StorageConfig) -> PathBuf {
 }
 
 /// Bits that flip; a block of which a part was written; two blocks in each other's places; a write that never arrived, so that
-/// what was there before still is; a file that is cut off. Each is found, told, and mended from a peer while the node runs.
+/// what was there before still is; a file that is cut off. Each is found, told, and repaired from a peer while the node runs.
 #[tokio::test]
-async fn whatever_happens_to_a_layer_is_found_told_and_mended() {
+async fn whatever_happens_to_a_layer_is_found_told_and_repaired() {
     let folder = Folder::new("mend");
     let (configs, members) = some_nodes(&folder.0, 4).await;
     let mut nodes: Vec<Running> = configs.iter().cloned().map(Running::start).collect();
@@ -241,7 +241,7 @@ async fn a_layer_that_a_start_finds_lost_waits_for_a_peer() {
     let mut caller = Caller::connect(&configs[0]).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     let status = status_of(&mut caller).await;
-    assert_eq!(status.health(), SegmentHealth::Mending, "{status:?}");
+    assert_eq!(status.health(), SegmentHealth::Repairing, "{status:?}");
     assert!(matches!(
         caller.ask(read(1, END)).await,
         Response::Refused(Refusal::Damaged { .. })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use archive::{ArchiveError, List, Scope, Task};
+use archive::{ArchiveError, Manifest, Scope, Task};
 use bytes::Bytes;
 
 use super::{History, OVERTAKEN_MAX};
@@ -21,7 +21,7 @@ impl History {
             let replica = self.world.store.contents().objects.clone();
             self.some_turns()?;
             let intact = self.world.store.contents().objects.clone();
-            let acknowledged = List::name(self.world.volume.ownership.list);
+            let acknowledged = Manifest::name(self.world.volume.ownership.manifest);
             self.lose(replica, &acknowledged);
             self.some_turns()?;
             if self.random.chance(200) {
@@ -36,11 +36,11 @@ impl History {
             self.retry(|world| world.finish(Task::Check))?;
             self.retry(World::find_all_damage)?;
             self.world.check_claims()?;
-            self.retry(World::write_round)?;
+            self.retry(World::write_increment)?;
             // The upload that was in progress may have lost objects, too.
             self.retry(World::find_all_damage)?;
             self.world.restart(KEEP_US);
-            self.retry(World::write_round)?;
+            self.retry(World::write_increment)?;
             self.world.check_claims()?;
             self.world.check_newest()?;
         }
@@ -79,7 +79,7 @@ impl History {
         }
     }
 
-    /// The step that notices a loss fails, and so does a round that the floor has overtaken.
+    /// The step that notices a loss fails, and so does an increment that the floor has overtaken.
     fn retry(&mut self, work: impl Fn(&mut World) -> Result<(), ArchiveError>) -> Result<(), Violation> {
         let mut done = work(&mut self.world);
         for _ in 0..OVERTAKEN_MAX {

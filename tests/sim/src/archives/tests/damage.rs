@@ -14,7 +14,7 @@ impl World {
     }
 
     fn base_object(&self) -> String {
-        self.known().rounds()[0].data[0].text()
+        self.known().increments()[0].data[0].text()
     }
 
     /// The object keeps its length.
@@ -36,7 +36,7 @@ fn with_history() -> World {
 #[test]
 fn the_loss_of_any_object_is_reported_and_the_newest_state_is_uploaded_again() {
     let names: Vec<String> = with_history().store.contents().objects.keys().cloned().collect();
-    for name in names.iter().filter(|name| **name != List::name(1)) {
+    for name in names.iter().filter(|name| **name != Manifest::name(1)) {
         for (is_corrupt, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
             println!("{name}: corrupt {is_corrupt}, restart {restarts}");
             let mut world = with_history();
@@ -51,7 +51,7 @@ fn the_loss_of_any_object_is_reported_and_the_newest_state_is_uploaded_again() {
             assert!(world.catalog().damage.fault(name).is_some());
             world.check_claims().unwrap();
             // The replacement does not wait for a commit.
-            world.finish(Task::Round).unwrap();
+            world.finish(Task::Increment).unwrap();
             world.finish(Task::Sweep).unwrap();
             world.check_claims().unwrap();
             world.check_newest().unwrap();
@@ -67,7 +67,7 @@ fn the_loss_of_any_object_is_reported_and_the_newest_state_is_uploaded_again() {
 
 #[test]
 fn damage_survives_a_restart_and_deletes_nothing_so_that_objects_can_be_put_back() {
-    for name in [with_history().base_object(), List::name(2)] {
+    for name in [with_history().base_object(), Manifest::name(2)] {
         let mut world = with_history();
         let (early_us, content) = (world.volume.now_us, world.store.contents().objects[&name].clone());
         world.corrupt(&name);
@@ -75,7 +75,7 @@ fn damage_survives_a_restart_and_deletes_nothing_so_that_objects_can_be_put_back
         assert!(world.known().needs_base() && world.known().spans().is_empty());
         assert!(matches!(world.snapshot("unsafe"), Err(ArchiveError::Damaged { .. })));
         world.restart(KEEP_US);
-        world.write_rounds(1);
+        world.write_increments(1);
         assert!(world.known().last().unwrap().is_base() && early_us < world.known().spans()[0].from_us);
         world.finish(Task::Sweep).unwrap();
 
@@ -118,7 +118,7 @@ fn routine_checks_read_a_bounded_amount_and_reach_every_object_in_turn() {
             ..SMALL
         },
     );
-    world.write_rounds(3);
+    world.write_increments(3);
     let names = object_store::Store::list(&world.store, "data").unwrap();
     names.iter().for_each(|name| world.corrupt(name));
     for count in 1..=names.len() {
@@ -130,17 +130,17 @@ fn routine_checks_read_a_bounded_amount_and_reach_every_object_in_turn() {
 #[test]
 fn a_store_that_went_back_is_named_and_continued_and_may_catch_up_later() {
     let mut world = with_history();
-    let (replica, found) = (world.store.contents().objects.clone(), world.known().list.number);
+    let (replica, found) = (world.store.contents().objects.clone(), world.known().manifest.number);
     let early_us = world.volume.now_us;
     for _ in 0..3 {
-        world.write_rounds(20);
+        world.write_increments(20);
         world.restart(u64::MAX);
     }
-    let (late, written) = (world.snapshot("late").unwrap(), world.known().list.number);
+    let (late, written) = (world.snapshot("late").unwrap(), world.known().manifest.number);
     let primary = std::mem::replace(&mut world.store.contents().objects, replica);
     assert_eq!(probe(&world.store, &world.volume.ownership, 1), Ok(None));
     world.finish(Task::Check).unwrap();
-    world.write_rounds(1);
+    world.write_increments(1);
     let catalog = world.catalog();
     assert_eq!(
         catalog.damage.rollback.map(|one| (one.found, one.written)),
@@ -159,14 +159,14 @@ fn a_store_that_went_back_is_named_and_continued_and_may_catch_up_later() {
 #[test]
 fn a_directory_that_has_only_tokens_as_in_earlier_releases_continues_its_archive() {
     let mut world = with_history();
-    let tokens = vec![world.known().list.token];
+    let tokens = vec![world.known().manifest.token];
     world.volume.ownership = Ownership {
         tokens,
         ..Ownership::default()
     };
     world.restart(u64::MAX);
     world.finish(Task::Check).unwrap();
-    world.write_rounds(1);
+    world.write_increments(1);
     let catalog = world.check().unwrap();
     assert!(catalog.damage == Damage::default() && !catalog.last().unwrap().is_base());
 }
@@ -176,7 +176,7 @@ fn uploads_need_no_listing_and_what_expires_during_a_check_is_no_damage() {
     let mut world = World::new(3, 0);
     let (old, listings_count) = (world.base_object(), world.store.contents().listings_count);
     world.restart(0);
-    world.write_rounds(1);
+    world.write_increments(1);
     let [sweep, check] = [Task::Sweep, Task::Check].map(|task| {
         assert_eq!(
             world.archiver.step(task, &world.store, &mut world.volume),

@@ -1,4 +1,4 @@
-//! What keeps objects beyond their lists, and for how long.
+//! What keeps objects beyond their manifests, and for how long.
 
 use archive::*;
 

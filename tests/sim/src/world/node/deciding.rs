@@ -1,8 +1,8 @@
-//! What the segments of a simulated node decide in a turn, with the mistakes that are planted around that.
+//! What the segments of a simulated node decide in a turn, with the injected bugs that are planted around that.
 
 use node_core::StoreNotice;
 use page_store::JournalEntry;
-use segment::{Forgets, MendStep, PartId};
+use segment::{Forgets, PartId, RepairStep};
 use units::{GroupId, Position, SegmentId};
 use wire_format::message::{Request, Response, VersionCursor};
 
@@ -19,7 +19,7 @@ impl World {
                 let node = &mut self.nodes[at];
                 let now = self.now + node.clock_began;
                 // A peer that cannot help is no failure: the next one is asked.
-                let _ = node.segments.fetched(&mut node.turn, now, segment, response);
+                let _ = node.segments.fetched(&mut node.group_commit, now, segment, response);
             }
             Arrival::Versions {
                 segment,
@@ -28,7 +28,7 @@ impl World {
                 response,
             } => self.versions(at, segment, part, *from, response),
             Arrival::Given { .. } => unreachable!("whoever mends does not wait for a turn"),
-            Arrival::Mending { segment, step } => self.mending(at, segment, step),
+            Arrival::Repairing { segment, step } => self.repairing(at, segment, step),
             Arrival::Tick => self.tick_segments(at, Forgets::WhatNobodyAsksFor),
         }
         self.ask_peers(at);
@@ -53,25 +53,25 @@ impl World {
         };
         // The answer will be that of a segment that promised; but the one that goes on has not.
         let unfenced = node.segments.get(&id).filter(|one| is_unfenced(one.group())).cloned();
-        let (entries, answers) = (node.turn.entries.len(), node.turn.answers.len());
-        node.segments.request(&mut node.turn, from, id, &request);
+        let (entries, answers) = (node.group_commit.entries.len(), node.group_commit.answers.len());
+        node.segments.request(&mut node.group_commit, from, id, &request);
         if let Some(segment) = unfenced {
             node.segments.insert(id, segment);
-            node.turn.entries.truncate(entries);
+            node.group_commit.entries.truncate(entries);
         }
         if looks && broken == Some(Broken::ForgetPromise) {
-            let told = node.turn.entries.split_off(entries);
+            let told = node.group_commit.entries.split_off(entries);
             let kept = told
                 .into_iter()
                 .filter(|entry| !matches!(entry, JournalEntry::State { .. }));
-            node.turn.entries.extend(kept);
+            node.group_commit.entries.extend(kept);
         }
         if let Some(segment) = node.segments.get(&id).filter(|_| is_known) {
-            for (_, response) in &mut node.turn.answers[answers..] {
+            for (_, response) in &mut node.group_commit.answers[answers..] {
                 *response = broken::answered(broken, segment, &request, response.clone());
             }
         }
-        if node.turn.removed.contains(&id) {
+        if node.group_commit.removed.contains(&id) {
             node.told.remove(&id);
         } else if !is_known && node.has(id) {
             self.born(at, id);
@@ -99,7 +99,7 @@ impl World {
         };
         let complete = node.segments[&id].complete();
         // A peer that cannot help is no failure: the next one is asked.
-        let _ = node.segments.taken(&mut node.turn, now, id, part, taken);
+        let _ = node.segments.taken(&mut node.group_commit, now, id, part, taken);
         let taken = node.segments[&id].complete();
         if complete < taken {
             node.layered.insert(id, taken);
@@ -107,28 +107,32 @@ impl World {
         }
     }
 
-    /// A copy is being mended: a step of that.
-    fn mending(&mut self, at: usize, id: SegmentId, step: MendStep) {
+    /// A copy is being repaired: a step of that.
+    fn repairing(&mut self, at: usize, id: SegmentId, step: RepairStep) {
         let node = &mut self.nodes[at];
-        let is_last = matches!(step, MendStep::Mended);
-        let mended = node.segments.mend(&mut node.turn, node.disk.store(), id, step);
-        if mended.is_ok() && is_last {
+        let is_last = matches!(step, RepairStep::Repaired);
+        let repaired = node
+            .segments
+            .repair(&mut node.group_commit, node.disk.store(), id, step);
+        if repaired.is_ok() && is_last {
             node.disk.has_all_again(id);
         }
-        node.mending.kept = Some(mended.is_ok());
+        node.repairing.kept = Some(repaired.is_ok());
     }
 
     pub(super) fn tick_segments(&mut self, at: usize, forgets: Forgets) {
         let node = &mut self.nodes[at];
         let now = self.now + node.clock_began;
         let is_crowded = self.weather.crowded && node.disk.is_crowded();
-        let (entries, questions) = (node.turn.entries.len(), node.turn.questions.len());
-        let standings = node.segments.tick(&mut node.turn, now, Some(forgets), is_crowded);
+        let (entries, questions) = (node.group_commit.entries.len(), node.group_commit.questions.len());
+        let standings = node
+            .segments
+            .tick(&mut node.group_commit, now, Some(forgets), is_crowded);
         for standing in standings {
             let complete = node.segments[&standing.segment].complete();
             misunderstood(self.broken, standing, complete).tell(node.disk.store());
         }
-        let effects = node.turn.entries.len() - entries + node.turn.questions.len() - questions;
+        let effects = node.group_commit.entries.len() - entries + node.group_commit.questions.len() - questions;
         self.ticks += effects as u64;
     }
 
@@ -136,7 +140,7 @@ impl World {
     pub(super) fn ask_peers(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let boot = node.boot;
-        for question in std::mem::take(&mut node.turn.questions) {
+        for question in std::mem::take(&mut node.group_commit.questions) {
             let asked = match (question.part, &question.request) {
                 (Some(part), Request::FetchVersions { from, .. }) => Asked::Part(part, Box::new(from.clone())),
                 _ => Asked::Log,
@@ -168,20 +172,20 @@ fn misunderstood(broken: Option<Broken>, mut standing: StoreNotice, complete: Po
 impl Node {
     /// Whether a segment is here, and not on its way out.
     pub(super) fn has(&self, id: SegmentId) -> bool {
-        self.segments.contains_key(&id) && !self.turn.removed.contains(&id)
+        self.segments.contains_key(&id) && !self.group_commit.removed.contains(&id)
     }
 
     /// The journal did not take this turn: segments forget it, and no answer says otherwise.
     pub(super) fn roll_back(&mut self, error: &str) {
-        let unreadable = self.segments.roll_back(&self.turn, self.disk.store());
+        let unreadable = self.segments.roll_back(&self.group_commit, self.disk.store());
         assert!(
             unreadable.is_empty(),
             "a journaled state reads back as it was written: {unreadable:?}"
         );
-        self.turn.entries.clear();
-        self.turn.removed.clear();
-        self.turn.refuse_all(error);
-        if let Some(kept) = &mut self.mending.kept {
+        self.group_commit.entries.clear();
+        self.group_commit.removed.clear();
+        self.group_commit.refuse_all(error);
+        if let Some(kept) = &mut self.repairing.kept {
             *kept = false;
         }
     }

@@ -18,18 +18,18 @@ impl World {
             self.tick_segments(at, Forgets::WhatAllHave);
             self.ask_peers(at);
             let node = &mut self.nodes[at];
-            if !node.turn.entries.is_empty() {
-                let entries = &node.turn.entries;
+            if !node.group_commit.entries.is_empty() {
+                let entries = &node.group_commit.entries;
                 if node.disk.append(entries).and_then(|()| node.disk.sync()).is_err() {
                     return;
                 }
-                node.segments.synced(&node.turn);
-                node.turn.entries.clear();
+                node.segments.synced(&node.group_commit);
+                node.group_commit.entries.clear();
             }
         }
         let disk = &self.nodes[at].disk;
         let rested = disk.store().put_at_rest();
-        let excused = disk.is_full() || disk.rots() || disk.stopped();
+        let excused = disk.is_full() || disk.corruptions() || disk.stopped();
         assert!(rested.is_ok() || excused, "a sound disk is not put at rest: {rested:?}");
     }
 }

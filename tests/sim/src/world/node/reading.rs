@@ -65,7 +65,7 @@ impl World {
             // It writes, and the heir may be gone.
             Err(error) if is_sharing => Response::Refused(refusal(error, Epoch::ZERO)),
             Err(ReadError::NoFlush(_)) => return Ok(()),
-            Err(error @ ReadError::Folded { .. }) => {
+            Err(error @ ReadError::Materialized { .. }) => {
                 let epoch = self.nodes[at].segments[&id].epoch();
                 Response::Refused(refusal(error, epoch))
             }

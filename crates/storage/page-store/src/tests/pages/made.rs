@@ -29,7 +29,7 @@ fn a_page_made_before_takes_in_what_came_late_and_what_was_truncated() {
     world.check();
 }
 
-/// Found by simulation: a read as of where the copy was complete was carried out after that had been folded. It showed a page
+/// Found by simulation: a read as of where the copy was complete was carried out after that had been materialized. It showed a page
 /// without some of its records, and kept it for others to build on.
 #[test]
 fn nothing_is_read_as_of_where_versions_may_be_folded() {
@@ -37,7 +37,7 @@ fn nothing_is_read_as_of_where_versions_may_be_folded() {
     world.append(&[vec![1, 50]], 1);
     world.sync();
     world.announce(100, true);
-    world.store.write_tables().expect("a good disk");
+    world.store.write_memtables().expect("a good disk");
     world.append(&[vec![1, 60]], 1);
     let before = world.last.lsn;
     world.append(&[vec![TRUNCATE, 1]], 1);
@@ -51,14 +51,14 @@ fn nothing_is_read_as_of_where_versions_may_be_folded() {
     let page = world.model.page(&world.path, before, 1);
     assert!(read(&world) == Ok(page.into()));
     world.announce(0, true);
-    world.store.write_tables().expect("a good disk");
-    let folded = ReadError::Folded {
+    world.store.write_memtables().expect("a good disk");
+    let materialized = ReadError::Materialized {
         read_point: before,
         through: world.last.lsn,
     };
-    assert_eq!(read(&world).err(), Some(folded.clone()));
+    assert_eq!(read(&world).err(), Some(materialized.clone()));
     let scanned = world.store.scan_catalog(SEGMENT, &world.path, before, None, 1);
-    assert_eq!(scanned, Err(folded));
+    assert_eq!(scanned, Err(materialized));
     world.check();
 }
 
