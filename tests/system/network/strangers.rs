@@ -119,7 +119,7 @@ fn the_ports_of_writer_and_endpoint_get_nothing_of_a_client() -> Result<()> {
         Ok(1 < stranger.heard().len())
     })?;
     ensure!(stranger.heard().iter().all(Vec::is_empty), "{:?}", stranger.heard());
-    cluster.log_with("proxy", "proxy.stranger")?;
+    cluster.log_with("proxy", "proxy.unknown_listener")?;
     drop(stranger);
     cluster.borealis(&["start", name])?;
     let output = client.wait_with_output()?;

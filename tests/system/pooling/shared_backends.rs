@@ -222,8 +222,8 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
         (20, 3)
     );
 
-    let told = "E 53300 borealis: no backend was free for 8s: all 3 backends of the instance are in transactions or tied to their \
-                sessions; clients that wait: 1, closed";
+    let told = "E 53300 borealis: no backend was free for 8s: all 3 backends of the instance are in transactions or pinned to their \
+                sessions; waiting clients: 1, closed";
     assert_eq!(wires[3].sql("SELECT 1")?, told);
     assert_eq!(
         cluster.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'")?,

@@ -10,7 +10,7 @@ pub(crate) async fn read(source: &PageSource, first: PageKey, count: u32) -> Res
     loop {
         match source.read(first, count, needed).await {
             Err(error @ ReadPagesError::Unreachable { .. }) => {
-                tracing::warn!(%error, "pages.read: MariaDB goes on waiting")
+                tracing::warn!(%error, "pages.read: MariaDB is still waiting")
             }
             // The shipper hears the same, and ends the reign.
             Err(ReadPagesError::Fenced { .. }) => std::future::pending().await,

@@ -75,8 +75,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_release_is_tried_by_wish_and_another_series_never() {
-        let check = |version: &str, wish| check_version(&format!("mariadbd  Ver {version}-0+deb12u1 for debian"), wish);
+    fn another_release_is_tried_on_request_and_another_series_never() {
+        let check = |version: &str, allows_untested| {
+            check_version(
+                &format!("mariadbd  Ver {version}-0+deb12u1 for debian"),
+                allows_untested,
+            )
+        };
         assert_eq!(check("10.11.19-MariaDB", false), Ok(()));
         assert!(
             check("10.11.1-MariaDB", false)

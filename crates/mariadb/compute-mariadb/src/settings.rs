@@ -178,7 +178,7 @@ impl Settings {
         for option in options.lines().filter_map(|line| line.strip_prefix("--")) {
             let (spelled, value) = option.split_once('=').unwrap_or((option, "on"));
             if let Some(reason) = refusal(spelled) {
-                return Err(format!("{spelled} is set by Borealis: {reason}; leave it away"));
+                return Err(format!("{spelled} is set by Borealis: {reason}; remove it"));
             }
             let (name, is_off) = plain_name(spelled);
             let is_on = !is_off && ["on", "1", "true"].iter().any(|on| value.eq_ignore_ascii_case(on));

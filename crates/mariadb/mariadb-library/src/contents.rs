@@ -98,7 +98,7 @@ unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize,
     // SAFETY: the arguments are the caller's.
     let call = || unsafe { calls::pwrite64(handle, bytes, count, offset) };
     // SAFETY: the caller lends so many bytes, which nobody changes meanwhile unless they are the log's.
-    let lent = || unsafe { std::slice::from_raw_parts(bytes.cast(), count) };
+    let buffer = || unsafe { std::slice::from_raw_parts(bytes.cast(), count) };
     let written = match known(handle).filter(|_| count != 0).zip(unsigned(offset).ok()) {
         Some(((instance, Handle::Log), offset)) => {
             // SAFETY: only InnoDB has the log open, and this is its buffer.
@@ -106,9 +106,9 @@ unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize,
             Ok(count.cast_signed())
         }
         Some(((instance, Handle::Tablespace(space)), offset)) => {
-            pages::discard(instance, space, offset, lent()).map(|()| count.cast_signed())
+            pages::discard(instance, space, offset, buffer()).map(|()| count.cast_signed())
         }
-        Some(((instance, Handle::Written), offset)) => write_plain(instance, handle, lent(), Some(offset), call),
+        Some(((instance, Handle::Written), offset)) => write_plain(instance, handle, buffer(), Some(offset), call),
         _ => return call(),
     };
     told(written, -1)
@@ -143,7 +143,7 @@ fn write_plain(
     let written = &bytes[..checked(call())?.cast_unsigned()];
     let start = offset.unwrap_or_else(|| match rustix::fs::tell(borrowed(handle)) {
         Ok(end) => end - written.len() as u64,
-        Err(errno) => calls::end(format_args!("nobody knows where a file was written: {errno}")),
+        Err(errno) => calls::end(format_args!("cannot determine the offset of a write: {errno}")),
     });
     for (bytes, offset) in written.chunks(PIECE_BYTES_MAX).zip((start..).step_by(PIECE_BYTES_MAX)) {
         let handle = handle.cast_unsigned();

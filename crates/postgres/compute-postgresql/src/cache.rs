@@ -190,7 +190,7 @@ fn take(kept: Option<&Path>) -> io::Result<History<File>> {
         Some(Ok(memory)) => memory,
         kept => {
             if let Some(Err(error)) = kept {
-                tracing::info!(%error, "cache.take: somebody else has the memory that was kept");
+                tracing::info!(%error, "cache.take: another process has the memory that was kept");
             }
             File::from(memfd_create("borealis-cache", MemfdFlags::CLOEXEC)?)
         }

@@ -58,6 +58,9 @@ pub struct InstanceConfig {
     /// The cluster is stopped: the instance holds its volume, and starts no PostgreSQL. Not a setting.
     #[serde(skip)]
     pub is_keeper: bool,
+    /// `cluster create` is creating the cluster, and this instance creates its volume. Not a setting.
+    #[serde(skip)]
+    pub is_being_created: bool,
     /// The endpoints listen beyond loopback. Not a setting.
     #[serde(skip)]
     pub is_remote: bool,
@@ -127,7 +130,8 @@ impl InstanceConfig {
             address: format!("{}:{}", self.listen_address, self.port),
             caller: Caller { credentials, addresses },
             control: Instance::control_of(&self.control_socket, self.cluster_key.clone()),
-            makes_volume: self.cluster_key.is_none(),
+            makes_volume: self.cluster_key.is_none() || self.is_being_created,
+            expects_other_volumes: self.is_being_created,
             is_keeper: self.is_keeper,
             status_socket: self.status_socket(),
             storage: self.storage.clone(),
@@ -140,7 +144,7 @@ impl InstanceConfig {
         })
     }
 
-    /// Where everything of this instance lives: skeleton, spill file, sockets.
+    /// Where everything of this instance lives: bootstrap data directory, spill file, sockets.
     pub fn instance_directory(&self) -> PathBuf {
         self.directory.join("instances").join(&self.name)
     }

@@ -11,7 +11,7 @@ use compute::database::StartReport;
 use compute::{Ended, broken};
 use pg_datadir::blob::Blob;
 use volume::{FirstStart, ForkKind};
-use wire_format::reign::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
+use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
 /// The next OID of a server whose log says `logged`. The counter wraps around.
 pub(crate) fn next_oid(logged: u32, first_start: Option<FirstStart>) -> u32 {

@@ -12,15 +12,15 @@ use crate::config::InstanceConfig;
 
 /// SQL functions of the library, made in every database of a new cluster.
 const LIBRARY_FUNCTIONS: &str = concat!(
-    include_str!("../../pg-extension/src/functions.sql"),
-    include_str!("../../pg-extension/src/cluster_functions.sql")
+    include_str!("../../pg-extension/src/sql/functions.sql"),
+    include_str!("../../pg-extension/src/sql/cluster_functions.sql")
 );
 /// Its view, for every database but the one that has nothing beside PostgreSQL's own.
-const LIBRARY_VIEW: &str = include_str!("../../pg-extension/src/cache_view.sql");
+const LIBRARY_VIEW: &str = include_str!("../../pg-extension/src/sql/cache_view.sql");
 /// What tells `pg_dump` to leave them out.
 const INITIAL_PRIVILEGES: &str = concat!(
-    include_str!("../../pg-extension/src/initial_privileges.sql"),
-    include_str!("../../pg-extension/src/initial_privileges_recorded.sql"),
+    include_str!("../../pg-extension/src/sql/initial_privileges.sql"),
+    include_str!("../../pg-extension/src/sql/initial_privileges_recorded.sql"),
 );
 
 /// The databases that `initdb` makes.

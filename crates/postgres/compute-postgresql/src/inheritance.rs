@@ -94,8 +94,8 @@ pub(crate) struct Inheritance {
     pub(crate) unlogged_lsn: Option<Lsn>,
 }
 
-/// Makes room for the skeleton of a volume that was opened at `last`, the end of its last flush: nothing is left in the instance's
-/// data directory but what stays. `unlogged`: the first files of unlogged relations.
+/// Makes room for the bootstrap data directory of a volume that was opened at `last`, the end of its last flush: nothing is left in the
+/// instance's data directory but what stays. `unlogged`: the first files of unlogged relations.
 pub(crate) fn take(
     config: &InstanceConfig,
     volume: VolumeId,
@@ -140,8 +140,8 @@ pub(crate) fn take(
     })
 }
 
-/// Makes room for a reader's skeleton. It gets copies of the files that people put into the writer's data directory, such as
-/// certificates.
+/// Makes room for a reader's bootstrap data directory. It gets copies of the files that people put into the writer's data directory, such
+/// as certificates.
 pub(crate) fn take_as_reader(config: &InstanceConfig) -> Result<(), DirectoryError> {
     let (data, nothing) = (config.data_directory(), BTreeSet::new());
     make(&data)?;
@@ -210,7 +210,7 @@ pub(crate) fn end(
     unlogged: &BTreeSet<String>,
 ) -> Result<(), DirectoryError> {
     let data = config.data_directory();
-    let of_another = || at(&data)(io::Error::other("it is another reign's"));
+    let of_another = || at(&data)(io::Error::other("it belongs to another writer epoch"));
     let mut note = Note::read(&data)
         .filter(|note| note.epoch == last.epoch.raw())
         .ok_or_else(of_another)?;

@@ -44,7 +44,9 @@ pub enum ExportError {
     #[error(transparent)]
     Record(#[from] DescriptorError),
     /// The nodes know another history than the record.
-    #[error("the storage nodes know another history than the volume's descriptor: a writer is just opening it")]
+    #[error(
+        "the storage nodes have another timeline than the volume descriptor, because a volume recovery is in progress"
+    )]
     AnotherHistory,
     /// It begins too early.
     #[error("log is kept from {floor} on, not from {from}")]

@@ -7,7 +7,7 @@ use compute::state::{StateReader, Unreachable};
 use pg_datadir::blob::Blob;
 use pg_datadir::status_files::{self, StatusRange};
 use pg_datadir::tablespaces::is_in_users_tablespace;
-use pg_datadir::{ControlFile, SkeletonInputs, blob};
+use pg_datadir::{BootstrapInputs, ControlFile, blob};
 use pg_wal::Marks;
 use units::{Page, PageKey, RelationKey, fork};
 
@@ -27,19 +27,19 @@ pub enum StateError {
     Control(#[from] pg_datadir::ControlFileError),
 }
 
-/// Everything that a skeleton is made from, but for the log's last page.
-pub(crate) async fn skeleton_inputs(
+/// Everything that a bootstrap data directory is made from, but for the log's last page.
+pub(crate) async fn bootstrap_inputs(
     reader: &StateReader,
     catalog: &Catalog,
     marks: Marks,
     time: i64,
-) -> Result<SkeletonInputs, StateError> {
+) -> Result<BootstrapInputs, StateError> {
     let control = catalog
         .blobs()
         .get(blob::CONTROL_FILE)
         .ok_or(StateError::Missing("control file"))?;
     let control = ControlFile::parse(control)?;
-    let mut inputs = SkeletonInputs {
+    let mut inputs = BootstrapInputs {
         last_page: Vec::new(),
         control,
         databases: Vec::new(),

@@ -106,8 +106,8 @@ impl<P: Pages> Partition<'_, P> {
             true => NEIGHBOURS as u64,
             false => 1,
         };
-        let (row, seat) = (hash / neighbours, hash % neighbours);
-        [row, row.rotate_left(29) ^ row >> 3].map(|row| (row % (sets / neighbours) * neighbours + seat) as usize)
+        let (row, column) = (hash / neighbours, hash % neighbours);
+        [row, row.rotate_left(29) ^ row >> 3].map(|row| (row % (sets / neighbours) * neighbours + column) as usize)
     }
 
     fn ways(&self) -> usize {

@@ -35,9 +35,9 @@ const DIRECTORIES: &[&str] = &[
     "pg_xact",
 ];
 
-/// What a skeleton is made from, all as of the end of the log.
+/// What a bootstrap data directory is made from, all as of the end of the log.
 #[derive(Debug)]
-pub struct SkeletonInputs {
+pub struct BootstrapInputs {
     /// The control file of the import.
     pub control: ControlFile,
     /// The engine's counters.
@@ -66,7 +66,7 @@ pub struct SkeletonInputs {
     pub time: i64,
 }
 
-/// The record that the skeleton's log ends with. A writer's is its checkpoint, and is shipped before PostgreSQL starts.
+/// The record that the bootstrap data directory's log ends with. A writer's is its checkpoint, and is shipped before PostgreSQL starts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LastRecord {
     /// Where it begins.
@@ -92,7 +92,7 @@ pub struct WalPiece {
 
 /// A data directory, less the settings.
 #[derive(Debug)]
-pub struct Skeleton {
+pub struct BootstrapDirectory {
     /// Directories to make.
     pub directories: Vec<String>,
     /// Files to write.
@@ -105,7 +105,7 @@ pub struct Skeleton {
     pub last: LastRecord,
 }
 
-/// Why no skeleton can be made.
+/// Why no bootstrap data directory can be made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {
     /// The last page is not the one on which the log ends.
@@ -128,9 +128,9 @@ pub fn wal_file(timeline: u32, start: Lsn, file_bytes: u64) -> String {
     format!("pg_wal/{timeline:08X}{:08X}{:08X}", number / per_id, number % per_id)
 }
 
-impl Skeleton {
+impl BootstrapDirectory {
     /// Makes it. PostgreSQL then finds itself shut down at a checkpoint and goes on right behind it.
-    pub fn build(inputs: SkeletonInputs) -> Result<Skeleton, BuildError> {
+    pub fn build(inputs: BootstrapInputs) -> Result<BootstrapDirectory, BuildError> {
         let marks = &inputs.marks;
         let file_bytes = inputs.control.wal_file_bytes();
         let checkpoint = shutdown_checkpoint(marks, file_bytes, inputs.time);
@@ -139,11 +139,16 @@ impl Skeleton {
             .control
             .shut_down_at(checkpoint.start, &state, &marks.parameters, inputs.time);
         let wal = wal_pieces(&inputs, &checkpoint)?;
-        Ok(Skeleton::around(&inputs, control, wal, checkpoint))
+        Ok(BootstrapDirectory::around(&inputs, control, wal, checkpoint))
     }
 
     /// The files that are the same for a writer and a standby, around its control file and log.
-    pub(crate) fn around(inputs: &SkeletonInputs, control: Vec<u8>, wal: Vec<WalPiece>, last: LastRecord) -> Skeleton {
+    pub(crate) fn around(
+        inputs: &BootstrapInputs,
+        control: Vec<u8>,
+        wal: Vec<WalPiece>,
+        last: LastRecord,
+    ) -> BootstrapDirectory {
         let mut directories: Vec<String> = DIRECTORIES.iter().map(|name| (*name).to_owned()).collect();
         let mut files = vec![("PG_VERSION".to_owned(), VERSION.to_vec())];
         directories.extend(
@@ -188,7 +193,7 @@ impl Skeleton {
         files.extend(status_files::files(&inputs.status_pages));
         // Last: a directory without it is no data directory yet.
         files.push((CONTROL_FILE.to_owned(), control));
-        Skeleton {
+        BootstrapDirectory {
             directories,
             files,
             unlogged: unlogged.into_iter().map(tablespaces::file).collect(),
@@ -212,7 +217,7 @@ pub fn shutdown_checkpoint(marks: &Marks, file_bytes: u64, time: i64) -> LastRec
 }
 
 /// The last page as it was, and the checkpoint behind it.
-fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &LastRecord) -> Result<Vec<WalPiece>, BuildError> {
+fn wal_pieces(inputs: &BootstrapInputs, checkpoint: &LastRecord) -> Result<Vec<WalPiece>, BuildError> {
     let marks = &inputs.marks;
     let end = marks.end;
     if inputs.last_page.len() as u64 != end.raw() % WAL_PAGE_BYTES {
@@ -233,7 +238,7 @@ fn wal_pieces(inputs: &SkeletonInputs, checkpoint: &LastRecord) -> Result<Vec<Wa
 }
 
 /// The header of a page on which no earlier record goes on.
-pub(crate) fn page_header(inputs: &SkeletonInputs, page_start: u64) -> Vec<u8> {
+pub(crate) fn page_header(inputs: &BootstrapInputs, page_start: u64) -> Vec<u8> {
     let file_bytes = inputs.control.wal_file_bytes();
     let is_long = page_start.is_multiple_of(file_bytes);
     let header = PageHeader {
@@ -253,7 +258,7 @@ pub(crate) fn page_header(inputs: &SkeletonInputs, page_start: u64) -> Vec<u8> {
 }
 
 /// Log that begins with a page, and the header of its file's first page, without which PostgreSQL takes no file for WAL.
-pub(crate) fn cut_into_files(inputs: &SkeletonInputs, page_start: u64, bytes: &[u8]) -> Vec<WalPiece> {
+pub(crate) fn cut_into_files(inputs: &BootstrapInputs, page_start: u64, bytes: &[u8]) -> Vec<WalPiece> {
     let (timeline, file_bytes) = (inputs.marks.state.timeline, inputs.control.wal_file_bytes());
     let mut pieces = Vec::new();
     let first_file = page_start - page_start % file_bytes;
@@ -292,14 +297,14 @@ mod tests {
     use crate::import::{DEFAULT_TABLESPACE, GLOBAL_TABLESPACE};
 
     /// The inputs of an empty cluster whose log ends here.
-    fn inputs(end: Lsn, last_page: Vec<u8>) -> SkeletonInputs {
+    fn inputs(end: Lsn, last_page: Vec<u8>) -> BootstrapInputs {
         let mut marks = Marks {
             end,
             last_record: Lsn::from_raw(end.raw() - 64),
             ..Marks::default()
         };
         marks.state.timeline = 1;
-        SkeletonInputs {
+        BootstrapInputs {
             control: ControlFile::parse(&file(&[])).expect("a control file"),
             marks,
             last_page,
@@ -318,7 +323,7 @@ mod tests {
     #[test]
     fn a_last_page_that_does_not_end_with_the_log_is_refused() {
         let end = Lsn::from_raw(3 * WAL_FILE_BYTES + 80);
-        let found = Skeleton::build(inputs(end, vec![0; 72])).err();
+        let found = BootstrapDirectory::build(inputs(end, vec![0; 72])).err();
         assert_eq!(found, Some(BuildError::LastPage { end, found: 72 }));
     }
 
@@ -338,9 +343,9 @@ mod tests {
             .extend([relation(16_400, 1), relation(16_401, 2), relation(16_401, 3)]);
         let page = Page::from_bytes(&[7; units::PAGE_BYTES]).expect("one page");
         inputs.init_forks.push((relation(16_401, 3), vec![page]));
-        let skeleton = Skeleton::build(inputs).expect("a skeleton");
+        let bootstrap = BootstrapDirectory::build(inputs).expect("a bootstrap data directory");
         let found = |path: &str| {
-            let mut files = skeleton.files.iter().filter(|(name, _)| name == path);
+            let mut files = bootstrap.files.iter().filter(|(name, _)| name == path);
             let file = files.next().map(|(_, content)| content.len());
             assert_eq!(files.next(), None, "{path} is written twice");
             file
@@ -360,7 +365,7 @@ mod tests {
             "16402/PG_15_202209061",
         ] {
             assert!(
-                skeleton.directories.contains(&format!("pg_tblspc/{folder}")),
+                bootstrap.directories.contains(&format!("pg_tblspc/{folder}")),
                 "{folder}"
             );
         }
@@ -368,16 +373,17 @@ mod tests {
 
     #[test]
     fn the_control_file_comes_last_and_prepared_transactions_end_with_their_checksum() {
-        let skeleton = Skeleton::build(inputs(Lsn::from_raw(3 * WAL_FILE_BYTES), Vec::new())).expect("a skeleton");
-        assert_eq!(skeleton.files.last().expect("files").0, "global/pg_control");
+        let bootstrap = BootstrapDirectory::build(inputs(Lsn::from_raw(3 * WAL_FILE_BYTES), Vec::new()))
+            .expect("a bootstrap data directory");
+        assert_eq!(bootstrap.files.last().expect("files").0, "global/pg_control");
         let path = "pg_twophase/000002F1";
-        let (_, content) = skeleton.files.iter().find(|(name, _)| name == path).expect("its file");
+        let (_, content) = bootstrap.files.iter().find(|(name, _)| name == path).expect("its file");
         let (payload, checksum) = content.split_at(7);
         assert_eq!(
             (payload, checksum),
             (&b"payload"[..], &crc32c::crc32c(b"payload").to_le_bytes()[..])
         );
-        assert!(skeleton.directories.contains(&"base/5".to_owned()));
+        assert!(bootstrap.directories.contains(&"base/5".to_owned()));
     }
 
     proptest! {
@@ -389,9 +395,9 @@ mod tests {
             let end = Lsn::from_raw(3 * WAL_FILE_BYTES + 8 * at);
             prop_assume!(end.raw().is_multiple_of(WAL_PAGE_BYTES) || LONG_HEADER_BYTES < end.raw() % WAL_PAGE_BYTES);
             let last_page = vec![0xEE; (end.raw() % WAL_PAGE_BYTES) as usize];
-            let skeleton = Skeleton::build(inputs(end, last_page.clone())).expect("a skeleton");
+            let bootstrap = BootstrapDirectory::build(inputs(end, last_page.clone())).expect("a bootstrap data directory");
             let mut log = BTreeMap::new();
-            for piece in &skeleton.wal {
+            for piece in &bootstrap.wal {
                 prop_assert_eq!(piece.file_bytes, WAL_FILE_BYTES);
                 prop_assert!(piece.offset + piece.bytes.len() as u64 <= WAL_FILE_BYTES);
                 let number = u64::from_str_radix(&piece.path["pg_wal/0000000100000000".len()..], 16).expect("hexadecimal");
@@ -405,9 +411,9 @@ mod tests {
             let mut decoder = StreamDecoder::new(end, Some(previous), WAL_FILE_BYTES);
             decoder.push(end, &bytes[last_page.len()..]).expect("it begins here");
             let record = decoder.next_record().expect("sound log").expect("a whole record");
-            prop_assert_eq!(&record.bytes[..], &skeleton.last.bytes[..]);
-            prop_assert_eq!((record.start, record.end), (skeleton.last.start, skeleton.last.end));
-            let (_, control) = skeleton.files.last().expect("files");
+            prop_assert_eq!(&record.bytes[..], &bootstrap.last.bytes[..]);
+            prop_assert_eq!((record.start, record.end), (bootstrap.last.start, bootstrap.last.end));
+            let (_, control) = bootstrap.files.last().expect("files");
             let control = ControlFile::parse(control).expect("a control file");
             prop_assert_eq!((control.checkpoint_start(), control.checkpoint().redo), (record.start, record.start));
         }

@@ -61,7 +61,7 @@ pub enum ControlFileError {
     #[error("pg_control speaks of WAL files of {0} bytes, but no cluster has such files")]
     WalFileSize(u32),
     /// Data checksums are on.
-    #[error("the cluster was made with data checksums, which the volume has no use for: leave --data-checksums away")]
+    #[error("the cluster was made with data checksums, which the volume has no use for: omit --data-checksums")]
     DataChecksums,
 }
 

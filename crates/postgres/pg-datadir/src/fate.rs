@@ -11,7 +11,7 @@ use crate::tablespaces::VERSION_DIRECTORY;
 /// What becomes of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fate {
-    /// It goes: the skeleton has another one, PostgreSQL makes a new one, or nobody needs it any more.
+    /// It goes: the bootstrap data directory has another one, PostgreSQL makes a new one, or nobody needs it any more.
     Goes,
     /// It stays after an orderly end, and goes after a crash: unlogged relations, and the statistics of tables.
     StaysInOrder,
@@ -68,7 +68,7 @@ pub fn of(path: &str, unlogged: &BTreeSet<String>) -> Fate {
             let is_core = top == CORE || top.strip_prefix("core.").is_some_and(|pid| number(pid).is_some());
             match is_setting(top) || OWN_FILES.contains(&top) || OWN_FOLDERS.contains(&top) || is_core {
                 true => Fate::Goes,
-                false => of_stranger(top),
+                false => of_unknown(top),
             }
         }
         ("base" | "pg_tblspc", _) => match first_file(path).is_some_and(|first| unlogged.contains(&first)) {
@@ -84,7 +84,7 @@ pub fn of(path: &str, unlogged: &BTreeSet<String>) -> Fate {
     }
 }
 
-fn of_stranger(top: &str) -> Fate {
+fn of_unknown(top: &str) -> Fate {
     match top.starts_with(OURS) {
         true => Fate::Goes,
         false => Fate::Stays,

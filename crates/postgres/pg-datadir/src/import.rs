@@ -30,7 +30,7 @@ pub enum ImportedFile {
     },
     /// A value of the catalog under this name.
     Blob(String),
-    /// Not kept: made anew with every skeleton, or of no use to anybody.
+    /// Not kept: made anew with every bootstrap data directory, or of no use to anybody.
     Ignored,
 }
 
@@ -49,7 +49,7 @@ pub fn classify(path: &str) -> Result<ImportedFile, UnknownFile> {
     }
     let (tablespace, database) = match folder {
         "global" => (GLOBAL_TABLESPACE, 0),
-        _ if is_made_anew(folder, name) => return Ok(ImportedFile::Ignored),
+        _ if is_rebuilt(folder, name) => return Ok(ImportedFile::Ignored),
         _ => {
             let database = folder.strip_prefix("base/").and_then(number);
             (DEFAULT_TABLESPACE, database.ok_or_else(unknown)?)
@@ -76,7 +76,7 @@ const SETTINGS: &[&str] = &[
 /// Folders whose files are of no use once the server is shut down: its log, whose end the control file tells; caches;
 /// statistics; what running transactions need. Prepared transactions, slots and tablespaces are not among them: a
 /// directory that has some is refused, because they would be lost.
-const MADE_ANEW: &[&str] = &[
+const REBUILT: &[&str] = &[
     "pg_dynshmem",
     "pg_logical",
     "pg_notify",
@@ -89,9 +89,9 @@ const MADE_ANEW: &[&str] = &[
     "pg_wal/archive_status",
 ];
 
-fn is_made_anew(folder: &str, name: &str) -> bool {
+fn is_rebuilt(folder: &str, name: &str) -> bool {
     // The log's folder is a symbolic link after `initdb --waldir`.
-    MADE_ANEW.contains(&folder) || (folder.is_empty() && (is_setting(name) || name == "pg_wal"))
+    REBUILT.contains(&folder) || (folder.is_empty() && (is_setting(name) || name == "pg_wal"))
 }
 
 /// Whether a file of the data directory itself says nothing about its contents.

@@ -1,21 +1,21 @@
 //! A data directory on which a standby opens at any record's end, without a checkpoint of the writer's.
 //!
-//! The standby never reads the real log below its starting point. So the skeleton puts a preamble there, which ends exactly at that
-//! point: a checkpoint, and records that tell the running transactions. It stays in this directory, and never reaches the volume.
+//! The standby never reads the real log below its starting point. So the bootstrap data directory puts a preamble there, which ends exactly
+//! at that point: a checkpoint, and records that tell the running transactions. It stays in this directory, and never reaches the volume.
 
 use pg_wal::{Checkpoint, PageWriter, RECORD_HEADER_BYTES, WAL_PAGE_BYTES, link_record, record_start, start_before};
 use units::Lsn;
 
-use crate::build::{BuildError, LastRecord, Skeleton, SkeletonInputs, cut_into_files, page_header};
+use crate::build::{BootstrapDirectory, BootstrapInputs, BuildError, LastRecord, cut_into_files, page_header};
 
-impl Skeleton {
+impl BootstrapDirectory {
     /// Makes a standby's, as of the marks. `running` and `oldest_running` come from [`pg_wal::RunningTransactions`]. The first record
-    /// that the standby gets has to be linked to [`Skeleton::last`].
+    /// that the standby gets has to be linked to [`BootstrapDirectory::last`].
     pub fn of_standby(
-        inputs: SkeletonInputs,
+        inputs: BootstrapInputs,
         running: Vec<Vec<u8>>,
         oldest_running: u32,
-    ) -> Result<Skeleton, BuildError> {
+    ) -> Result<BootstrapDirectory, BuildError> {
         let (marks, file_bytes) = (&inputs.marks, inputs.control.wal_file_bytes());
         let unfit = BuildError::Preamble(marks.end);
         if running.iter().any(|record| record.len() < RECORD_HEADER_BYTES) {
@@ -59,8 +59,9 @@ impl Skeleton {
         log.extend(writer.into_bytes());
 
         let control = inputs.control.standby_at(&checkpoint, &marks.parameters, marks.end);
-        let mut skeleton = Skeleton::around(&inputs, control, cut_into_files(&inputs, page_start, &log), last);
-        skeleton.files.insert(0, ("standby.signal".to_owned(), Vec::new()));
-        Ok(skeleton)
+        let mut bootstrap =
+            BootstrapDirectory::around(&inputs, control, cut_into_files(&inputs, page_start, &log), last);
+        bootstrap.files.insert(0, ("standby.signal".to_owned(), Vec::new()));
+        Ok(bootstrap)
     }
 }

@@ -1,4 +1,4 @@
-//! Stock PostgreSQL starts on a skeleton without recovery, and has what its own recovery would have given it: wherever
+//! Stock PostgreSQL starts on a bootstrap data directory without recovery, and has what its own recovery would have given it: wherever
 //! the log of a killed server happens to end.
 
 mod crashed;
@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crashed::{control_file, inputs, log_end, two_phase_files};
-use pg_datadir::Skeleton;
+use pg_datadir::BootstrapDirectory;
 use pg_wal::{
     COMMIT_TIMESTAMPS_PER_PAGE, Checkpoint, MULTIXACT_MEMBERS_PER_PAGE, MULTIXACT_OFFSETS_PER_PAGE, Marks,
     TRANSACTIONS_PER_PAGE, WAL_PAGE_BYTES, record_end, record_start,
@@ -86,17 +86,23 @@ fn stop_background_writer(server: &Server) {
     }
 }
 
-fn write(skeleton: &Skeleton, relation_files: &[String], from: &Path, to: PathBuf, settings: &str) -> Server {
-    for folder in &skeleton.directories {
+fn write(
+    bootstrap: &BootstrapDirectory,
+    relation_files: &[String],
+    from: &Path,
+    to: PathBuf,
+    settings: &str,
+) -> Server {
+    for folder in &bootstrap.directories {
         std::fs::create_dir_all(to.join(folder)).expect("a folder");
     }
     for file in relation_files {
         std::fs::copy(from.join(file), to.join(file)).expect("a relation file");
     }
-    for (name, bytes) in &skeleton.files {
+    for (name, bytes) in &bootstrap.files {
         std::fs::write(to.join(name), bytes).expect("a file");
     }
-    for piece in &skeleton.wal {
+    for piece in &bootstrap.wal {
         use std::os::unix::fs::FileExt;
         let open = std::fs::File::options()
             .create(true)
@@ -145,9 +151,9 @@ impl Case {
     }
 }
 
-/// Kills a loaded server, starts another one on a skeleton of it, and compares.
+/// Kills a loaded server, starts another one on a bootstrap data directory of it, and compares.
 fn check(case: &Case) {
-    let scratch = Scratch::new(&format!("skeleton-{}", case.name));
+    let scratch = Scratch::new(&format!("bootstrap-{}", case.name));
     let wal_file = format!("--wal-segsize={}", case.wal_file_megabytes);
     let settings = format!("{SETTINGS}{}", case.settings);
     let crashed = Server::initdb(scratch.path("crashed"), &[&wal_file], &settings);
@@ -182,10 +188,10 @@ fn check(case: &Case) {
         .as_secs();
     let (inputs, relation_files) = inputs(end, recovered.data(), time as i64);
     assert!(!inputs.init_forks.is_empty(), "there are unlogged relations");
-    let skeleton = Skeleton::build(inputs).expect("a skeleton");
-    assert_eq!(skeleton.last.bytes.len() as u64, CHECKPOINT_RECORD_BYTES);
-    let data = scratch.path("skeleton");
-    let server = write(&skeleton, &relation_files, recovered.data(), data, case.settings);
+    let bootstrap = BootstrapDirectory::build(inputs).expect("a bootstrap data directory");
+    assert_eq!(bootstrap.last.bytes.len() as u64, CHECKPOINT_RECORD_BYTES);
+    let data = scratch.path("bootstrap");
+    let server = write(&bootstrap, &relation_files, recovered.data(), data, case.settings);
     let log = server.start();
     assert!(log.contains("database system was shut down at"), "{log}");
     for word in ["redo", "automatic recovery", "interrupted", "WARNING", "FATAL", "ERROR"] {
@@ -194,7 +200,7 @@ fn check(case: &Case) {
     assert_eq!(server.query(FACTS), facts);
     assert_eq!(server.query(LOCKERS), lockers);
     check_contents(&server);
-    check_log(&server, &skeleton, log_ends);
+    check_log(&server, &bootstrap, log_ends);
     check_crash(&server);
 }
 
@@ -219,11 +225,11 @@ fn check_contents(server: &Server) {
 }
 
 /// The log is one chain from the last page of the killed server over the checkpoint to what the new one wrote.
-fn check_log(server: &Server, skeleton: &Skeleton, log_ends: Lsn) {
+fn check_log(server: &Server, bootstrap: &BootstrapDirectory, log_ends: Lsn) {
     let wal = server.data().join("pg_wal");
     let wal = wal.to_str().expect("ASCII");
     let page = Lsn::from_raw(log_ends.raw() - log_ends.raw() % WAL_PAGE_BYTES);
-    for from in [page, skeleton.last.start] {
+    for from in [page, bootstrap.last.start] {
         let list = run(command("pg_waldump").args(["-p", wal, "-n", "400", "-s", &from.to_string()]));
         let after = list.split_once("CHECKPOINT_SHUTDOWN").map(|(_, after)| after);
         let after = after.unwrap_or_else(|| panic!("no checkpoint in the log from {from} on:\n{list}"));
@@ -232,7 +238,7 @@ fn check_log(server: &Server, skeleton: &Skeleton, log_ends: Lsn) {
             "nothing was written behind the checkpoint:\n{list}"
         );
         assert!(
-            after.contains(&format!("prev {}", printed(skeleton.last.start))),
+            after.contains(&format!("prev {}", printed(bootstrap.last.start))),
             "{after}"
         );
     }

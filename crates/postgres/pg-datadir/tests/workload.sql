@@ -1,4 +1,4 @@
--- What a skeleton has to bring back, in every kind that lives outside relation files.
+-- What a bootstrap data directory has to bring back, in every kind that lives outside relation files.
 CREATE EXTENSION amcheck;
 CREATE TABLE accounts (id int PRIMARY KEY, balance int NOT NULL);
 INSERT INTO accounts SELECT id, 100 FROM generate_series(1, 3000) id;

@@ -2,29 +2,31 @@
 //!
 //! The library itself cannot be linked outside of PostgreSQL, so its files are compiled into this test.
 
-#[path = "../src/fixed_table.rs"]
-mod fixed_table;
-#[path = "../src/lending/library_names.rs"]
+#[path = "../src/session/pooling/library_names.rs"]
 mod library_names;
-#[expect(dead_code, reason = "the library in a server uses what no test here calls")]
-#[path = "../src/overlay_partition.rs"]
-mod overlay_partition;
-#[expect(dead_code, reason = "the library in a server uses what no test here calls")]
-#[path = "../src/page.rs"]
-mod page;
-#[path = "../src/readahead.rs"]
-mod readahead;
+#[path = "../src/memory"]
+mod memory {
+    pub mod fixed_table;
+}
+#[path = "../src/storage"]
+mod storage {
+    #[expect(dead_code, reason = "the library in a server uses what no test here calls")]
+    pub mod overlay_partition;
+    #[expect(dead_code, reason = "the library in a server uses what no test here calls")]
+    pub mod page;
+    pub mod readahead;
+}
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 
-use fixed_table::FixedTable;
-use overlay_partition::{Keep, Partition, Spill, StoreError};
-use page::PageBytes;
+use memory::fixed_table::FixedTable;
 use page_cache::{Hashed, mix};
 use proptest::prelude::*;
-use readahead::{Announced, Readahead};
+use storage::overlay_partition::{self, Keep, Partition, Spill, StoreError};
+use storage::page::{self, PageBytes};
+use storage::readahead::{Announced, Readahead};
 use units::{PAGE_BYTES, PageKey, RelationKey};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

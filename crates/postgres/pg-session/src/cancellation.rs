@@ -1,6 +1,6 @@
 //! Cancels the request of a detached session, for which no backend is needed.
 //!
-//! The proxy takes the session up on a private slate and does what a backend does after an error: it reports the error, discards
+//! The proxy takes the session up in a private shared state and does what a backend does after an error: it reports the error, discards
 //! the rest of the request, and sends `ReadyForQuery`. Requests that the client has pipelined behind it stay for the next backend.
 //!
 //! Invariant: a request that may have committed anything is never reported as cancelled.
@@ -11,11 +11,11 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use crate::conversation::{Conversation, Phase};
+use crate::detached_session::DetachedSession;
 use crate::layout::{Area, head_at};
 use crate::message;
-use crate::parcel::Parcel;
 use crate::session::{Change, Topic};
-use crate::slate::{Answer, Board, Slate, Verdict};
+use crate::shared_state::{Answer, Channel, SharedState, Verdict};
 
 /// Room in the journal for the entries that drop the unnamed statement and the seed.
 const JOURNAL_SLACK_BYTES: usize = 64;
@@ -43,14 +43,14 @@ enum Stage {
 
 /// See the module. `S` is the client's socket, which does not block.
 pub struct Cancellation<S> {
-    slate: Slate<PrivateBoard<S>>,
+    shared_state: SharedState<PrivateChannel<S>>,
     stage: Stage,
 }
 
 impl<S: Read + Write> Cancellation<S> {
     /// `None` if it is too late to cancel the session's request.
-    pub fn begin(parcel: &Parcel, socket: S) -> Option<Cancellation<S>> {
-        let left = parcel.heads().conversation()?;
+    pub fn begin(detached_session: &DetachedSession, socket: S) -> Option<Cancellation<S>> {
+        let left = detached_session.heads().conversation()?;
         let may_have_committed = left
             .request
             .is_some_and(|request| request.commit.is_some() || request.has_committed);
@@ -58,22 +58,22 @@ impl<S: Read + Write> Cancellation<S> {
             return None;
         }
         let memory = vec![0; Area::Journal(false).range().start + left.journal.written + JOURNAL_SLACK_BYTES];
-        let mut board = PrivateBoard {
+        let mut channel = PrivateChannel {
             memory,
             socket,
             attempts: left.attempts,
         };
-        let Ok(()) = parcel.unpack::<Infallible>(&[], |at, bytes| {
-            board.tail(at)[..bytes.len()].copy_from_slice(bytes);
+        let Ok(()) = detached_session.unpack::<Infallible>(&[], |at, bytes| {
+            channel.tail(at)[..bytes.len()].copy_from_slice(bytes);
             Ok(())
         });
-        let mut slate = Slate::take_up(board, left);
-        if matches!(slate.resume(Verdict::Unknown).answer, Answer::Error(_)) {
+        let mut shared_state = SharedState::take_up(channel, left);
+        if matches!(shared_state.resume(Verdict::Unknown).answer, Answer::Error(_)) {
             // The interrupted request may have drawn numbers that must not come again.
-            slate.note(Change::Clear(Topic::Random));
+            shared_state.note(Change::Clear(Topic::Random));
         }
         Some(Cancellation {
-            slate,
+            shared_state,
             stage: Stage::FindRequest,
         })
     }
@@ -81,11 +81,11 @@ impl<S: Read + Write> Cancellation<S> {
     /// Goes on as far as the socket allows. After an error the client has to be closed.
     pub fn advance(&mut self, now: SystemTime) -> io::Result<Progress> {
         loop {
-            match self.slate.send() {
+            match self.shared_state.send() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(Progress::WantsWrite),
                 sent => sent?,
             }
-            let conversation = *self.slate.conversation();
+            let conversation = *self.shared_state.conversation();
             match (self.stage, conversation.request) {
                 _ if conversation.phase == Phase::Over => return Ok(Progress::NoRequest),
                 (Stage::Answered, _) => return Ok(Progress::Cancelled),
@@ -99,15 +99,16 @@ impl<S: Read + Write> Cancellation<S> {
                         let error = message::error("ERROR", "57014", "canceling statement due to user request", "");
                         self.say(message::ERROR, &error);
                     }
-                    self.slate.skip_request();
+                    self.shared_state.skip_request();
                     self.stage = Stage::SkipRequest;
                 }
                 (Stage::SkipRequest, Some(request)) => {
                     if !self.read()? {
                         return Ok(Progress::WantsRead);
                     }
-                    if self.slate.conversation().phase != Phase::Over {
-                        self.slate.start_idle_timeout(conversation.idle_timeout_ms, || now);
+                    if self.shared_state.conversation().phase != Phase::Over {
+                        self.shared_state
+                            .start_idle_timeout(conversation.idle_timeout_ms, || now);
                         self.say(message::READY, if request.leaves_block { b"E" } else { b"I" });
                         self.stage = Stage::Answered;
                     }
@@ -117,55 +118,55 @@ impl<S: Read + Write> Cancellation<S> {
     }
 
     /// The session as the next backend gets it.
-    pub fn finish(self) -> Parcel {
-        let (conversation, mut board) = (*self.slate.conversation(), self.slate.into_board());
+    pub fn finish(self) -> DetachedSession {
+        let (conversation, mut channel) = (*self.shared_state.conversation(), self.shared_state.into_channel());
         // This was no backend's attempt at the request.
-        let attempts = conversation.attempts.min(board.attempts);
-        let at = head_at(usize::from(board.memory[0] & 1));
-        let head = board.tail(at).first_chunk_mut();
+        let attempts = conversation.attempts.min(channel.attempts);
+        let at = head_at(usize::from(channel.memory[0] & 1));
+        let head = channel.tail(at).first_chunk_mut();
         Conversation {
             attempts,
             ..conversation
         }
         .write_head(head.expect("the memory begins with the heads"));
-        let Ok(parcel) = Parcel::pack::<Infallible>(|at, bytes| {
-            bytes.copy_from_slice(&board.tail(at)[..bytes.len()]);
+        let Ok(detached_session) = DetachedSession::pack::<Infallible>(|at, bytes| {
+            bytes.copy_from_slice(&channel.tail(at)[..bytes.len()]);
             Ok(())
         });
-        parcel
+        detached_session
     }
 
     /// Drops the next bytes that a backend would get. `false`: there are none yet.
     fn read(&mut self) -> io::Result<bool> {
-        match self.slate.read(&mut [0; READ_BYTES]) {
+        match self.shared_state.read(&mut [0; READ_BYTES]) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
             read => read.map(|_| true),
         }
     }
 
     fn say(&mut self, kind: u8, body: &[u8]) {
-        assert!(self.slate.put(kind, body, &mut 0), "the outbox is empty");
-        self.slate.release();
+        assert!(self.shared_state.put(kind, body, &mut 0), "the outbox is empty");
+        self.shared_state.release();
     }
 }
 
-/// A slate that ends with its process. So nothing has to be published, and the two journals can share their memory.
-struct PrivateBoard<S> {
+/// A shared state that ends with its process. So nothing has to be published, and the two journals can share their memory.
+struct PrivateChannel<S> {
     memory: Vec<u8>,
     socket: S,
     /// As the last backend has left them.
     attempts: u8,
 }
 
-impl<S> PrivateBoard<S> {
-    /// The memory from this offset of a slate on.
+impl<S> PrivateChannel<S> {
+    /// The memory from this offset of a shared state on.
     fn tail(&mut self, at: usize) -> &mut [u8] {
         let [first, second] = [false, true].map(|is_second| Area::Journal(is_second).range().start);
         &mut self.memory[at.checked_sub(second).map_or(at, |within| first + within)..]
     }
 }
 
-impl<S: Read + Write> Board for PrivateBoard<S> {
+impl<S: Read + Write> Channel for PrivateChannel<S> {
     fn area(&mut self, area: Area) -> &mut [u8] {
         match area {
             Area::Journal(_) => self.tail(area.range().start),

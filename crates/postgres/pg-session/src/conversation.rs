@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use crate::fixed::{Fixed, fixed_fields, fixed_variants};
 use crate::layout::{self, Area, BOX_BYTES, CONVERSATION_AT, NEEDED_AT, NUMBERS_AT, RECEIVED_AT, SENT_AT};
 use crate::message::HEAD_BYTES;
-use crate::outlook::{Outlook, Tie};
+use crate::outlook::{Outlook, PinReason};
 use crate::patience::Patience;
 use crate::record::{Alert, KeyUpdateReader, Number};
 
@@ -140,7 +140,7 @@ pub struct Conversation {
     /// The idle timeout that began with the last `ReadyForQuery`, and when that was since 1970; 0: there is none.
     pub(crate) idle_timeout_ms: u32,
     pub(crate) idle_since_ms: u64,
-    /// The unnamed statement does not fit on the slate, and pins the session until it is replaced.
+    /// The unnamed statement does not fit in the shared state, and pins the session until it is replaced.
     pub(crate) has_oversized_unnamed: bool,
     pub(crate) phase: Phase,
     /// Bytes of the inbox that the backend has got, and that the client has sent.
@@ -158,9 +158,9 @@ pub struct Conversation {
     /// As the last `ReadyForQuery` said.
     pub(crate) block: Block,
     pub(crate) request: Option<Request>,
-    /// A bit for each [`Tie`].
-    pub(crate) ties: u16,
-    /// Its backend has preloaded an unknown library. The session keeps that backend, but unlike a tied one it outlives it.
+    /// A bit for each [`PinReason`].
+    pub(crate) pins: u16,
+    /// Its backend has preloaded an unknown library. The session keeps that backend, but unlike a pinned one it outlives it.
     pub has_preload_pin: bool,
     pub(crate) attempts: u8,
     /// The volume of its last backend. A backtrack gives the cluster another one.
@@ -195,7 +195,7 @@ fixed_fields! {
     Conversation {
         identity: Identity, idle_timeout_ms: u32, idle_since_ms: u64, has_oversized_unnamed: bool, phase: Phase, handed: usize,
         received: usize, unhanded: usize, sent: usize, outbox: Written, records: Records, journal: Written, is_second_journal: bool,
-        session_bytes: u32, block: Block, request: Option<Request>, ties: u16, attempts: u8, volume: [u8; 16], seen: u64,
+        session_bytes: u32, block: Block, request: Option<Request>, pins: u16, attempts: u8, volume: [u8; 16], seen: u64,
         has_preload_pin: bool, patience: [Patience; 2],
     }
 }
@@ -247,7 +247,8 @@ impl Conversation {
         ]
     }
 
-    /// Start and end of each part of the slate that another backend needs, as the endpoint reads them. The kernel receives behind the first.
+    /// Start and end of each part of the shared state that another backend needs, as the endpoint reads them. The kernel receives behind
+    /// the first.
     #[inline]
     pub fn needed(&self) -> [[[u8; 4]; 2]; 4] {
         let part = |area: Area, start: usize, end: usize| {
@@ -276,14 +277,14 @@ impl Conversation {
     /// What becomes of the client if its backend ends now.
     #[inline]
     pub fn outlook(&self) -> Outlook {
-        let has_all = self.sent == self.outbox.released && !self.is_tied(Tie::LongMessage);
+        let has_all = self.sent == self.outbox.released && !self.is_pinned(PinReason::LongMessage);
         if self.phase != Phase::Open || ATTEMPTS_MAX <= self.attempts {
             Outlook::Over
-        } else if let Some(&tie) = Tie::ALL.get(self.ties.trailing_zeros() as usize) {
-            Outlook::Tied { tie, has_all }
+        } else if let Some(&pin) = PinReason::ALL.get(self.pins.trailing_zeros() as usize) {
+            Outlook::Pinned { pin, has_all }
         } else if self.has_oversized_unnamed {
-            Outlook::Tied {
-                tie: Tie::Size,
+            Outlook::Pinned {
+                pin: PinReason::Size,
                 has_all,
             }
         } else if has_all && self.request.is_none() && self.has_handed_all() {
@@ -329,13 +330,13 @@ impl Conversation {
 
     /// Whether the session holds this.
     #[inline]
-    pub fn is_tied(&self, tie: Tie) -> bool {
-        self.ties & 1 << tie as u8 != 0
+    pub fn is_pinned(&self, pin: PinReason) -> bool {
+        self.pins & 1 << pin as u8 != 0
     }
 
     #[inline]
-    pub(crate) fn set_tie(&mut self, tie: Tie, holds: bool) {
-        self.ties = self.ties & !(1 << tie as u8) | u16::from(holds) << tie as u8;
+    pub(crate) fn set_pin(&mut self, pin: PinReason, holds: bool) {
+        self.pins = self.pins & !(1 << pin as u8) | u16::from(holds) << pin as u8;
     }
 
     /// Whether the inbox has anything to hand on. A message begins only when its length is known.

@@ -1,11 +1,11 @@
-//! What the endpoint reads of a slate, and does with that for a client that has no backend.
+//! What the endpoint reads of a shared state, and does with that for a client that has no backend.
 
 use std::ops::Range;
 
 use crate::conversation::{Conversation, Identity};
 use crate::fixed::Fixed;
 use crate::layout::{
-    Area, CONVERSATION_AT, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SLATE_BYTES, head_at,
+    Area, CONVERSATION_AT, HEADS_BYTES, NEEDED_AT, NUMBERS_AT, PRELOAD_PIN_AT, RECEIVED_AT, SHARED_STATE_BYTES, head_at,
 };
 use crate::message::request;
 use crate::outlook::Outlook;
@@ -14,7 +14,7 @@ use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
 /// A goodbye is no longer than this, with TLS or without, unless the client pads it.
 pub const GOODBYE_BYTES_MAX: usize = 32;
 
-/// The first bytes of a slate.
+/// The first bytes of a shared state.
 pub struct Heads(pub [u8; HEADS_BYTES]);
 
 impl Heads {
@@ -30,12 +30,12 @@ impl Heads {
     /// Why the session cannot give its backend to another one, as operators see it.
     pub fn pin_reason(&self) -> Option<&'static str> {
         match self.outlook() {
-            Outlook::Tied { tie, .. } => Some(tie.name()),
+            Outlook::Pinned { pin, .. } => Some(pin.name()),
             _ => (self.head()[PRELOAD_PIN_AT] != 0).then_some("preloaded"),
         }
     }
 
-    /// Whose session it is; `None` before the end of its login, and once it is over. A backend may be writing the slate meanwhile.
+    /// Whose session it is; `None` before the end of its login, and once it is over. A backend may be writing the shared state meanwhile.
     pub fn identity(&self) -> Option<Identity> {
         Identity::get(&self.head()[CONVERSATION_AT..]).filter(|_| self.outlook() != Outlook::Over)
     }
@@ -80,11 +80,11 @@ impl Heads {
         )
     }
 
-    /// The parts of the slate behind them that the next backend needs.
+    /// The parts of the shared state behind them that the next backend needs.
     pub(crate) fn needed(&self) -> impl Iterator<Item = Range<usize>> {
         let counted = [self.word(RECEIVED_AT), 0, 0, 0];
         let parts = (NEEDED_AT..).step_by(8).zip(counted);
-        let parts = parts.map(|(at, counted)| self.word(at)..SLATE_BYTES.min(self.word(at + 4) + counted));
+        let parts = parts.map(|(at, counted)| self.word(at)..SHARED_STATE_BYTES.min(self.word(at + 4) + counted));
         parts.filter(|part| !part.is_empty())
     }
 
@@ -109,15 +109,15 @@ impl Heads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outlook::Tie;
+    use crate::outlook::PinReason;
 
     #[test]
     fn the_endpoint_sees_a_request_that_only_the_kernel_has_counted() {
         let mut heads = [0; HEADS_BYTES];
         assert_eq!(Heads(heads).outlook(), Outlook::Over);
         heads[0] = 1;
-        for outlook in Tie::ALL
-            .map(|tie| Outlook::Tied { tie, has_all: true })
+        for outlook in PinReason::ALL
+            .map(|pin| Outlook::Pinned { pin, has_all: true })
             .into_iter()
             .chain([Outlook::Idle])
         {

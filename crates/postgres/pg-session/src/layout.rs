@@ -1,4 +1,4 @@
-//! Where things stand in a slate. A backend's file has a ring of slates, and memory only where something was written.
+//! Where things stand in a shared state. A backend's file has a ring of shared states, and memory only where something was written.
 //!
 //! | at | what | who writes it |
 //! |---|---|---|
@@ -37,17 +37,18 @@ pub const SESSION_BYTES_MAX: usize = 16 << 20;
 pub const UNNAMED_BYTES_MAX: usize = 8 << 20;
 /// A journal is written anew when it has twice the session's size.
 const JOURNAL_BYTES: usize = 3 * SESSION_BYTES_MAX + 2 * UNNAMED_BYTES_MAX;
-/// The length of a slate.
-pub const SLATE_BYTES: usize = Area::Journal(true).range().end;
-/// A file has one for each guest of a party. Each guest takes one of the 330 open files that PostgreSQL leaves to a library by default.
-pub const SLATES_COUNT: usize = 200;
+/// The length of a shared state.
+pub const SHARED_STATE_BYTES: usize = Area::Journal(true).range().end;
+/// A file has one for each member of a multiplexed group. Each member takes one of the 330 open files that PostgreSQL leaves to a library
+/// by default.
+pub const SHARED_STATES_COUNT: usize = 200;
 /// The length of the file.
-pub const FILE_BYTES: u64 = (SLATES_COUNT * SLATE_BYTES) as u64;
+pub const FILE_BYTES: u64 = (SHARED_STATES_COUNT * SHARED_STATE_BYTES) as u64;
 
-/// The number of the slate that comes so many behind this one, and where it begins in the file.
-pub fn slate_behind(number: u8, count: usize) -> (u8, u64) {
-    let number = (usize::from(number) + count) % SLATES_COUNT;
-    (number as u8, (number * SLATE_BYTES) as u64)
+/// The number of the shared state that comes so many behind this one, and where it begins in the file.
+pub fn state_behind(number: u8, count: usize) -> (u8, u64) {
+    let number = (usize::from(number) + count) % SHARED_STATES_COUNT;
+    (number as u8, (number * SHARED_STATE_BYTES) as u64)
 }
 
 /// Where the first or the second head begins.
@@ -72,7 +73,7 @@ pub enum Area {
 }
 
 impl Area {
-    /// Its place in the slate.
+    /// Its place in the shared state.
     #[inline]
     pub const fn range(self) -> Range<usize> {
         let (at, bytes) = match self {

@@ -1,8 +1,8 @@
 //! What a client's session is, written where it outlives the backend.
 //!
-//! The endpoint lends a client's socket to a backend, with which it shares a file in memory: the slate. All bytes between client and
-//! backend pass through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone,
-//! the endpoint brings that to the next one's slate. That holds for TLS, too: keys and the numbers of the records stand there.
+//! The endpoint attaches a client's socket to a backend, with which it shares a file in memory: the shared session state. All bytes between client
+//! and backend pass through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone,
+//! the endpoint brings that to the next one's shared state. That holds for TLS, too: keys and the numbers of the records stand there.
 //!
 //! Invariants:
 //! - A backend may be killed at any instruction. What it published last, with the kernel's counts, is true then.
@@ -12,27 +12,27 @@
 
 mod cancellation;
 mod conversation;
+mod detached_session;
 pub mod fields;
 mod fixed;
 mod heads;
 pub mod layout;
 pub mod message;
 mod outlook;
-mod parcel;
 mod patience;
 pub mod record;
 mod session;
-mod slate;
+mod shared_state;
 
 pub use cancellation::{Cancellation, Progress};
 pub use conversation::{Block, Commit, Completion, Conversation, Identity, Rest};
+pub use detached_session::DetachedSession;
 pub use heads::{GOODBYE_BYTES_MAX, Heads};
-pub use outlook::{Outlook, Tie};
-pub use parcel::Parcel;
+pub use outlook::{Outlook, PinReason};
 pub use patience::{Patience, Wait};
 pub use record::{Number, Secrets};
 pub use session::{Change, Session, Topic};
-pub use slate::{Answer, Board, Loss, Resumption, Slate, Verdict};
+pub use shared_state::{Answer, Channel, Loss, Resumption, SharedState, Verdict};
 
 #[cfg(test)]
 mod tests;

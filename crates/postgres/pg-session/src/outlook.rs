@@ -2,7 +2,7 @@
 
 /// What a session holds that cannot move to another backend.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Tie {
+pub enum PinReason {
     /// A temporary table, view, function or the like.
     Temporary,
     /// It listens on a channel.
@@ -15,7 +15,7 @@ pub enum Tie {
     Library,
     /// A commit has changed the session, which was not idle since.
     Unsettled,
-    /// Its settings and statements do not fit on the slate.
+    /// Its settings and statements do not fit in the shared state.
     Size,
     /// It has got a part of a message that is longer than the outbox.
     LongMessage,
@@ -23,22 +23,22 @@ pub enum Tie {
     Replication,
 }
 
-impl Tie {
+impl PinReason {
     /// Every one, in the order of their numbers.
-    pub const ALL: [Tie; 9] = [
-        Tie::Temporary,
-        Tie::Listen,
-        Tie::Lock,
-        Tie::Cursor,
-        Tie::Library,
-        Tie::Unsettled,
-        Tie::Size,
-        Tie::LongMessage,
-        Tie::Replication,
+    pub const ALL: [PinReason; 9] = [
+        PinReason::Temporary,
+        PinReason::Listen,
+        PinReason::Lock,
+        PinReason::Cursor,
+        PinReason::Library,
+        PinReason::Unsettled,
+        PinReason::Size,
+        PinReason::LongMessage,
+        PinReason::Replication,
     ];
 
     /// What operators see, in the same order.
-    pub const NAMES: [&str; Tie::ALL.len()] = [
+    pub const NAMES: [&str; PinReason::ALL.len()] = [
         "temporary",
         "listen",
         "lock",
@@ -52,21 +52,21 @@ impl Tie {
 
     /// Its own of those.
     pub fn name(self) -> &'static str {
-        Tie::NAMES[self as usize]
+        PinReason::NAMES[self as usize]
     }
 
     /// What the session did, as its client is told.
     pub fn reason(self) -> &'static str {
         match self {
-            Tie::Temporary => "had temporary objects",
-            Tie::Listen => "listened for notifications",
-            Tie::Lock => "held an advisory lock",
-            Tie::Cursor => "had a cursor WITH HOLD",
-            Tie::Library => "used a library that may keep state for the session",
-            Tie::Unsettled => "was committing a change of its own state",
-            Tie::Size => "had more prepared statements and settings than are kept",
-            Tie::LongMessage => "was amid a long row",
-            Tie::Replication => "had a replication origin or a temporary replication slot",
+            PinReason::Temporary => "had temporary objects",
+            PinReason::Listen => "listened for notifications",
+            PinReason::Lock => "held an advisory lock",
+            PinReason::Cursor => "had a cursor WITH HOLD",
+            PinReason::Library => "used a library that may keep state for the session",
+            PinReason::Unsettled => "was committing a change of its own state",
+            PinReason::Size => "had more prepared statements and settings than are kept",
+            PinReason::LongMessage => "was receiving a long row",
+            PinReason::Replication => "had a replication origin or a temporary replication slot",
         }
     }
 }
@@ -84,9 +84,9 @@ pub enum Outlook {
         has_all: bool,
     },
     /// It is closed.
-    Tied {
+    Pinned {
         /// The first reason.
-        tie: Tie,
+        pin: PinReason,
         /// See above.
         has_all: bool,
     },
@@ -95,17 +95,17 @@ pub enum Outlook {
 const OVER: u8 = 0;
 const IDLE: u8 = 1;
 const WAITING: u8 = 2;
-const TIED: u8 = 3;
+const PINNED: u8 = 3;
 
 impl Outlook {
-    /// Its bytes. A slate that nobody has written on says [`Outlook::Over`].
+    /// Its bytes. A shared state that nobody has written on says [`Outlook::Over`].
     #[inline]
     pub fn encode(self) -> [u8; 2] {
         match self {
             Outlook::Over => [OVER, 0],
             Outlook::Idle => [IDLE, 0],
             Outlook::Waiting { has_all } => [WAITING, has_all.into()],
-            Outlook::Tied { tie, has_all } => [TIED + tie as u8, has_all.into()],
+            Outlook::Pinned { pin, has_all } => [PINNED + pin as u8, has_all.into()],
         }
     }
 
@@ -115,9 +115,9 @@ impl Outlook {
             OVER => Outlook::Over,
             IDLE => Outlook::Idle,
             WAITING => Outlook::Waiting { has_all },
-            tied => Tie::ALL
-                .get(usize::from(tied - TIED))
-                .map_or(Outlook::Over, |&tie| Outlook::Tied { tie, has_all }),
+            pinned => PinReason::ALL
+                .get(usize::from(pinned - PINNED))
+                .map_or(Outlook::Over, |&pin| Outlook::Pinned { pin, has_all }),
         }
     }
 
@@ -131,7 +131,7 @@ impl Outlook {
         match self {
             Outlook::Over => false,
             Outlook::Idle => true,
-            Outlook::Waiting { has_all } | Outlook::Tied { has_all, .. } => has_all,
+            Outlook::Waiting { has_all } | Outlook::Pinned { has_all, .. } => has_all,
         }
     }
 }

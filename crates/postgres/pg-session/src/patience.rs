@@ -5,8 +5,8 @@
 
 use crate::fixed::fixed_fields;
 
-/// A client that is always late is waited for once, and then not in so many turns.
-const TURNS_UNAWAITED_MAX: u8 = 15;
+/// A client that is always late is waited for once, and then not in so many time slices.
+const SKIPPED_WAITS_MAX: u8 = 15;
 
 /// How long a backend waits. A client that is late for a short wait may be in time for a long one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,28 +20,28 @@ pub enum Wait {
 /// See the module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Patience {
-    /// For so many more turns no backend waits.
-    turns_unawaited: u8,
+    /// For so many more time slices no backend waits.
+    skipped_waits: u8,
     /// What that becomes when the next wait is in vain.
-    next_turns_unawaited: u8,
+    next_skipped_waits: u8,
 }
 
-fixed_fields! { Patience { turns_unawaited: u8, next_turns_unawaited: u8 } }
+fixed_fields! { Patience { skipped_waits: u8, next_skipped_waits: u8 } }
 
 impl Patience {
     /// Whether the backend waits. If not, it takes only a request that is there.
     pub fn waits(self) -> bool {
-        self.turns_unawaited == 0
+        self.skipped_waits == 0
     }
 
     pub(crate) fn note_look(&mut self, was_silent: bool) {
         match (self.waits(), was_silent) {
             (true, true) => {
-                self.turns_unawaited = self.next_turns_unawaited;
-                self.next_turns_unawaited = TURNS_UNAWAITED_MAX.min(2 * self.turns_unawaited + 1);
+                self.skipped_waits = self.next_skipped_waits;
+                self.next_skipped_waits = SKIPPED_WAITS_MAX.min(2 * self.skipped_waits + 1);
             }
-            (true, false) => self.next_turns_unawaited /= 2,
-            (false, true) => self.turns_unawaited -= 1,
+            (true, false) => self.next_skipped_waits /= 2,
+            (false, true) => self.skipped_waits -= 1,
             (false, false) => {}
         }
     }
@@ -58,11 +58,14 @@ mod tests {
             patience.note_look(was_silent);
             assert!(patience.waits());
         }
-        let mut turn = || {
+        let mut time_slice = || {
             let waits = patience.waits();
             patience.note_look(true);
             waits
         };
-        assert_eq!((0..50).filter(|_| turn()).collect::<Vec<_>>(), [0, 1, 3, 7, 15, 31, 47]);
+        assert_eq!(
+            (0..50).filter(|_| time_slice()).collect::<Vec<_>>(),
+            [0, 1, 3, 7, 15, 31, 47]
+        );
     }
 }

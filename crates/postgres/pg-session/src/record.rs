@@ -18,7 +18,7 @@ pub(crate) const CONTENT_BYTES_MAX: usize = 1 << 14;
 pub(crate) const RECORD_BYTES_MAX: usize = HEAD_BYTES + CONTENT_BYTES_MAX + 256;
 /// That of SHA-384.
 const SECRET_BYTES_MAX: usize = 48;
-/// Of [`Secrets`] on the slate.
+/// Of [`Secrets`] in the shared state.
 pub const SECRETS_BYTES: usize = 2 + 2 * SECRET_BYTES_MAX;
 
 /// The content type of an alert.
@@ -132,7 +132,7 @@ pub enum Content<'a> {
     Alert(Alert),
 }
 
-/// The first traffic secrets of a connection, as they stand on the slate: the cipher suite, the client's secret, the server's.
+/// The first traffic secrets of a connection, as they are in the shared state: the cipher suite, the client's secret, the server's.
 pub struct Secrets(pub(crate) [u8; SECRETS_BYTES]);
 
 impl Secrets {
@@ -149,7 +149,7 @@ impl Secrets {
         Some(Secrets(bytes))
     }
 
-    /// `None` where the slate has none: its client is plain.
+    /// `None` where the shared state has none: its client is plain.
     pub(crate) fn read(bytes: &[u8]) -> Option<Secrets> {
         Some(Secrets(*bytes.first_chunk()?)).filter(|secrets| algorithms(secrets.suite()).is_some())
     }

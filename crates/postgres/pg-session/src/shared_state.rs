@@ -1,4 +1,4 @@
-//! A backend's steps on its client's slate.
+//! A backend's steps in its client's shared state.
 //!
 //! Invariant: no byte is written over that the published [`Conversation`] still needs.
 
@@ -18,15 +18,15 @@ pub use resumption::{Answer, Loss, Resumption, Verdict};
 use crate::conversation::{Commit, Conversation, Identity, Phase, Request, Rest};
 use crate::layout::Area;
 use crate::message::request;
-use crate::outlook::Tie;
+use crate::outlook::PinReason;
 use crate::patience::Wait;
 use crate::record::{Key, Secrets};
 
-/// The slate's memory and the client's socket, as a backend has them.
+/// The shared state's memory and the client's socket, as a backend has them.
 ///
-/// The kernel counts each transfer on the slate in the same call, so that no death comes between the two. It counts from the last
-/// [`Board::publish`] on, which precedes each transfer.
-pub trait Board {
+/// The kernel counts each transfer in the shared state in the same call, so that no death comes between the two. It counts from the last
+/// [`Channel::publish`] on, which precedes each transfer.
+pub trait Channel {
     /// The bytes of an area.
     fn area(&mut self, area: Area) -> &mut [u8];
     /// Makes this the conversation that counts, in one step.
@@ -58,8 +58,8 @@ enum Catching {
 }
 
 /// See the module.
-pub struct Slate<B> {
-    board: B,
+pub struct SharedState<B> {
+    channel: B,
     conversation: Conversation,
     keys: Option<Box<Keys>>,
     catching: Option<Catching>,
@@ -72,12 +72,12 @@ pub struct Slate<B> {
     is_amid_message: bool,
 }
 
-impl<B: Board> Slate<B> {
-    /// Goes on from what the last backend has left; a new slate has the default.
-    pub fn take_up(mut board: B, left: Conversation) -> Slate<B> {
-        let mut slate = Slate {
-            keys: Secrets::read(board.area(Area::Secrets)).as_ref().map(Keys::new),
-            board,
+impl<B: Channel> SharedState<B> {
+    /// Goes on from what the last backend has left; a new shared state has the default.
+    pub fn take_up(mut channel: B, left: Conversation) -> SharedState<B> {
+        let mut shared_state = SharedState {
+            keys: Secrets::read(channel.area(Area::Secrets)).as_ref().map(Keys::new),
+            channel,
             conversation: left,
             catching: None,
             is_discarding: left.unhanded != 0,
@@ -85,9 +85,9 @@ impl<B: Board> Slate<B> {
             unnamed: unnamed::Unnamed::default(),
             is_amid_message: false,
         };
-        slate.conversation.attempts += 1;
-        slate.publish();
-        slate
+        shared_state.conversation.attempts += 1;
+        shared_state.publish();
+        shared_state
     }
 
     /// How far it is.
@@ -96,13 +96,13 @@ impl<B: Board> Slate<B> {
     }
 
     /// Its memory and socket.
-    pub fn board(&self) -> &B {
-        &self.board
+    pub fn channel(&self) -> &B {
+        &self.channel
     }
 
     /// The same, for the next client.
-    pub fn into_board(self) -> B {
-        self.board
+    pub fn into_channel(self) -> B {
+        self.channel
     }
 
     /// Whether the message at hand is a `Sync`, which commits when all else is answered.
@@ -111,8 +111,8 @@ impl<B: Board> Slate<B> {
     }
 
     /// The session holds this, or no longer. That counts from the next step on.
-    pub fn set_tie(&mut self, tie: Tie, holds: bool) {
-        self.conversation.set_tie(tie, holds);
+    pub fn set_pin(&mut self, pin: PinReason, holds: bool) {
+        self.conversation.set_pin(pin, holds);
     }
 
     /// See [`Conversation::has_preload_pin`].
@@ -210,6 +210,6 @@ impl<B: Board> Slate<B> {
 
     fn publish(&mut self) {
         self.conversation.check();
-        self.board.publish(&self.conversation);
+        self.channel.publish(&self.conversation);
     }
 }

@@ -1,4 +1,4 @@
-//! A small server on a slate, killed before and after each of its steps, and a client that sends all its requests at once.
+//! A small server in a shared state, killed before and after each of its steps, and a client that sends all its requests at once.
 
 mod detached;
 mod encryption;
@@ -11,30 +11,30 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use proptest::prelude::*;
 use world::{Killed, World};
 
-use crate::layout::{BOX_BYTES, HEADS_BYTES, SESSION_BYTES_MAX, SLATE_BYTES};
+use crate::layout::{BOX_BYTES, HEADS_BYTES, SESSION_BYTES_MAX, SHARED_STATE_BYTES};
 use crate::*;
 
 fn whole(kind: u8, body: &[u8]) -> Vec<u8> {
     [&message::head(kind, body.len())[..], body].concat()
 }
 
-fn flush(slate: &mut Slate<&mut World>) {
-    slate.release();
-    slate.send().expect("this socket never makes a sender wait");
+fn flush(shared_state: &mut SharedState<&mut World>) {
+    shared_state.release();
+    shared_state.send().expect("this socket never makes a sender wait");
 }
 
-fn say(slate: &mut Slate<&mut World>, kind: u8, body: &[u8]) {
+fn say(shared_state: &mut SharedState<&mut World>, kind: u8, body: &[u8]) {
     let mut at = 0;
-    while !slate.put(kind, body, &mut at) {
-        flush(slate);
+    while !shared_state.put(kind, body, &mut at) {
+        flush(shared_state);
     }
 }
 
 /// The next message, if the client has sent it.
-fn hear(slate: &mut Slate<&mut World>) -> Option<(u8, Vec<u8>)> {
+fn hear(shared_state: &mut SharedState<&mut World>) -> Option<(u8, Vec<u8>)> {
     let (mut heard, mut buffer) = (Vec::new(), [0; 8192]);
     loop {
-        let count = slate.read(&mut buffer).ok()?;
+        let count = shared_state.read(&mut buffer).ok()?;
         heard.extend_from_slice(&buffer[..count]);
         if let [kind, a, b, c, d, body @ ..] = &heard[..] {
             let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize - 4;
@@ -76,7 +76,7 @@ struct Volume {
 
 /// As PostgreSQL and the library treat transaction blocks.
 struct Server<'a> {
-    slate: Slate<&'a mut World>,
+    shared_state: SharedState<&'a mut World>,
     volume: &'a mut Volume,
     block: Block,
     is_doomed: bool,
@@ -90,25 +90,25 @@ impl Server<'_> {
             Some(commit) if volume.commits.contains(&commit.transaction) => Verdict::Committed,
             _ => Verdict::Lost,
         };
-        let mut slate = world.take_up();
-        let Resumption { block, answer } = slate.resume(verdict);
+        let mut shared_state = world.take_up();
+        let Resumption { block, answer } = shared_state.resume(verdict);
         match answer {
             Answer::Nothing => {}
             Answer::Completion(completion) => {
                 assert_eq!(completion, DONE);
-                say(&mut slate, message::COMPLETE, b"done");
+                say(&mut shared_state, message::COMPLETE, b"done");
             }
-            Answer::Error(loss) => say(&mut slate, message::ERROR, &loss.error()),
+            Answer::Error(loss) => say(&mut shared_state, message::ERROR, &loss.error()),
         }
-        flush(&mut slate);
+        flush(&mut shared_state);
         let mut server = Server {
-            slate,
+            shared_state,
             volume,
             block,
             is_doomed: block != Block::None,
             written: Vec::new(),
         };
-        while let Some((kind, body)) = hear(&mut server.slate) {
+        while let Some((kind, body)) = hear(&mut server.shared_state) {
             if kind != b'S' {
                 server.execute(body[0], STATEMENTS[usize::from(body[1])], body.len(), kind == b'Q');
             } else if server.block == Block::None {
@@ -116,48 +116,48 @@ impl Server<'_> {
             }
             if kind != b'E' {
                 say(
-                    &mut server.slate,
+                    &mut server.shared_state,
                     message::READY,
                     [b"I", b"T", b"E"][server.block as usize],
                 );
-                flush(&mut server.slate);
+                flush(&mut server.shared_state);
             }
         }
     }
 
     fn execute(&mut self, number: u8, statement: Statement, bytes: usize, is_query: bool) {
         if statement == Statement::Begin && self.block != Block::Failed {
-            self.slate.note_block(true);
+            self.shared_state.note_block(true);
             self.block = Block::Open;
-            return say(&mut self.slate, message::COMPLETE, b"done");
+            return say(&mut self.shared_state, message::COMPLETE, b"done");
         }
         if statement == Statement::Commit {
-            self.slate.note_block(false);
+            self.shared_state.note_block(false);
             self.block = Block::None;
         }
-        self.slate.note_execution();
+        self.shared_state.note_execution();
         assert!(self.volume.executed.insert(number), "{number} is executed twice");
         if self.is_doomed {
             self.is_doomed = self.block != Block::None;
             self.block = if self.is_doomed { Block::Failed } else { Block::None };
-            say(&mut self.slate, message::ERROR, &Loss::Transaction.error());
-            return flush(&mut self.slate);
+            say(&mut self.shared_state, message::ERROR, &Loss::Transaction.error());
+            return flush(&mut self.shared_state);
         }
         match statement {
             Statement::Write => self.written.push(number),
-            Statement::Read => (0..3).for_each(|_| say(&mut self.slate, b'D', &vec![number; bytes])),
+            Statement::Read => (0..3).for_each(|_| say(&mut self.shared_state, b'D', &vec![number; bytes])),
             Statement::Begin | Statement::Commit => {}
         }
         if self.block == Block::None && (is_query || statement == Statement::Commit) {
             self.commit(Rest::Completion(DONE));
         }
-        say(&mut self.slate, message::COMPLETE, b"done");
+        say(&mut self.shared_state, message::COMPLETE, b"done");
     }
 
     fn commit(&mut self, rest: Rest) {
         if !self.written.is_empty() {
             self.volume.transactions_count += 1;
-            self.slate.note_commit(1, self.volume.transactions_count, rest);
+            self.shared_state.note_commit(1, self.volume.transactions_count, rest);
             self.volume.commits.insert(self.volume.transactions_count);
             self.volume.rows.extend(self.written.drain(..));
         }
@@ -278,28 +278,28 @@ proptest! {
     }
 
     #[test]
-    fn any_heads_make_a_parcel_that_stays_within_the_slate(heads in prop::collection::vec(prop_oneof![3 => Just(0), 1 => any::<u8>()], HEADS_BYTES)) {
+    fn any_heads_make_a_detached_session_that_stays_within_the_shared_state(heads in prop::collection::vec(prop_oneof![3 => Just(0), 1 => any::<u8>()], HEADS_BYTES)) {
         let (mut read, mut written) = (Vec::new(), Vec::new());
-        let Ok(parcel) = Parcel::pack(|at, buffer| {
+        let Ok(detached_session) = DetachedSession::pack(|at, buffer| {
             if read.is_empty() {
                 buffer.copy_from_slice(&heads);
             }
             read.push(at..at + buffer.len());
             Ok::<_, Infallible>(())
         });
-        let Ok(()) = parcel.unpack(&[], |at, bytes| {
+        let Ok(()) = detached_session.unpack(&[], |at, bytes| {
             written.push(at..at + bytes.len());
             Ok::<_, Infallible>(())
         });
-        prop_assert!(read.iter().all(|part| part.end <= SLATE_BYTES));
+        prop_assert!(read.iter().all(|part| part.end <= SHARED_STATE_BYTES));
         prop_assert_eq!(read, written);
     }
 
     #[test]
     fn any_bytes_of_a_client_are_handed_on_as_they_came(bytes in prop::collection::vec(prop_oneof![0..9_u8, any::<u8>()], 0..200)) {
         let mut world = World::new(bytes.clone(), 7);
-        let (mut slate, mut heard, mut buffer) = (world.greet(), Vec::new(), [0; 16]);
-        while let Ok(count) = slate.read(&mut buffer) {
+        let (mut shared_state, mut heard, mut buffer) = (world.greet(), Vec::new(), [0; 16]);
+        while let Ok(count) = shared_state.read(&mut buffer) {
             heard.extend_from_slice(&buffer[..count]);
         }
         prop_assert!(bytes.starts_with(&heard) && bytes.len() < heard.len() + message::HEAD_BYTES);
@@ -317,33 +317,36 @@ fn a_change_of_the_session_counts_once_its_answer_is_released() {
         parse("lost"),
     ];
     let mut world = World::new(sent.concat(), 3);
-    let mut slate = world.greet();
-    while let Some((kind, _)) = hear(&mut slate) {
-        if let Some(name) = slate.name_parsed().map(<[u8]>::to_vec) {
-            slate.keep_statement(&name, b"as the backend has it");
+    let mut shared_state = world.greet();
+    while let Some((kind, _)) = hear(&mut shared_state) {
+        if let Some(name) = shared_state.name_parsed().map(<[u8]>::to_vec) {
+            shared_state.keep_statement(&name, b"as the backend has it");
         } else if kind == b'P' {
-            slate.keep_unnamed(parse(""));
+            shared_state.keep_unnamed(parse(""));
         }
         match kind {
-            b'P' => say(&mut slate, message::PARSED, b""),
-            b'C' => say(&mut slate, message::CLOSED, b""),
-            _ => flush(&mut slate),
+            b'P' => say(&mut shared_state, message::PARSED, b""),
+            b'C' => say(&mut shared_state, message::CLOSED, b""),
+            _ => flush(&mut shared_state),
         }
     }
-    let names = |slate: &mut Slate<&mut World>| -> Vec<Vec<u8>> {
-        slate
+    let names = |shared_state: &mut SharedState<&mut World>| -> Vec<Vec<u8>> {
+        shared_state
             .session()
             .all(Topic::Statement)
             .map(|(name, _)| name.to_vec())
             .collect()
     };
-    assert_eq!(names(&mut slate), [b"lost"]);
-    assert_eq!(slate.session().get(Topic::Unnamed, &[]), Some(&parse("")[..]));
-    let mut slate = world.take_up();
-    assert_eq!(slate.resume(Verdict::Unknown).answer, Answer::Error(Loss::Transaction));
-    assert_eq!(names(&mut slate), [b"kept"]);
+    assert_eq!(names(&mut shared_state), [b"lost"]);
+    assert_eq!(shared_state.session().get(Topic::Unnamed, &[]), Some(&parse("")[..]));
+    let mut shared_state = world.take_up();
     assert_eq!(
-        slate.session().get(Topic::Unnamed, &[]),
+        shared_state.resume(Verdict::Unknown).answer,
+        Answer::Error(Loss::Transaction)
+    );
+    assert_eq!(names(&mut shared_state), [b"kept"]);
+    assert_eq!(
+        shared_state.session().get(Topic::Unnamed, &[]),
         None,
         "the request may have replaced it"
     );
@@ -352,45 +355,48 @@ fn a_change_of_the_session_counts_once_its_answer_is_released() {
 #[test]
 fn a_journal_grows_with_the_session_and_not_with_its_age() {
     let mut world = World::new(Vec::new(), usize::MAX);
-    let mut slate = world.greet();
+    let mut shared_state = world.greet();
     let mut answer = |name: u32, bytes: usize, is_closed: bool| {
-        slate.keep_statement(&name.to_le_bytes(), &vec![1; bytes]);
+        shared_state.keep_statement(&name.to_le_bytes(), &vec![1; bytes]);
         if is_closed {
-            slate.forget_statement(&name.to_le_bytes());
+            shared_state.forget_statement(&name.to_le_bytes());
         }
-        say(&mut slate, message::READY, b"I");
-        flush(&mut slate);
-        *slate.conversation()
+        say(&mut shared_state, message::READY, b"I");
+        flush(&mut shared_state);
+        *shared_state.conversation()
     };
     for name in 0..10_000 {
         assert!(answer(name, 100, name % 100 != 0).journal.written < 32 << 10);
     }
     let large = answer(1, SESSION_BYTES_MAX / 2, false);
     assert_eq!(large.outlook(), Outlook::Idle);
-    let mut slate = world.take_up();
-    slate.settle();
+    let mut shared_state = world.take_up();
+    shared_state.settle();
     assert_eq!(
-        slate.conversation().is_second_journal,
+        shared_state.conversation().is_second_journal,
         large.is_second_journal,
         "nor with its backends"
     );
-    slate.keep_statement(b"more", &vec![1; SESSION_BYTES_MAX]);
-    slate.settle();
-    assert!(slate.conversation().is_tied(Tie::Size));
+    shared_state.keep_statement(b"more", &vec![1; SESSION_BYTES_MAX]);
+    shared_state.settle();
+    assert!(shared_state.conversation().is_pinned(PinReason::Size));
 }
 
 #[test]
 fn a_client_amid_a_long_message_cannot_move_and_is_told_nothing() {
     let mut world = World::new(whole(b'Q', b"?"), usize::MAX);
-    let (mut slate, row, mut at) = (world.greet(), vec![7; 2 * BOX_BYTES], 0);
-    hear(&mut slate);
-    while !slate.put(b'D', &row, &mut at) {
-        flush(&mut slate);
-        let outlook = slate.conversation().outlook();
+    let (mut shared_state, row, mut at) = (world.greet(), vec![7; 2 * BOX_BYTES], 0);
+    hear(&mut shared_state);
+    while !shared_state.put(b'D', &row, &mut at) {
+        flush(&mut shared_state);
+        let outlook = shared_state.conversation().outlook();
         assert!(!outlook.can_move() && !outlook.may_be_told());
     }
-    flush(&mut slate);
-    assert_eq!(slate.conversation().outlook(), Outlook::Waiting { has_all: true });
+    flush(&mut shared_state);
+    assert_eq!(
+        shared_state.conversation().outlook(),
+        Outlook::Waiting { has_all: true }
+    );
     assert_eq!(messages(&world.to_client)[1], (b'D', &row[..]));
 }
 
@@ -400,24 +406,24 @@ fn a_request_that_ends_each_backend_is_given_up() {
     hear(&mut world.greet());
     let mut attempts = 0;
     while world.left().outlook().can_move() {
-        let mut slate = world.take_up();
-        slate.resume(Verdict::Unknown);
-        assert_eq!(hear(&mut slate), Some((b'Q', b"?".to_vec())));
+        let mut shared_state = world.take_up();
+        shared_state.resume(Verdict::Unknown);
+        assert_eq!(hear(&mut shared_state), Some((b'Q', b"?".to_vec())));
         attempts += 1;
     }
     assert_eq!(attempts, 5);
 }
 
 #[test]
-fn a_journal_does_not_grow_with_the_turns_of_its_client() {
+fn a_journal_does_not_grow_with_the_time_slices_of_its_client() {
     let mut world = World::new(whole(b'Q', b"text").repeat(3), usize::MAX);
     world.greet();
     for _ in 0..3 {
-        let mut slate = world.take_up();
-        slate.resume(Verdict::Unknown);
-        assert!(hear(&mut slate).is_some());
-        say(&mut slate, message::READY, b"I");
-        flush(&mut slate);
-        assert_eq!(slate.journal(), b"");
+        let mut shared_state = world.take_up();
+        shared_state.resume(Verdict::Unknown);
+        assert!(hear(&mut shared_state).is_some());
+        say(&mut shared_state, message::READY, b"I");
+        flush(&mut shared_state);
+        assert_eq!(shared_state.journal(), b"");
     }
 }

@@ -36,7 +36,7 @@ pub const OWNED: &[OwnedSetting] = &[
     owned("wal_level", "readers and the storage need at least `replica`"),
     owned(
         "restart_after_crash",
-        "after a crash the volume is opened anew instead of running recovery on local files",
+        "after a crash, volume recovery replaces PostgreSQL's recovery from local files",
     ),
     owned(
         "synchronous_standby_names",
@@ -46,7 +46,7 @@ pub const OWNED: &[OwnedSetting] = &[
         "max_slot_wal_keep_size",
         "the log shipper must never lose the log it has not shipped",
     ),
-    owned("max_wal_senders", "the log shipper needs a place"),
+    owned("max_wal_senders", "the log shipper needs a WAL sender"),
     owned("max_replication_slots", "the log shipper needs a slot"),
     owned(
         "wal_sender_timeout",
@@ -59,7 +59,7 @@ pub const OWNED: &[OwnedSetting] = &[
         "dynamic_shared_memory_type",
         "what a killed server leaves must go with its data directory",
     ),
-    owned("data_directory", "the data directory is made anew at every start"),
+    owned("data_directory", "the data directory is rebuilt at every start"),
     owned("hba_file", "it lives in the cluster's directory"),
     owned("ident_file", "it lives in the cluster's directory"),
     owned("config_file", "it lives in the cluster's directory"),
@@ -79,11 +79,8 @@ pub const OWNED: &[OwnedSetting] = &[
         "unix_socket_permissions",
         "only the instance process connects over the unix socket",
     ),
-    owned(
-        "wal_init_zero",
-        "files of the log are disposable, and need no preparation",
-    ),
-    owned("wal_recycle", "files of the log are disposable, and used again"),
+    owned("wal_init_zero", "WAL files are disposable and need no preallocation"),
+    owned("wal_recycle", "WAL files are disposable and are recycled"),
     owned("checkpoint_timeout", "checkpoints are cheap here and must be frequent"),
 ];
 

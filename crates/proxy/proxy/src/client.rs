@@ -1,9 +1,9 @@
 //! One client, from its first message to its end.
 
+mod attachment;
 mod detached;
-mod lending;
+mod multiplexing;
 mod mysql;
-mod party;
 mod remote;
 mod routing;
 
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use pg_session::Parcel;
+use pg_session::DetachedSession;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -28,19 +28,19 @@ use crate::access::Access;
 use crate::backend::{Backend, First};
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
 use crate::handover::{Handovers, Introduced, Login, Wanted};
-use crate::loan::{Loan, Notes};
 use crate::lock::locked;
 use crate::logins::Logins;
 use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS, refused};
 use crate::origin::Origin;
 use crate::passage::OneWay;
-use crate::pool::{Pools, Seat};
+use crate::pool::{PoolSlot, Pools};
+use crate::pooled_session::{Notes, PooledSession};
 use crate::postmaster::Postmasters;
-use crate::slate_file::SlateFile;
+use crate::shared_state_file::SharedStateFile;
 use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
-use lending::Lent;
-use routing::{Found, Refusal, Routed, Wish};
+use attachment::Attached;
+use routing::{Found, Refusal, RouteRequest, Routed};
 
 /// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
 const STARTUP_LIMIT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ const CANCEL_LIMIT: Duration = Duration::from_secs(1);
 /// What clients speak.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
-    /// They are lent to backends, and taken back.
+    /// They are attached to backends, and detached.
     #[default]
     Postgresql,
     /// They are handed to the server for good.
@@ -71,7 +71,7 @@ pub(crate) struct Endpoint {
     pub(crate) spread: Option<Spread>,
     pub(crate) postmasters: Postmasters,
     pub(crate) handovers: Arc<Handovers>,
-    /// `None`: no client is lent, so no backend is shared.
+    /// `None`: no client is attached, so no backend is shared.
     pub(crate) pools: Option<Arc<Pools>>,
     /// Has the proxy ask at once who the writer is.
     pub(crate) asking: Arc<Notify>,
@@ -105,13 +105,17 @@ impl Endpoint {
         }
         // A client that was let in keeps no memory of that.
         match Box::pin(self.admit(client, has_place)).await? {
-            Some((lent, loan)) => self.watch(lent, loan).await,
+            Some((attached, pooled)) => self.watch(attached, pooled).await,
             None => Ok(()),
         }
     }
 
-    /// Serves it until it is lent, or else to its end.
-    async fn admit(&self, mut client: TcpStream, has_place: bool) -> Result<Option<(Lent, Loan)>, StartupError> {
+    /// Serves it until it is attached, or else to its end.
+    async fn admit(
+        &self,
+        mut client: TcpStream,
+        has_place: bool,
+    ) -> Result<Option<(Attached, PooledSession)>, StartupError> {
         client.set_nodelay(true)?;
         // As PostgreSQL does, who may get this very socket.
         rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
@@ -126,7 +130,9 @@ impl Endpoint {
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
                 Found::New(routed) => routed,
                 Found::Nothing(refusal) => return self.refuse(client, &startup, refusal).await,
-                Found::Free(..) | Found::Invited(..) | Found::Offered(..) => unreachable!("it has asked for no seat"),
+                Found::Free(..) | Found::Invited(..) | Found::Offered(..) => {
+                    unreachable!("it has asked for no pool slot")
+                }
             };
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
@@ -147,7 +153,7 @@ impl Endpoint {
         }
         // Before version 17, libpq sends its cancel requests without TLS.
         if startup.is_cancel() {
-            if self.cancel_lent(&startup).await {
+            if self.cancel_pooled(&startup).await {
                 return Ok(None);
             }
             // The request starts a PostgreSQL process, as a login does.
@@ -163,7 +169,7 @@ impl Endpoint {
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
             Found::New(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
-            Found::Offered(notes, seat, free) => {
+            Found::Offered(notes, slot, free) => {
                 if let Some(declined_at) = declined_at {
                     *locked(&self.declines_until) = Some(declined_at + DECLINE_TERM);
                 }
@@ -171,19 +177,21 @@ impl Endpoint {
                 HANDED_OVER.increment();
                 TO_FREE_BACKENDS.increment();
                 let client = client.into_std()?;
-                let loan = self.register(notes, &client);
-                loan.unpack(&Parcel::default(), &free.slate)?;
-                Ok(Some((Lent::to_free(client, seat, free).await, loan)))
+                let pooled = self.register(notes, &client);
+                pooled.unpack(&DetachedSession::default(), &free.shared_state)?;
+                Ok(Some((Attached::to_free(client, slot, free).await, pooled)))
             }
             Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
-            Found::Free(..) | Found::Invited(..) => unreachable!("no free backend and no party is without a kin"),
+            Found::Free(..) | Found::Invited(..) => {
+                unreachable!("no free backend and no multiplexed group is without a fingerprint")
+            }
         }
     }
 
-    /// Carries out a cancel request. `false`: its key belongs to no client that the endpoint has lent.
-    async fn cancel_lent(&self, request: &Startup) -> bool {
+    /// Carries out a cancel request. `false`: its key belongs to no client that the endpoint has attached.
+    async fn cancel_pooled(&self, request: &Startup) -> bool {
         match request.cancel_key() {
-            Some(key) => self.handovers.loans.cancel(key).await,
+            Some(key) => self.handovers.pooled_sessions.cancel(key).await,
             None => false,
         }
     }
@@ -211,16 +219,16 @@ impl Endpoint {
         declined: Option<Routed>,
         held: &mut Duration,
     ) -> Result<Found, StartupError> {
-        let (began, class) = (Instant::now(), startup.class());
+        let (began, pool_key) = (Instant::now(), startup.pool_key());
         let (instance, declined) = declined.map(|routed| (routed.instance, routed.backend)).unzip();
-        let wish = Wish {
+        let route_request = RouteRequest {
             startup,
-            class: Some(&class).filter(|_| !startup.is_cancel() && !startup.asks_for_encryption()),
+            pool_key: Some(&pool_key).filter(|_| !startup.is_cancel() && !startup.asks_for_encryption()),
             may_be_superuser: true,
             instance,
             declined,
         };
-        let found = startup.wait_for_server(self.find(client, wish)).await?;
+        let found = startup.wait_for_server(self.find(client, route_request)).await?;
         *held += began.elapsed();
         Ok(found)
     }
@@ -248,23 +256,23 @@ impl Endpoint {
         client: TcpStream,
         beginning: Beginning<'_>,
         held: Duration,
-    ) -> Result<Option<(Lent, Loan)>, StartupError> {
+    ) -> Result<Option<(Attached, PooledSession)>, StartupError> {
         HOLD_SECONDS.observe_duration(held);
         let is_replaced = self.replaced(&routed.instance);
         tokio::pin!(is_replaced);
         let (mut login, encrypted) = match beginning {
-            Beginning::Plain(startup) => (Some(startup).zip(routed.seat), None),
+            Beginning::Plain(startup) => (Some(startup).zip(routed.slot), None),
             Beginning::Encrypted(place) => (None, Some((place, routed.backend.session.introduction()))),
         };
         let is_plain = encrypted.is_none();
-        let seating = async {
+        let finding_slot = async {
             if let Some((place, introduction)) = encrypted {
-                login = self.seat_when_introduced(&routed.instance, place, introduction).await?;
+                login = self.slot_when_introduced(&routed.instance, place, introduction).await?;
             }
             std::future::pending::<io::Result<Infallible>>().await
         };
         let (client, wanted) = tokio::select! {
-            Err(error) = seating => return Err(error.into()),
+            Err(error) = finding_slot => return Err(error.into()),
             passed = pass(client, routed.backend, routed.first) => match passed? {
                 Some(handed) => handed,
                 None => return Ok(None),
@@ -287,16 +295,19 @@ impl Endpoint {
             return Ok(None);
         }
         HANDED_OVER.increment();
-        if let Some((startup, seat)) = login {
+        if let Some((startup, slot)) = login {
             let Handover { key, is_superuser, .. } = wanted.handover;
             let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
-            let (loan, slate) = (self.register(notes, &client), SlateFile::new()?);
-            loan.unpack(&Parcel::default(), &slate)?;
+            let (pooled, shared_state) = (self.register(notes, &client), SharedStateFile::new()?);
+            pooled.unpack(&DetachedSession::default(), &shared_state)?;
             let login = (is_plain && startup.can_reuse_backend() && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
                 is_superuser,
             });
-            return Ok(Some((Lent::to_new(client, seat, wanted, slate, login).await, loan)));
+            return Ok(Some((
+                Attached::to_new(client, slot, wanted, shared_state, login).await,
+                pooled,
+            )));
         }
         let mut given = wanted.give(&[client.as_fd()]).await;
         tokio::select! {
@@ -318,16 +329,16 @@ impl Endpoint {
             is_writer: self.writer.borrow().as_ref() == Some(instance),
         };
         (self.pools.as_ref())
-            .is_none_or(|pools| pools.admits(&self.handovers.loans, server, &startup.class(), handover))
+            .is_none_or(|pools| pools.admits(&self.handovers.pooled_sessions, server, &startup.pool_key(), handover))
     }
 
     /// A client with TLS before 1.3 is introduced only if it sends a cancel request.
-    async fn seat_when_introduced(
+    async fn slot_when_introduced(
         &self,
         instance: &Instance,
         place: Place<'_>,
         mut introduction: oneshot::Receiver<Introduced>,
-    ) -> io::Result<Option<(Startup, Seat)>> {
+    ) -> io::Result<Option<(Startup, PoolSlot)>> {
         let introduced = match tokio::time::timeout(STILL_LIMIT, &mut introduction).await {
             Ok(introduced) => introduced,
             Err(_) => {
@@ -337,12 +348,12 @@ impl Endpoint {
         };
         match introduced {
             Ok(request) if request.startup.is_cancel() => {
-                if !self.cancel_lent(&request.startup).await {
+                if !self.cancel_pooled(&request.startup).await {
                     self.broadcast_cancel(&request.startup).await;
                 }
                 Ok(None)
             }
-            Ok(introduced) => self.seat(instance, introduced).await,
+            Ok(introduced) => self.slot(instance, introduced).await,
             Err(_) => Ok(None),
         }
     }
@@ -354,7 +365,7 @@ impl Endpoint {
         mut client: TcpStream,
         startup: &Startup,
         refusal: Refusal,
-    ) -> Result<Option<(Lent, Loan)>, StartupError> {
+    ) -> Result<Option<(Attached, PooledSession)>, StartupError> {
         refused(refusal.reason);
         if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
             decline(&mut client, startup).await?;

@@ -1,6 +1,6 @@
 //! Clients that ask for encryption go to PostgreSQL a few at a time.
 //!
-//! Each is a process there before it has a seat, and PostgreSQL refuses everybody once it has too many. A line that stands still is
+//! Each is a process there before it has a pool slot, and PostgreSQL refuses everybody once it has too many. A line that stands still is
 //! left, though: the next one in it may want to cancel what the others wait for, or another database.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ pub(crate) struct Doorway {
     entries_count: AtomicU64,
 }
 
-/// Kept until the client has a seat, or needs none. `None`: it has left the line.
+/// Kept until the client has a pool slot, or needs none. `None`: it has left the line.
 pub(crate) type Place<'a> = Option<SemaphorePermit<'a>>;
 
 impl Default for Doorway {

@@ -26,7 +26,7 @@ use wire_format::handover::{
 use crate::lock::locked;
 use crate::origin::Origin;
 use crate::sessions::Sessions;
-use crate::slate_file::SlateFile;
+use crate::shared_state_file::SharedStateFile;
 use crate::startup::Startup;
 
 /// How long a backend may take to ask.
@@ -56,7 +56,7 @@ impl Wanted {
         Given::new(self.stream).say(FULL, &[client]).await;
     }
 
-    /// Hands over the socket, and the slate if there is one. A backend that has gone meanwhile counts as one that ends next.
+    /// Hands over the socket, and the shared state if there is one. A backend that has gone meanwhile counts as one that ends next.
     pub(crate) async fn give(self, files: &[BorrowedFd<'_>]) -> Given {
         let given = Given::new(self.stream);
         given.say(YES, files).await;
@@ -88,10 +88,10 @@ pub(crate) struct Given {
     pub(crate) pid: Option<i32>,
 }
 
-/// One whose clients are lent to it.
-pub(crate) struct Borrower {
+/// One whose clients are attached to it.
+pub(crate) struct PooledBackend {
     pub(crate) given: Given,
-    pub(crate) slate: SlateFile,
+    pub(crate) shared_state: SharedStateFile,
     /// `None` if its first client had TLS, was not from 127.0.0.1, asked for another protocol, or had had another backend.
     pub(crate) login: Option<Login>,
 }
@@ -102,7 +102,7 @@ pub(crate) struct Login {
     pub(crate) is_superuser: bool,
 }
 
-impl Borrower {
+impl PooledBackend {
     /// Asks a backend without a client to let in a new one with this startup message. Gives the client's key, and whether it is a
     /// superuser; `None`: the backend is to be retired.
     pub(crate) async fn offer(&mut self, startup: &Startup) -> Option<(CancelKey, bool)> {
@@ -139,8 +139,8 @@ impl Given {
         Ok(file_passing::send(&self.stream, &[order.encode()], files).map(drop)?)
     }
 
-    /// Returns when the backend has ended its party; `None` if it has ended itself. Tells of each guest that `has_left` before that.
-    /// Cancel-safe.
+    /// Returns when the backend has ended its multiplexed group; `None` if it has ended itself. Tells of each member that `has_left` before
+    /// that. Cancel-safe.
     pub(crate) async fn parted(&mut self, mut has_left: impl FnMut(usize)) -> Option<Parting> {
         loop {
             // It is sent whole, and the backend's next words may follow.
@@ -153,7 +153,7 @@ impl Given {
         }
     }
 
-    /// Returns when the backend has given its client back, with its kin, or has ended. Cancel-safe.
+    /// Returns when the backend has given its client back, with its fingerprint, or has ended. Cancel-safe.
     pub(crate) async fn returned(&mut self) -> Option<u64> {
         self.number_after(RETURNED).await
     }
@@ -200,10 +200,10 @@ impl Given {
     }
 }
 
-/// A client that an earlier proxy has lent.
+/// A client that an earlier proxy has attached.
 pub(crate) struct Rejoined {
     pub(crate) client: std::net::TcpStream,
-    pub(crate) backend: Borrower,
+    pub(crate) backend: PooledBackend,
 }
 
 struct Expected {
@@ -217,8 +217,8 @@ struct Expected {
 #[derive(Default)]
 pub(crate) struct Handovers {
     sessions: Mutex<HashMap<Ends, Expected>>,
-    /// The clients that were given away with a slate.
-    pub(crate) loans: Arc<Sessions>,
+    /// The clients that were given away with a shared state.
+    pub(crate) pooled_sessions: Arc<Sessions>,
     /// The endpoints, by the ports of their clients.
     endpoints: Mutex<HashMap<u16, mpsc::Sender<Rejoined>>>,
 }
@@ -231,7 +231,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// The next wish for the client.
+    /// The next request for the client.
     pub(crate) async fn wanted(&mut self) -> Wanted {
         match self.wanted.recv().await {
             Some(wanted) => wanted,
@@ -371,10 +371,18 @@ impl Handovers {
                 }
                 Ok(())
             }
-            (Call::List, _) => stream.write_all(&serde_json::to_vec(&self.loans.list(false))?).await,
-            (Call::Sessions(server), _) => stream.write_all(&[vec![YES], self.loans.counts(server)].concat()).await,
+            (Call::List, _) => {
+                stream
+                    .write_all(&serde_json::to_vec(&self.pooled_sessions.list(false))?)
+                    .await
+            }
+            (Call::Sessions(server), _) => {
+                stream
+                    .write_all(&[vec![YES], self.pooled_sessions.counts(server)].concat())
+                    .await
+            }
             (Call::Dropped(server, database), _) => {
-                self.loans.terminate_database(server, database);
+                self.pooled_sessions.terminate_database(server, database);
                 stream.write_all(&[YES]).await
             }
             (Call::Terminate, _) => {
@@ -384,20 +392,24 @@ impl Handovers {
                     .take(SELECTION_BYTES_MAX)
                     .read_to_end(&mut selection)
                     .await?;
-                let outcome = self.loans.terminate(&serde_json::from_slice(&selection)?).await;
+                let outcome = self
+                    .pooled_sessions
+                    .terminate(&serde_json::from_slice(&selection)?)
+                    .await;
                 stream.write_all(&serde_json::to_vec(&outcome)?).await
             }
             (Call::Rejoin(number), files) => {
-                let [client, slate]: [OwnedFd; 2] = files.try_into().map_err(|_| io::Error::other("no client came"))?;
+                let [client, shared_state]: [OwnedFd; 2] =
+                    files.try_into().map_err(|_| io::Error::other("no client came"))?;
                 let client = std::net::TcpStream::from(client);
-                let backend = Borrower {
+                let backend = PooledBackend {
                     given: Given::new(stream),
-                    slate: SlateFile::of(slate, number),
+                    shared_state: SharedStateFile::of(shared_state, number),
                     login: None,
                 };
                 let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();
                 let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, backend }).ok());
-                taken.ok_or_else(|| io::Error::other("the client's endpoint does not take it just now"))
+                taken.ok_or_else(|| io::Error::other("the client's endpoint cannot accept it now"))
             }
         }
     }

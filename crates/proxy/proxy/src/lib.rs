@@ -2,26 +2,26 @@
 //!
 //! A client that connects while there is no writer, or while the writer starts or does not answer, is held until there is
 //! one. What passes is not looked at beyond the first messages, so handshake and authentication are between the client and PostgreSQL. A client that is
-//! authenticated is lent to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
+//! authenticated is attached to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
-//! proxy. Clients of MariaDB are held and cut, too, but never taken back (`client/mysql.rs`).
+//! proxy. Clients of MariaDB are held and cut, too, but never detached (`client/mysql.rs`).
 
 mod access;
 mod backend;
 mod client;
 mod doorway;
 mod handover;
-mod loan;
 mod lock;
 mod logins;
 pub mod metrics;
 mod origin;
 mod passage;
 mod pool;
+mod pooled_session;
 mod postmaster;
-mod seats;
 mod sessions;
-mod slate_file;
+mod shared_state_file;
+mod slots;
 mod spread;
 mod startup;
 
@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 
 use metadata_store::Client;
 use metadata_store::message::Instance;
-use pg_session::Tie;
+use pg_session::PinReason;
 use serde::{Deserialize, Serialize};
 use supervision::Daemon;
 use telemetry::metrics::Scrape;
@@ -53,18 +53,18 @@ use access::Listeners;
 use client::Endpoint;
 use handover::Handovers;
 use logins::Logins;
-use metrics::{ACCEPTED, OPEN, PROXY, Reason, TIED, WRITER_CHANGES, WRITER_UNKNOWN, refused};
+use metrics::{ACCEPTED, OPEN, PINNED, PROXY, Reason, WRITER_CHANGES, WRITER_UNKNOWN, refused};
 use pool::Pools;
 use postmaster::Postmasters;
-use seats::Limits;
 use sessions::Sessions;
+use slots::Limits;
 use startup::StartupError;
 
 /// How often the control process is asked who the writer is, while no client is held.
 const WRITER_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// The pause after another program had the port of a further endpoint.
+/// The pause after another program had the port of an additional endpoint.
 const LISTEN_PAUSE: Duration = Duration::from_secs(5);
 /// Connections beyond `connections_max` that wait to be told so; any more are closed without a word.
 const REFUSALS_MAX: usize = 100;
@@ -118,7 +118,7 @@ pub struct ProxyConfig {
     /// How long a backend stays without a client, in milliseconds. `DROP DATABASE` waits 5 s for backends to end.
     #[serde(default = "default_idle")]
     pub idle_ms_max: u64,
-    /// Whether a client gets another backend after every transaction. That is slow, and shows what a program would notice of turns.
+    /// Whether a client gets another backend after every transaction. That is slow, and shows what a program would notice of pooling.
     #[serde(default)]
     pub moves_always: bool,
     /// Whether the reader endpoint leads to the writer while no reader is available; otherwise it holds its clients.
@@ -156,19 +156,19 @@ fn default_hold() -> u64 {
     30_000
 }
 
-/// Serves the cluster endpoint and the `further` ones, and its metrics on their address, until `stop` says so.
+/// Serves the cluster endpoint and the `additional` ones, and its metrics on their address, until `stop` says so.
 pub fn run(
     config: ProxyConfig,
-    further: watch::Receiver<Vec<Members>>,
+    additional: watch::Receiver<Vec<Members>>,
     metrics: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Daemon<ListenError> {
-    Box::pin(serve(config, further, metrics, stop))
+    Box::pin(serve(config, additional, metrics, stop))
 }
 
 async fn serve(
     config: ProxyConfig,
-    further: watch::Receiver<Vec<Members>>,
+    additional: watch::Receiver<Vec<Members>>,
     metrics: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), ListenError> {
@@ -214,31 +214,31 @@ async fn serve(
     };
     tokio::select! {
         () = serve(listener, None) => {}
-        () = serve_further(further, &config.access, &serve) => {}
-        never = telemetry::metrics::serve(metrics, PROXY, |scrape| count_ties(&handovers.loans, scrape)) => match never {},
+        () = serve_additional(additional, &config.access, &serve) => {}
+        never = telemetry::metrics::serve(metrics, PROXY, |scrape| count_pins(&handovers.pooled_sessions, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
     [following, handing, retiring].iter().for_each(JoinHandle::abort);
     Ok(())
 }
 
-fn count_ties(loans: &Sessions, scrape: &mut Scrape) {
-    let clients = loans.list(true);
-    for name in Tie::NAMES {
-        let tied = clients.iter().filter(|client| client.tie.as_deref() == Some(name));
-        scrape.set(&TIED, &[name], tied.count() as u64);
+fn count_pins(pooled_sessions: &Sessions, scrape: &mut Scrape) {
+    let clients = pooled_sessions.list(true);
+    for name in PinReason::NAMES {
+        let pinned = clients.iter().filter(|client| client.tie.as_deref() == Some(name));
+        scrape.set(&PINNED, &[name], pinned.count() as u64);
     }
 }
 
-/// Listens for each further endpoint as long as there is one. Clients that it has let in stay when it goes.
-async fn serve_further<F: Future<Output = ()> + Send + 'static>(
-    mut further: watch::Receiver<Vec<Members>>,
+/// Listens for each additional endpoint as long as there is one. Clients that it has let in stay when it goes.
+async fn serve_additional<F: Future<Output = ()> + Send + 'static>(
+    mut additional: watch::Receiver<Vec<Members>>,
     access: &Access,
     serve: impl Fn(Listeners, Option<Spread>) -> F,
 ) {
     let (mut tasks, mut listening) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
     loop {
-        let wanted: Vec<String> = further
+        let wanted: Vec<String> = additional
             .borrow_and_update()
             .iter()
             .map(|members| members.listen.clone())
@@ -252,13 +252,13 @@ async fn serve_further<F: Future<Output = ()> + Send + 'static>(
             };
             match Listeners::bind(&address, access) {
                 Ok(listener) => {
-                    entry.insert(tasks.spawn(serve(listener, Some(Spread::new(address, further.clone())))));
+                    entry.insert(tasks.spawn(serve(listener, Some(Spread::new(address, additional.clone())))));
                 }
                 Err(error) => tracing::error!(address, %error, "proxy.listen"),
             }
         }
         tokio::select! {
-            Ok(()) = further.changed() => {}
+            Ok(()) = additional.changed() => {}
             Some(_) = tasks.join_next() => {}
             () = tokio::time::sleep(LISTEN_PAUSE) => {}
         }
@@ -357,7 +357,8 @@ async fn follow_writer(
     loop {
         match control.writer().await {
             Ok(writer) if *told.borrow() != writer => {
-                tracing::info!(writer = ?writer.as_ref().map(|writer| &writer.name), "proxy.route");
+                let name = writer.as_ref().map_or("none", |writer| writer.name.as_str());
+                tracing::info!(writer = %name, "proxy.route");
                 if let Some((file, writer)) = file.as_deref().zip(writer.as_ref())
                     && let Err(error) = remember(file, writer)
                 {

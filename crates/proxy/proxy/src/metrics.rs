@@ -1,6 +1,6 @@
 //! What the cluster endpoint tells in numbers.
 
-use pg_session::Tie;
+use pg_session::PinReason;
 use telemetry::metrics::{Counter, CounterBy, Gauge, Histogram, Sampled};
 
 telemetry::metrics! {
@@ -30,14 +30,14 @@ telemetry::metrics! {
     /// Authenticated connections that are detached from any backend. They are attached with their next request.
     pub(crate) KEPT: Gauge = Gauge::new("proxy_connections_kept");
     /// Connections in a multiplexed group, in which one backend serves several clients.
-    pub(crate) GUESTS: Gauge = Gauge::new("proxy_connections_guests");
+    pub(crate) MULTIPLEXED: Gauge = Gauge::new("proxy_connections_guests");
     /// Times that a detached session was attached to a backend.
     pub(crate) MOVED: Counter = Counter::new("proxy_connections_moved_total");
     /// Connections that are pinned to their backend, by the first reason.
-    pub(crate) TIED: Sampled = Sampled::gauge("proxy_connections_tied", &["reason"]);
+    pub(crate) PINNED: Sampled = Sampled::gauge("proxy_connections_tied", &["reason"]);
     /// Pinned connections that were closed because their backend exited.
-    pub(crate) CLOSED_TIED: CounterBy<{ Tie::ALL.len() }> =
-        CounterBy::new("proxy_connections_closed_tied_total", &["reason"], Tie::NAMES);
+    pub(crate) CLOSED_PINNED: CounterBy<{ PinReason::ALL.len() }> =
+        CounterBy::new("proxy_connections_closed_tied_total", &["reason"], PinReason::NAMES);
     /// Requests that were cancelled while they waited for a backend.
     pub(crate) CANCELLED: Counter = Counter::new("proxy_requests_cancelled_total");
     /// Sessions that the proxy was asked to end, by `borealis clients terminate` or `DROP DATABASE ... WITH (FORCE)`.

@@ -1,6 +1,6 @@
-//! The backends of each instance, which all endpoints share: the shell around [`Seats`].
+//! The backends of each instance, which all endpoints share: the shell around [`Slots`].
 //!
-//! With pooling off there is always a seat, so no backend is recalled. The limits then apply to sessions, at their logins.
+//! With pooling off there is always a slot, so no backend is recalled. The limits then apply to sessions, at their logins.
 
 use std::collections::HashMap;
 use std::net::TcpStream;
@@ -8,22 +8,22 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use metadata_store::message::Instance;
-use pg_session::Parcel;
+use pg_session::DetachedSession;
 use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::handover::{Handover, Server, TimeSlice};
 
-use crate::handover::Borrower;
-use crate::loan::Loan;
+use crate::handover::PooledBackend;
 use crate::lock::locked;
-use crate::seats::{Class, Grant, Limits, Seats};
+use crate::pooled_session::PooledSession;
 use crate::sessions::Sessions;
+use crate::slots::{Grant, Limits, PoolKey, Slots};
 
 /// How often free backends are retired, and the reserve is thought of.
 const TICK: Duration = Duration::from_millis(250);
-/// While clients wait: between two looks whether a party is in their way.
+/// While clients wait: between two looks whether a multiplexed group is in their way.
 const CLAIM_PAUSE: Duration = Duration::from_millis(5);
 /// So many backends are started before one has told how many its server takes.
-const FIRST_SEATS: usize = 32;
+const FIRST_SLOTS: usize = 32;
 
 /// See the module.
 pub(crate) struct Pools {
@@ -48,13 +48,13 @@ impl Pools {
     }
 
     /// Whether a new session may begin. With pooling off, a backend stays reserved for each session that is detached.
-    pub(crate) fn admits(&self, sessions: &Sessions, server: Server, class: &Class, handover: &Handover) -> bool {
+    pub(crate) fn admits(&self, sessions: &Sessions, server: Server, pool_key: &PoolKey, handover: &Handover) -> bool {
         let reserve = if handover.is_superuser { handover.reserve } else { 0 };
         let all = self.limits.all.min(handover.room as usize) + reserve as usize;
         self.is_pooling
             || (sessions.count(server, |_| true) < all
-                && sessions.count(server, |other| *other.role == *class.role) < self.limits.of_role
-                && sessions.count(server, |other| *other.database == *class.database) < self.limits.of_database)
+                && sessions.count(server, |other| *other.role == *pool_key.role) < self.limits.of_role
+                && sessions.count(server, |other| *other.database == *pool_key.database) < self.limits.of_database)
     }
 
     pub(crate) fn of(&self, instance: &Instance) -> Arc<Pool> {
@@ -64,7 +64,7 @@ impl Pools {
         }
         let limits = match self.is_pooling {
             true => Limits {
-                all: self.limits.all.min(FIRST_SEATS),
+                all: self.limits.all.min(FIRST_SLOTS),
                 ..self.limits
             },
             false => Limits {
@@ -76,8 +76,8 @@ impl Pools {
         };
         let pool = Arc::new(Pool {
             is_pooling: self.is_pooling,
-            seats_max: self.limits.all,
-            seats: Mutex::new(Seats::new(Instant::now(), limits)),
+            slots_max: self.limits.all,
+            slots: Mutex::new(Slots::new(Instant::now(), limits)),
             recall: watch::Sender::new(None),
         });
         pools.insert(instance.clone(), pool.clone());
@@ -90,7 +90,7 @@ impl Pools {
             tokio::time::sleep(TICK).await;
             let pools: Vec<_> = locked(&self.pools).values().cloned().collect();
             for pool in pools {
-                pool.change(|seats, now| now.checked_sub(idle).into_iter().for_each(|since| seats.retire(since)));
+                pool.change(|slots, now| now.checked_sub(idle).into_iter().for_each(|since| slots.retire(since)));
             }
         }
     }
@@ -99,82 +99,87 @@ impl Pools {
 /// Those of one instance. A free backend ends when its connection is dropped.
 pub(crate) struct Pool {
     is_pooling: bool,
-    seats_max: usize,
-    seats: Mutex<AllSeats>,
-    /// After which turn backends are to give their clients back, if they are.
+    slots_max: usize,
+    slots: Mutex<AllSlots>,
+    /// After which time slice backends are to give their clients back, if they are.
     recall: watch::Sender<Option<TimeSlice>>,
 }
 
-type AllSeats = Seats<oneshot::Sender<Granted>, Borrower, Door>;
+type AllSlots = Slots<oneshot::Sender<Granted>, PooledBackend, GroupSender>;
 
 /// What a waiter gets.
 pub(crate) enum Granted {
-    /// A seat, and what comes with it.
-    Seat(Seat, Grant<Borrower>),
-    /// No seat of its own.
-    Invitation(Door),
+    /// A slot, and what comes with it.
+    PoolSlot(PoolSlot, Grant<PooledBackend>),
+    /// No slot of its own.
+    Invitation(GroupSender),
 }
 
-/// To a party. It has as many invitations as slates.
-pub(crate) type Door = mpsc::UnboundedSender<(Guest, Parcel)>;
+/// To a multiplexed group. It has as many invitations as shared states.
+pub(crate) type GroupSender = mpsc::UnboundedSender<(MultiplexedClient, DetachedSession)>;
 
-/// A client in a party. If that is dropped, the client is closed.
-pub(crate) struct Guest {
+/// A client in a multiplexed group. If that is dropped, the client is closed.
+pub(crate) struct MultiplexedClient {
     pub(crate) client: TcpStream,
-    pub(crate) loan: Loan,
+    pub(crate) pooled: PooledSession,
     /// The client's own task waits for this.
-    pub(crate) back: oneshot::Sender<(TcpStream, Loan, Whereabouts)>,
+    pub(crate) back: oneshot::Sender<(TcpStream, PooledSession, Whereabouts)>,
 }
 
-/// Where a client is that is no guest.
+/// Where a client is that is no member.
 pub(crate) enum Whereabouts {
     /// With a backend; whether that was told to give it back.
-    Lent(Seat, Borrower, bool),
+    Attached(PoolSlot, PooledBackend, bool),
     /// With the endpoint.
-    Kept(Parcel),
+    Kept(DetachedSession),
 }
 
 impl Pool {
     /// Stands in line; a new client with its `startup` message.
-    pub(crate) fn wait(self: &Arc<Pool>, class: &Class, may_be_superuser: bool, startup: Option<Arc<[u8]>>) -> Ticket {
+    pub(crate) fn wait(
+        self: &Arc<Pool>,
+        pool_key: &PoolKey,
+        may_be_superuser: bool,
+        startup: Option<Arc<[u8]>>,
+    ) -> Ticket {
         let (granting, granted) = oneshot::channel();
-        let number = self.change(|seats, now| seats.wait(now, class.clone(), may_be_superuser, startup, granting));
+        let number = self.change(|slots, now| slots.wait(now, pool_key.clone(), may_be_superuser, startup, granting));
         Ticket {
             pool: self.clone(),
-            class: class.clone(),
+            pool_key: pool_key.clone(),
             number,
             granted,
         }
     }
 
     /// For a backend that is there already.
-    pub(crate) fn seat(self: &Arc<Pool>, class: Class) -> Seat {
-        self.change(|seats, _| seats.take(class.clone()));
-        Seat {
+    pub(crate) fn slot(self: &Arc<Pool>, pool_key: PoolKey) -> PoolSlot {
+        self.change(|slots, _| slots.take(pool_key.clone()));
+        PoolSlot {
             pool: self.clone(),
-            class: Some(class),
+            pool_key: Some(pool_key),
         }
     }
 
-    fn change<R>(self: &Arc<Pool>, change: impl FnOnce(&mut AllSeats, Instant) -> R) -> R {
-        let (mut seats, now) = (locked(&self.seats), Instant::now());
-        let changed = change(&mut seats, now);
-        let grants: Vec<_> = std::iter::from_fn(|| seats.next_grant(now)).collect();
-        while let Some((client, door)) = seats.next_guest(now) {
+    fn change<R>(self: &Arc<Pool>, change: impl FnOnce(&mut AllSlots, Instant) -> R) -> R {
+        let (mut slots, now) = (locked(&self.slots), Instant::now());
+        let changed = change(&mut slots, now);
+        let grants: Vec<_> = std::iter::from_fn(|| slots.next_grant(now)).collect();
+        while let Some((client, sender)) = slots.next_member(now) {
             // A client that has left just now needs none.
-            let _ = client.send(Granted::Invitation(door.clone()));
+            let _ = client.send(Granted::Invitation(sender.clone()));
         }
-        let recall = seats.recall();
+        let recall = slots.recall();
         self.recall
             .send_if_modified(|was| std::mem::replace(was, recall) != recall);
-        drop(seats);
-        for (class, client, grant) in grants {
-            let seat = Seat {
+        drop(slots);
+        for (pool_key, client, grant) in grants {
+            let slot = PoolSlot {
                 pool: self.clone(),
-                class: Some(class),
+                pool_key: Some(pool_key),
             };
-            // The seat of a client that has left just now is released as it is dropped.
-            let _ = client.send(Granted::Seat(seat, grant));
+            // The slot of a client that has left just now is released as it is dropped.
+            let _ = client.send(Granted::PoolSlot(slot, grant));
         }
         changed
     }
@@ -183,13 +188,13 @@ impl Pool {
 /// A place in a queue, until it is dropped.
 pub(crate) struct Ticket {
     pool: Arc<Pool>,
-    class: Class,
+    pool_key: PoolKey,
     number: u64,
     granted: oneshot::Receiver<Granted>,
 }
 
 impl Ticket {
-    /// If there was a seat at once.
+    /// If there was a slot at once.
     pub(crate) fn at_once(&mut self) -> Option<Granted> {
         self.granted.try_recv().ok()
     }
@@ -203,39 +208,39 @@ impl Ticket {
 
     /// What keeps it waiting.
     pub(crate) fn in_the_way(&self) -> String {
-        locked(&self.pool.seats).in_the_way(&self.class)
+        locked(&self.pool.slots).in_the_way(&self.pool_key)
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.pool.change(|seats, _| seats.leave(&self.class, self.number));
+        self.pool.change(|slots, _| slots.leave(&self.pool_key, self.number));
     }
 }
 
 /// A backend counts against the limits until this is dropped.
-pub(crate) struct Seat {
+pub(crate) struct PoolSlot {
     pool: Arc<Pool>,
     /// `None` once it is a free backend's.
-    class: Option<Class>,
+    pool_key: Option<PoolKey>,
 }
 
-impl Seat {
-    /// Takes what the seat's new backend says of its server and its role.
+impl PoolSlot {
+    /// Takes what the slot's new backend says of its server and its role.
     pub(crate) fn note(&self, handover: &Handover) {
         if !self.pool.is_pooling {
             return;
         }
-        self.pool.change(|seats, _| {
-            seats.limits.all = self.pool.seats_max.min(handover.room.max(1) as usize);
-            seats.limits.reserve = handover.reserve as usize;
-            if let Some(class) = self.class.as_ref().filter(|_| !handover.is_superuser) {
-                seats.note_ordinary(&class.role);
+        self.pool.change(|slots, _| {
+            slots.limits.all = self.pool.slots_max.min(handover.room.max(1) as usize);
+            slots.limits.reserve = handover.reserve as usize;
+            if let Some(pool_key) = self.pool_key.as_ref().filter(|_| !handover.is_superuser) {
+                slots.note_ordinary(&pool_key.role);
             }
         });
     }
 
-    /// After which turn its backend is wanted for other clients, if it is.
+    /// After which time slice its backend is wanted for other clients, if it is.
     pub(crate) fn recall(&self) -> Option<TimeSlice> {
         *self.pool.recall.borrow()
     }
@@ -243,54 +248,58 @@ impl Seat {
     /// Returns when it is.
     pub(crate) async fn wanted(&self) -> TimeSlice {
         let mut recall = self.pool.recall.subscribe();
-        let turn = recall.wait_for(Option::is_some).await.ok().and_then(|turn| *turn);
-        turn.expect("the seat keeps its pool")
+        let time_slice = recall
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|time_slice| *time_slice);
+        time_slice.expect("the slot keeps its pool")
     }
 
-    /// Begins a party on its free backend, if one is to begin there. Gives the party's number.
-    pub(crate) fn gather(&self, door: impl FnOnce() -> Door) -> Option<u64> {
-        let class = self.class.as_ref()?;
-        self.pool.change(|seats, now| seats.gather(now, class, door))
+    /// Begins a multiplexed group on its free backend, if one is to begin there. Gives the multiplexed group's number.
+    pub(crate) fn gather(&self, sender: impl FnOnce() -> GroupSender) -> Option<u64> {
+        let pool_key = self.pool_key.as_ref()?;
+        self.pool.change(|slots, now| slots.gather(now, pool_key, sender))
     }
 
-    /// Returns when its backend's party is to end for a waiter. Meanwhile it shows the waiters that time passes.
-    pub(crate) async fn claimed(&self, party: u64) {
+    /// Returns when its backend's multiplexed group is to end for a waiter. Meanwhile it shows the waiters that time passes.
+    pub(crate) async fn claimed(&self, group: u64) {
         loop {
             self.wanted().await;
-            if self.pool.change(|seats, now| seats.makes_way(now, party)) {
+            if self.pool.change(|slots, now| slots.makes_way(now, group)) {
                 return;
             }
             tokio::time::sleep(CLAIM_PAUSE).await;
         }
     }
 
-    /// Its backend's party takes no more guests.
-    pub(crate) fn close(&self, party: u64) {
-        self.pool.change(|seats, _| seats.close(party));
+    /// Its backend's multiplexed group takes no more members.
+    pub(crate) fn close(&self, group: u64) {
+        self.pool.change(|slots, _| slots.close(group));
     }
 
-    /// That party has ended, with so many guests that had no turn.
-    pub(crate) fn note_parting(&self, unserved_count: u32, had_long_turn: bool) {
-        if let Some(class) = &self.class {
+    /// That multiplexed group has ended, with so many members that had no time slice.
+    pub(crate) fn note_parting(&self, unserved_count: u32, had_long_time_slice: bool) {
+        if let Some(pool_key) = &self.pool_key {
             self.pool
-                .change(|seats, now| seats.note_parting(now, class, unserved_count, had_long_turn));
+                .change(|slots, now| slots.note_parting(now, pool_key, unserved_count, had_long_time_slice));
         }
     }
 
     /// Its backend has given its client back. With pooling off it ends.
-    pub(crate) fn free(mut self, kin: u64, backend: Borrower) {
-        if let Some(class) = self.class.take_if(|_| self.pool.is_pooling) {
+    pub(crate) fn free(mut self, fingerprint: u64, backend: PooledBackend) {
+        if let Some(pool_key) = self.pool_key.take_if(|_| self.pool.is_pooling) {
             let startup = backend.login.as_ref().map(|login| login.startup.clone());
             self.pool
-                .change(|seats, now| seats.give_back(now, &class, kin, startup, backend));
+                .change(|slots, now| slots.give_back(now, &pool_key, fingerprint, startup, backend));
         }
     }
 }
 
-impl Drop for Seat {
+impl Drop for PoolSlot {
     fn drop(&mut self) {
-        if let Some(class) = self.class.take() {
-            self.pool.change(|seats, _| seats.release(&class));
+        if let Some(pool_key) = self.pool_key.take() {
+            self.pool.change(|slots, _| slots.release(&pool_key));
         }
     }
 }

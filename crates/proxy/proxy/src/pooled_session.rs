@@ -1,22 +1,22 @@
-//! What the endpoint knows of a client that it lends.
+//! What the endpoint knows of a client that it attaches.
 //!
-//! Its notes stand on the slate of the client's backend, too: they are all that a later proxy needs to go on with the client.
+//! Its notes are in the shared state of the client's backend, too: they are all that a later proxy needs to go on with the client.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use metadata_store::message::Instance;
-use pg_session::{Parcel, fields};
+use pg_session::{DetachedSession, fields};
 use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 
-use crate::seats::Class;
 use crate::sessions::{Entry, Interrupt, LentClient, Sessions, Stay, port_of};
-use crate::slate_file::SlateFile;
+use crate::shared_state_file::SharedStateFile;
+use crate::slots::PoolKey;
 use crate::startup::Startup;
 
-/// What the endpoint notes on a slate.
+/// What the endpoint notes in a shared state.
 pub(crate) struct Notes {
     /// The message with which a further backend is started for the client.
     pub(crate) startup: Startup,
@@ -48,8 +48,8 @@ impl Notes {
     }
 
     /// As an earlier proxy has left them.
-    pub(crate) fn on(slate: &SlateFile) -> io::Result<Notes> {
-        Notes::decode(&slate.notes()?).ok_or_else(|| io::Error::other("its slate has no notes"))
+    pub(crate) fn on(shared_state: &SharedStateFile) -> io::Result<Notes> {
+        Notes::decode(&shared_state.notes()?).ok_or_else(|| io::Error::other("its shared session state has no notes"))
     }
 
     fn decode(mut bytes: &[u8]) -> Option<Notes> {
@@ -70,27 +70,27 @@ impl Notes {
 }
 
 /// See the module.
-pub(crate) struct Loan {
+pub(crate) struct PooledSession {
     pub(crate) notes: Notes,
     /// Whose backends it can have.
-    pub(crate) class: Class,
+    pub(crate) pool_key: PoolKey,
     sessions: Arc<Sessions>,
     wakeup: Arc<Notify>,
 }
 
-impl Loan {
+impl PooledSession {
     pub(crate) fn new(
         notes: Notes,
         address: Option<SocketAddr>,
         follows_writer: bool,
         sessions: &Arc<Sessions>,
-    ) -> Loan {
-        let class = notes.startup.class();
+    ) -> PooledSession {
+        let pool_key = notes.startup.pool_key();
         let client = LentClient {
             id: 0,
             address,
-            role: class.role.to_string(),
-            database: class.database.to_string(),
+            role: pool_key.role.to_string(),
+            database: pool_key.database.to_string(),
             application: notes
                 .startup
                 .option("application_name")
@@ -101,9 +101,9 @@ impl Loan {
             tie: None,
         };
         let wakeup = sessions.insert(notes.key, client, (!follows_writer).then(|| port_of(&notes.instance)));
-        Loan {
+        PooledSession {
             notes,
-            class,
+            pool_key,
             sessions: sessions.clone(),
             wakeup,
         }
@@ -120,9 +120,9 @@ impl Loan {
         }
     }
 
-    /// Puts the client on the slate of that backend.
-    pub(crate) fn unpack(&self, parcel: &Parcel, slate: &SlateFile) -> io::Result<()> {
-        slate.unpack(parcel, &self.notes.encode())
+    /// Puts the client in the shared state of that backend.
+    pub(crate) fn unpack(&self, detached_session: &DetachedSession, shared_state: &SharedStateFile) -> io::Result<()> {
+        shared_state.unpack(detached_session, &self.notes.encode())
     }
 
     /// The backend with this pid has the client.
@@ -130,14 +130,14 @@ impl Loan {
         self.change(|entry| entry.set_backend(pid, Some(stay)));
     }
 
-    /// Takes the session off the slate of a backend that has given it back, or has ended.
-    pub(crate) fn detach(&self, slate: &SlateFile) -> io::Result<Parcel> {
-        let parcel = slate.pack()?;
+    /// Takes the session off the shared state of a backend that has given it back, or has ended.
+    pub(crate) fn detach(&self, shared_state: &SharedStateFile) -> io::Result<DetachedSession> {
+        let detached_session = shared_state.pack()?;
         self.change(|entry| {
-            entry.identity = parcel.heads().identity();
+            entry.identity = detached_session.heads().identity();
             entry.set_backend(None, None);
         });
-        Ok(parcel)
+        Ok(detached_session)
     }
 
     /// Waits for a request to cancel or terminate. Cancel-safe.
@@ -155,7 +155,7 @@ impl Loan {
     }
 }
 
-impl Drop for Loan {
+impl Drop for PooledSession {
     fn drop(&mut self) {
         self.sessions.remove(self.notes.key);
     }

@@ -1,6 +1,6 @@
 //! Whether the writer's address is the writer's.
 //!
-//! While a writer is down its port is anybody's: a stranger who takes it would be handed a client's first messages, and could
+//! While a writer is down its port is anybody's: an unknown listener that takes it would be handed a client's first messages, and could
 //! ask for its password. PostgreSQL proves nothing before it was told who wants in. So the kernel is asked whose socket a
 //! connection goes to.
 //!
@@ -32,7 +32,7 @@ struct Seen {
     /// The postmaster of each instance that was last connected to.
     postmasters: HashMap<Instance, Listener>,
     /// Another program, which the log names.
-    stranger: Option<Listener>,
+    unknown_listener: Option<Listener>,
 }
 
 impl Postmasters {
@@ -58,7 +58,7 @@ impl Postmasters {
             }
             self.get_to_know(instance, listener)?;
         }
-        Err(io::Error::other("its postmasters come and go"))
+        Err(io::Error::other("its postmaster keeps changing"))
     }
 
     /// Whether an instance takes no writes. One that was named the writer is a reader until it is promoted.
@@ -86,9 +86,11 @@ impl Postmasters {
         let mut seen = self.seen();
         match &checked {
             Ok(()) => drop(seen.postmasters.insert(instance.clone(), listener)),
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && seen.stranger != Some(listener) => {
-                seen.stranger = Some(listener);
-                tracing::warn!(instance = %instance.name, address = %instance.address, %error, "proxy.stranger: no client goes there");
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && seen.unknown_listener != Some(listener) =>
+            {
+                seen.unknown_listener = Some(listener);
+                tracing::warn!(instance = %instance.name, address = %instance.address, %error, "proxy.unknown_listener: no client is routed to this address");
             }
             Err(_) => {}
         }

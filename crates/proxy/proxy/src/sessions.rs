@@ -17,7 +17,7 @@ use wire_format::handover::{CancelKey, Server};
 
 use crate::lock::locked;
 use crate::metrics::TERMINATED;
-use crate::slate_file::SlateFile;
+use crate::shared_state_file::SharedStateFile;
 
 /// How long a request to cancel or terminate waits for its effect. It stays in force afterwards.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ pub struct LentClient {
     pub instance: String,
     /// Of its backend, if it has one just now.
     pub pid: Option<i32>,
-    /// What ties it to that, if anything does.
+    /// What pins it to that, if anything does.
     pub tie: Option<String>,
 }
 
@@ -56,7 +56,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    fn matches(&self, client: &LentClient) -> bool {
+    /// Whether a session is among them.
+    pub fn matches(&self, client: &LentClient) -> bool {
         (self.ids.is_empty() || self.ids.contains(&client.id))
             && self.role.as_ref().is_none_or(|role| *role == client.role)
             && self
@@ -78,9 +79,9 @@ pub struct Termination {
 /// How a backend has a client.
 pub(crate) enum Stay {
     /// It has no other one.
-    Alone(SlateFile),
-    /// A message here asks the party to end.
-    Guest(mpsc::Sender<()>),
+    Alone(SharedStateFile),
+    /// A message here asks the multiplexed group to end.
+    MultiplexedClient(mpsc::Sender<()>),
 }
 
 /// What a session's task has to do.
@@ -96,7 +97,7 @@ pub(crate) type Receipt = watch::Sender<()>;
 pub(crate) struct Entry {
     pub(crate) client: LentClient,
     stay: Option<Stay>,
-    /// Known once the session was detached. Before that only its slate has it.
+    /// Known once the session was detached. Before that only its shared state has it.
     pub(crate) identity: Option<Identity>,
     /// The port of its instance; `None` for a session of the cluster endpoint, which follows the writer.
     pub(crate) port: Option<u16>,
@@ -131,9 +132,9 @@ impl Entry {
 
     fn wake(&self) {
         self.wakeup.notify_one();
-        if let Some(Stay::Guest(party)) = &self.stay {
-            // The task gets its session back when the party ends. If the channel is full or closed, it is ending already.
-            let _ = party.try_send(());
+        if let Some(Stay::MultiplexedClient(group)) = &self.stay {
+            // The task gets its session back when the multiplexed group ends. If the channel is full or closed, it is ending already.
+            let _ = group.try_send(());
         }
     }
 
@@ -145,8 +146,8 @@ impl Entry {
     fn identity_on(&self, server: Server) -> Option<Identity> {
         match &self.stay {
             _ if !self.belongs_to(server) => None,
-            Some(Stay::Alone(slate)) => slate.heads().map_or(self.identity, |heads| heads.identity()),
-            Some(Stay::Guest(_)) | None => self.identity,
+            Some(Stay::Alone(shared_state)) => shared_state.heads().map_or(self.identity, |heads| heads.identity()),
+            Some(Stay::MultiplexedClient(_)) | None => self.identity,
         }
     }
 }
@@ -268,17 +269,17 @@ impl Sessions {
         locked(&self.0).entries.values().filter(counts).count()
     }
 
-    /// All of them, or those that have a backend of their own: only these can be tied.
+    /// All of them, or those that have a backend of their own: only these can be pinned.
     pub(crate) fn list(&self, alone_only: bool) -> Vec<LentClient> {
         let table = locked(&self.0);
-        let slates = table.entries.values().map(|entry| match &entry.stay {
-            Some(Stay::Alone(slate)) => (&entry.client, Some(slate)),
-            Some(Stay::Guest(_)) | None => (&entry.client, None),
+        let shared_states = table.entries.values().map(|entry| match &entry.stay {
+            Some(Stay::Alone(shared_state)) => (&entry.client, Some(shared_state)),
+            Some(Stay::MultiplexedClient(_)) | None => (&entry.client, None),
         });
-        let wanted = slates.filter(|(_, slate)| slate.is_some() || !alone_only);
-        let listed = wanted.map(|(client, slate)| LentClient {
-            tie: slate
-                .and_then(|slate| slate.heads().ok()?.pin_reason())
+        let wanted = shared_states.filter(|(_, shared_state)| shared_state.is_some() || !alone_only);
+        let listed = wanted.map(|(client, shared_state)| LentClient {
+            tie: shared_state
+                .and_then(|shared_state| shared_state.heads().ok()?.pin_reason())
                 .map(str::to_owned),
             ..client.clone()
         });

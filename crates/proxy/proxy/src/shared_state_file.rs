@@ -1,4 +1,4 @@
-//! A backend's slate, as the endpoint has it: a part of a file in memory, which outlives that backend.
+//! A backend's shared state, as the endpoint has it: a part of a file in memory, which outlives that backend.
 
 use std::fs::File;
 use std::io;
@@ -6,42 +6,42 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use pg_session::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN, SLATE_BYTES, slate_behind};
-use pg_session::{Heads, Parcel};
+use pg_session::layout::{FILE_BYTES, HEADS_BYTES, ORIGIN, SHARED_STATE_BYTES, state_behind};
+use pg_session::{DetachedSession, Heads};
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, memfd_create};
 
 /// See the module.
 #[derive(Clone)]
-pub(crate) struct SlateFile {
+pub(crate) struct SharedStateFile {
     file: Arc<File>,
     number: u8,
-    /// Where the slate of that number begins.
+    /// Where the shared state of that number begins.
     start: u64,
 }
 
-impl SlateFile {
+impl SharedStateFile {
     /// For a new backend.
-    pub(crate) fn new() -> io::Result<SlateFile> {
-        let slate = SlateFile::of(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?, 0);
-        slate.file.set_len(FILE_BYTES)?;
-        Ok(slate)
+    pub(crate) fn new() -> io::Result<SharedStateFile> {
+        let shared_state = SharedStateFile::of(memfd_create("borealis-slate", MemfdFlags::CLOEXEC)?, 0);
+        shared_state.file.set_len(FILE_BYTES)?;
+        Ok(shared_state)
     }
 
     /// As a backend has brought it.
-    pub(crate) fn of(file: OwnedFd, number: u8) -> SlateFile {
-        let (file, (number, start)) = (Arc::new(file.into()), slate_behind(number, 0));
-        SlateFile { file, number, start }
+    pub(crate) fn of(file: OwnedFd, number: u8) -> SharedStateFile {
+        let (file, (number, start)) = (Arc::new(file.into()), state_behind(number, 0));
+        SharedStateFile { file, number, start }
     }
 
-    /// The slate of the same backend that comes so many behind this one.
-    pub(crate) fn behind(&self, count: usize) -> SlateFile {
-        let (file, (number, start)) = (self.file.clone(), slate_behind(self.number, count));
-        SlateFile { file, number, start }
+    /// The shared state of the same backend that comes so many behind this one.
+    pub(crate) fn behind(&self, count: usize) -> SharedStateFile {
+        let (file, (number, start)) = (self.file.clone(), state_behind(self.number, count));
+        SharedStateFile { file, number, start }
     }
 
-    /// Gives the memory of the backend's other slates back.
+    /// Gives the memory of the backend's other shared states back.
     pub(crate) fn clear_others(&self) -> io::Result<()> {
-        let others = [0..self.start, self.start + SLATE_BYTES as u64..FILE_BYTES];
+        let others = [0..self.start, self.start + SHARED_STATE_BYTES as u64..FILE_BYTES];
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         let mut parts = others.into_iter().filter(|part| !part.is_empty());
         Ok(parts.try_for_each(|part| fallocate(&self.file, flags, part.start, part.end - part.start))?)
@@ -62,18 +62,18 @@ impl SlateFile {
     }
 
     /// Once its backend has given the client back, or has ended.
-    pub(crate) fn pack(&self) -> io::Result<Parcel> {
-        Parcel::pack(|at, bytes| self.file.read_exact_at(bytes, self.start + at as u64))
+    pub(crate) fn pack(&self) -> io::Result<DetachedSession> {
+        DetachedSession::pack(|at, bytes| self.file.read_exact_at(bytes, self.start + at as u64))
     }
 
     /// Before its backend gets the client.
-    pub(crate) fn unpack(&self, parcel: &Parcel, notes: &[u8]) -> io::Result<()> {
+    pub(crate) fn unpack(&self, detached_session: &DetachedSession, notes: &[u8]) -> io::Result<()> {
         assert!(notes.len() <= ORIGIN.len(), "a startup message and a name are short");
-        parcel.unpack(notes, |at, bytes| self.file.write_all_at(bytes, self.start + at as u64))
+        detached_session.unpack(notes, |at, bytes| self.file.write_all_at(bytes, self.start + at as u64))
     }
 }
 
-impl AsFd for SlateFile {
+impl AsFd for SharedStateFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
     }

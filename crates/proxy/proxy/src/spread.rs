@@ -18,7 +18,7 @@ pub struct Members {
 pub(crate) struct Spread {
     listen: String,
     all: watch::Receiver<Vec<Members>>,
-    turn: AtomicUsize,
+    time_slice: AtomicUsize,
 }
 
 impl Spread {
@@ -26,7 +26,7 @@ impl Spread {
         Spread {
             listen,
             all,
-            turn: AtomicUsize::new(0),
+            time_slice: AtomicUsize::new(0),
         }
     }
 
@@ -39,8 +39,11 @@ impl Spread {
     /// One after the other.
     pub(crate) fn next(&self) -> Option<Instance> {
         let mut available = self.available();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(available.len())?;
-        Some(available.swap_remove(turn))
+        let time_slice = self
+            .time_slice
+            .fetch_add(1, Ordering::Relaxed)
+            .checked_rem(available.len())?;
+        Some(available.swap_remove(time_slice))
     }
 
     /// Returns once an instance takes no new clients any more.

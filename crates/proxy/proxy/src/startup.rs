@@ -10,7 +10,7 @@ use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP
 
 use crate::logins::PendingLogin;
 use crate::origin::Origin;
-use crate::seats::Class;
+use crate::slots::PoolKey;
 
 /// 3.0.
 const PROTOCOL: u32 = 3 << 16;
@@ -125,13 +125,13 @@ impl Startup {
     }
 
     /// That of a client which begins with it.
-    pub(crate) fn class(&self) -> Class {
+    pub(crate) fn pool_key(&self) -> PoolKey {
         let role = self.option("user").unwrap_or_default();
         let database = self.option("database").filter(|database| !database.is_empty());
-        Class {
+        PoolKey {
             database: database.as_ref().unwrap_or(&role).as_ref().into(),
             role: role.into(),
-            kin: None,
+            fingerprint: None,
         }
     }
 

@@ -1,6 +1,6 @@
 //! A superuser's SQL session that depends on no role, database, default setting or line of `pg_hba.conf`.
 //!
-//! It logs in as the log shipper does (`pg-extension/src/shipper_login.rs`). It is a replication connection with a database, so it
+//! It logs in as the log shipper does (`pg-extension/src/session/shipper_login.rs`). It is a replication connection with a database, so it
 //! needs none of the `max_connections`. Client libraries cannot send the protocol option for that login.
 
 use std::io::{self, BufReader, Read, Write};

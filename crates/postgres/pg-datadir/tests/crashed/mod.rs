@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use pg_datadir::blob::Blob;
 use pg_datadir::import::{ImportedFile, classify};
 use pg_datadir::status_files::{self, StatusRange};
-use pg_datadir::{ControlFile, SkeletonInputs};
+use pg_datadir::{BootstrapInputs, ControlFile};
 use pg_wal::{DecodedRecord, Marks, StateChange, StreamDecoder, WAL_PAGE_BYTES, state_changes};
 use units::{Lsn, PAGE_BYTES, Page, PageKey, RelationKey, fork};
 
@@ -121,10 +121,10 @@ fn pages(bytes: &[u8]) -> impl Iterator<Item = Page> {
         .map(|page| Page::from_bytes(page).expect("one page"))
 }
 
-/// The inputs of a skeleton: the end of the log from the crashed cluster; what the volume's redo would have made of the
+/// The inputs of a bootstrap data directory: the end of the log from the crashed cluster; what the volume's redo would have made of the
 /// rest, from `recovered`, the same cluster after PostgreSQL's own recovery. Also the paths of the relation files.
-pub fn inputs(end: LogEnd, recovered: &Path, time: i64) -> (SkeletonInputs, Vec<String>) {
-    let mut inputs = SkeletonInputs {
+pub fn inputs(end: LogEnd, recovered: &Path, time: i64) -> (BootstrapInputs, Vec<String>) {
+    let mut inputs = BootstrapInputs {
         control: end.control,
         marks: end.marks,
         last_page: end.last_page,
@@ -176,7 +176,7 @@ pub fn inputs(end: LogEnd, recovered: &Path, time: i64) -> (SkeletonInputs, Vec<
     (inputs, forks.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Exactly the pages that a skeleton says it needs; one that does not exist yet is zeros.
+/// Exactly the pages that a bootstrap data directory says it needs; one that does not exist yet is zeros.
 fn needed_status(marks: &Marks, all: &BTreeMap<PageKey, Page>) -> BTreeMap<PageKey, Page> {
     let mut wanted = BTreeMap::new();
     let mut take = |range: &StatusRange| {

@@ -9,17 +9,18 @@
 //!
 //! Source: guc.c (`AlterSystemSetConfigFile`) of PostgreSQL 15.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, symlink};
+use std::fs;
+use std::io;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use ::io::{Access, replace_file};
 use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, Oid};
 
-use crate::errors;
-use crate::trial_start::{self, AUTO_SETTINGS as FILE};
+use crate::configuration::trial_start::{self, AUTO_SETTINGS as FILE};
+use crate::server::errors;
 
 const NEXT_LINK: &str = "borealis.auto.conf.link";
 /// `DbRoleSettingRelationId`. PostgreSQL locks no object of this catalog.
@@ -58,7 +59,7 @@ pub fn keep() {
         errors::raise(
             PgSqlErrorCode::ERRCODE_IO_ERROR,
             format!("cannot write {}: {error}", kept.display()),
-            "The settings are as they were.",
+            "The settings are unchanged.",
         );
     }
 }
@@ -81,21 +82,7 @@ fn check_and_keep(kept: &Path) -> io::Result<()> {
         }
         errors::warn(message);
     }
-    replace(kept, &written)
-}
-
-fn replace(kept: &Path, text: &[u8]) -> io::Result<()> {
-    let next = kept.with_extension("conf.next");
-    let mut file = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&next)?;
-    file.write_all(text)?;
-    file.sync_all()?;
-    fs::rename(&next, kept)?;
-    File::open(kept.parent().unwrap_or(kept))?.sync_all()
+    replace_file(kept, &written, Access::OwnerOnly)
 }
 
 /// Puts the link where PostgreSQL's file is.

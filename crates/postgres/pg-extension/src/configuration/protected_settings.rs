@@ -8,8 +8,8 @@ use std::sync::OnceLock;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, VariableSetKind};
 use pgrx::{PgSqlErrorCode, pg_guard};
 
-use crate::c_string::text;
-use crate::{builtin_functions, errors};
+use crate::server::c_string::text;
+use crate::server::{builtin_functions, errors};
 
 static STOCK_SET_CONFIG: OnceLock<[PGFunction; 1]> = OnceLock::new();
 

@@ -9,7 +9,9 @@ use std::ffi::{CStr, c_char, c_void};
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, GucSource, GucStringCheckHook};
 
-use crate::{client_socket, errors, settings};
+use crate::configuration::settings;
+use crate::server::errors;
+use crate::session::client_socket;
 
 static mut STOCK_CHECK: GucStringCheckHook = None;
 
@@ -20,7 +22,7 @@ pub fn install() {
     }
     // SAFETY: a setting that is a text begins with the common part.
     unsafe {
-        match crate::settings::places()
+        match crate::configuration::settings::places()
             .iter()
             .find(|setting| CStr::from_ptr((***setting).name) == c"application_name")
         {

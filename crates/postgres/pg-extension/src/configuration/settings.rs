@@ -40,7 +40,7 @@ pub fn define() {
     );
     text(
         c"borealis.spill_file",
-        c"File for what the overlay has no memory for; empty: borealis.spill.",
+        c"File for overlay pages that do not fit in memory. If it is empty, borealis.spill is used.",
         &raw mut SPILL_FILE,
     );
     text(
@@ -50,7 +50,7 @@ pub fn define() {
     );
     text(
         c"borealis.start_lsn",
-        c"Where the volume's log ended when this instance started.",
+        c"The end of the volume's WAL when this instance started.",
         &raw mut START_LSN,
     );
     text(
@@ -60,7 +60,7 @@ pub fn define() {
     );
     text(
         c"borealis.endpoint_socket",
-        c"Unix socket on which the cluster endpoint gives its clients away; empty: they stay with it.",
+        c"Unix socket on which the proxy hands client connections over. If it is empty, the proxy relays them.",
         &raw mut ENDPOINT_SOCKET,
     );
     text(
@@ -75,7 +75,7 @@ pub fn define() {
     );
     text_in_context(
         c"borealis.poolable_libraries",
-        c"Further libraries that keep no state for a session, so that sessions which use them may share backends.",
+        c"Additional libraries that keep no session state, so that using them does not pin a pooled session.",
         &raw mut POOLABLE_LIBRARIES,
         pg_sys::GucContext::PGC_SIGHUP,
     );
@@ -102,7 +102,7 @@ pub fn define() {
     );
     number(
         c"borealis.spill_size_max",
-        c"The most the spill file may grow to.",
+        c"The maximum size of the spill file.",
         &raw mut SPILL_MIB_MAX,
         library::SPILL_MIB,
         MIB,
@@ -116,7 +116,7 @@ pub fn define() {
     );
     number(
         c"borealis.readahead_blocks",
-        c"The most pages announced ahead of a sequential read.",
+        c"The maximum number of pages that a sequential scan reads ahead.",
         &raw mut READAHEAD_BLOCKS,
         library::READAHEAD_BLOCKS,
         0,
@@ -134,7 +134,7 @@ pub fn define() {
     );
     switch(
         c"borealis.warm_start",
-        c"Whether a new server brings what the page cache kept into its buffers by itself.",
+        c"Whether a new server automatically loads pages from the page cache into shared buffers.",
         &raw mut WARM_START,
         true,
     );

@@ -13,7 +13,7 @@ use std::{env, fs, io};
 
 use pgrx::pg_sys;
 
-use crate::c_string::text;
+use crate::server::c_string::text;
 
 /// The file that `ALTER SYSTEM` writes in the data directory, where every process of PostgreSQL works.
 pub const AUTO_SETTINGS: &str = "postgresql.auto.conf";

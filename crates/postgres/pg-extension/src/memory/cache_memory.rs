@@ -15,9 +15,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use page_cache::{Cuts, DiskPages, Header, Layout, Noted, Part, Partition, PartitionHeader, PartitionParts};
 use units::{Lsn, PageKey};
 
-use crate::memory_access::map_shared;
-use crate::page::PageBytes;
-use crate::{errors, settings, shared_memory};
+use crate::configuration::settings;
+use crate::memory::shared_memory;
+use crate::server::errors;
+use crate::server::memory_access::map_shared;
+use crate::storage::page::PageBytes;
 
 static OWN: OnceLock<Mapped> = OnceLock::new();
 /// Of a server that began as a reader. It has as many partitions as the other.

@@ -20,8 +20,11 @@ use std::time::{Duration, Instant};
 use pgrx::pg_sys;
 use supervision::is_every_processor_taken;
 
-use crate::memory_access::{HUGE_PAGE_BYTES, map_shared};
-use crate::{cache_memory, client_places, promotion, self_check};
+use crate::memory::cache_memory;
+use crate::replica::promotion;
+use crate::server::memory_access::{HUGE_PAGE_BYTES, map_shared};
+use crate::server::{process, self_check};
+use crate::session::client_places;
 
 const SMALL_PAGE_BYTES: usize = 4 << 10;
 const SMALL_PAGES: usize = HUGE_PAGE_BYTES / SMALL_PAGE_BYTES;
@@ -78,7 +81,7 @@ unsafe extern "C" fn mask_signals(how: c_int, new: *const libc::sigset_t, old: *
     static STARTED: Once = Once::new();
     // SAFETY: plain variables of this process, and the server's own arguments.
     unsafe {
-        if pg_sys::MyBackendType == pg_sys::BackendType::B_BG_WRITER && SETTING != OFF {
+        if process::backend_type() == pg_sys::BackendType::B_BG_WRITER && SETTING != OFF {
             STARTED.call_once(start);
         }
         libc::sigprocmask(how, new, old)

@@ -13,12 +13,13 @@ use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64};
 use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
 
-use crate::counters::Counters;
-use crate::fixed_table::{FixedTable, Place, TableHeader};
-use crate::overlay_partition::{Kept, Partition, PartitionHeader, Slot};
-use crate::page::PageBytes;
-use crate::size_entry::{SizeEntry, SizesTable};
-use crate::{errors, settings};
+use crate::configuration::settings;
+use crate::memory::counters::Counters;
+use crate::memory::fixed_table::{FixedTable, Place, TableHeader};
+use crate::server::errors;
+use crate::storage::overlay_partition::{Kept, Partition, PartitionHeader, Slot};
+use crate::storage::page::PageBytes;
+use crate::storage::size_entry::{SizeEntry, SizesTable};
 
 /// Slots for last-written LSNs: 8 MiB, of which memory is taken where pages were written.
 const LAST_WRITTEN_SLOTS: usize = 1 << 20;
@@ -180,7 +181,7 @@ pub fn create() {
     if found || SHARED.set(shared).is_err() {
         errors::die(
             "the server restarts in place, and its pages would be older than its log".to_owned(),
-            "Start the instance anew.",
+            "Restart the instance.",
         );
     }
     for index in 0..SIZES_PARTITIONS {
@@ -239,7 +240,7 @@ pub fn held_since() -> &'static AtomicI64 {
     unsafe { &*shared().held_since }
 }
 
-/// How many backends have a client that was not lent.
+/// How many backends have a client that was not attached.
 pub fn direct_clients() -> &'static AtomicU32 {
     // SAFETY: as in `counters`.
     unsafe { &*shared().direct_clients }

@@ -11,8 +11,8 @@ use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder, BgWorkerStartTi
 use pgrx::pg_guard;
 use pgrx::pg_sys::Datum;
 
-use crate::shared_catalogs::databases;
-use crate::warm_start::{self, connect, is_told_to_end};
+use crate::server::shared_catalogs::databases;
+use crate::storage::warm_start::{self, connect, is_told_to_end};
 
 /// Of more databases, most have no clients at any one time.
 const DATABASES_MAX: usize = 8;

@@ -17,7 +17,7 @@ use std::os::unix::fs::MetadataExt;
 use pgrx::pg_sys;
 use units::Lsn;
 
-use crate::self_check;
+use crate::server::self_check;
 
 thread_local! {
     /// The original, until the copy begins.

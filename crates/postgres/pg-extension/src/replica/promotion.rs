@@ -16,10 +16,11 @@ use pgrx::{PgSqlErrorCode, pg_guard};
 use units::{Lsn, PAGE_BYTES, RelationKey, fork};
 use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
-use crate::c_string::text;
-use crate::{
-    broker_client, builtin_functions, cache_memory, errors, first_logins, free_space, last_log_file, log_position,
-};
+use crate::memory::cache_memory;
+use crate::replica::{first_logins, last_log_file};
+use crate::server::c_string::text;
+use crate::server::{builtin_functions, errors, log_position};
+use crate::storage::{broker_client, free_space};
 
 /// How the startup process takes the signal to promote.
 static STOCK_HANDLER: OnceLock<pg_sys::pqsigfunc> = OnceLock::new();

@@ -16,8 +16,10 @@ use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, BufferTag, DecodedBkpBlock, LWLock, LWLockMode, RmgrData, XLogReaderState};
 use units::{Lsn, PageKey};
 
-use crate::counters::count;
-use crate::{cache, databases, last_written, log_position, overlay, shared_memory, storage_manager, tablespaces};
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::log_position;
+use crate::storage::{cache, databases, last_written, overlay, storage_manager, tablespaces};
 
 type Redo = unsafe extern "C-unwind" fn(*mut XLogReaderState);
 

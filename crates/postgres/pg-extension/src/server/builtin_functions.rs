@@ -9,9 +9,9 @@ use std::cell::RefCell;
 use std::ffi::{CStr, c_char, c_int};
 use std::mem::ManuallyDrop;
 
-use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
+use pgrx::pg_sys::{Datum, FunctionCallInfo, Oid, PGFunction};
 
-use crate::{errors, memory_access};
+use crate::server::{errors, memory_access};
 
 /// A function as the server calls it.
 pub type Function = unsafe extern "C-unwind" fn(FunctionCallInfo) -> Datum;
@@ -32,26 +32,13 @@ unsafe extern "C" {
     static fmgr_nbuiltins: c_int;
 }
 
-static mut PREVIOUS_LOOKUP: pg_sys::needs_fmgr_hook_type = None;
-
 thread_local! {
     static REPLACED: RefCell<ManuallyDrop<Vec<Oid>>> = const { RefCell::new(ManuallyDrop::new(Vec::new())) };
 }
 
-/// Makes JIT-compiled code call the replacements, too; in the postmaster.
-pub fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS_LOOKUP = pg_sys::needs_fmgr_hook;
-        pg_sys::needs_fmgr_hook = Some(needs_lookup);
-    }
-}
-
-/// An error of the previous hook passes over this frame as it was raised.
-unsafe extern "C-unwind" fn needs_lookup(function: Oid) -> bool {
-    // SAFETY: `PREVIOUS_LOOKUP` was set in `install`, and gets PostgreSQL's own argument.
-    let is_hooked = unsafe { PREVIOUS_LOOKUP.is_some_and(|previous| previous(function)) };
-    is_hooked || REPLACED.with_borrow(|replaced| replaced.contains(&function))
+/// Whether this built-in function was replaced.
+pub fn is_replaced(function: Oid) -> bool {
+    REPLACED.with_borrow(|replaced| replaced.contains(&function))
 }
 
 /// Replaces functions by name, and gives the stock ones; in the postmaster, so that every process has them.

@@ -8,7 +8,7 @@ use pgrx::pg_sys::{self, Datum, SysCacheIdentifier};
 ///
 /// # Safety
 /// In a transaction; `Row` must be what the cache's rows begin with.
-pub(super) unsafe fn row<Row>(cache: SysCacheIdentifier::Type, key: Datum) -> Option<Row> {
+pub unsafe fn row<Row>(cache: SysCacheIdentifier::Type, key: Datum) -> Option<Row> {
     // SAFETY: see above.
     unsafe { read(cache, key, |tuple| pg_sys::GETSTRUCT(tuple).cast::<Row>().read()) }
 }
@@ -17,7 +17,7 @@ pub(super) unsafe fn row<Row>(cache: SysCacheIdentifier::Type, key: Datum) -> Op
 ///
 /// # Safety
 /// In a transaction; `Value` must own its data, and match the type of the column.
-pub(super) unsafe fn column<Value: pgrx::FromDatum>(
+pub unsafe fn column<Value: pgrx::FromDatum>(
     cache: SysCacheIdentifier::Type,
     key: Datum,
     number: u32,

@@ -26,11 +26,11 @@ fn lasting() -> impl Iterator<Item = &'static MemoryContextData> {
 }
 
 /// Those of them that were made since the last [`mark`]: PostgreSQL puts a new one first.
-pub(super) fn lasting_since_mark() -> impl Iterator<Item = &'static MemoryContextData> {
+pub fn lasting_since_mark() -> impl Iterator<Item = &'static MemoryContextData> {
     lasting().take_while(|context| !std::ptr::eq(*context, MARK.load(Ordering::Relaxed)))
 }
 
-pub(super) fn mark() {
+pub fn mark() {
     // SAFETY: a context of this process's, which nobody uses or deletes. Its name lives for ever.
     unsafe {
         if MARK.load(Ordering::Relaxed).is_null() {
@@ -47,15 +47,12 @@ pub(super) fn mark() {
 }
 
 /// The entries of PostgreSQL's hash table of this name; none if the process has not created it.
-pub(super) fn entries_of<Entry>(table: &CStr) -> Vec<*mut Entry> {
+pub fn entries_of<Entry>(table: &CStr) -> Vec<*mut Entry> {
     table_among(lasting(), table).map(Table::entries).unwrap_or_default()
 }
 
 /// The hash table of this name, if it has one of these contexts.
-pub(super) fn table_among(
-    mut contexts: impl Iterator<Item = &'static MemoryContextData>,
-    name: &CStr,
-) -> Option<Table> {
+pub fn table_among(mut contexts: impl Iterator<Item = &'static MemoryContextData>, name: &CStr) -> Option<Table> {
     let context = contexts.find(|context| is(context.ident, name) && is(context.name, c"dynahash"))?;
     // SAFETY: a table's context is named by the text right behind the table, which is checked.
     unsafe {
@@ -66,10 +63,10 @@ pub(super) fn table_among(
 }
 
 /// One of PostgreSQL's private hash tables. It is used at once, before PostgreSQL can destroy it.
-pub(super) struct Table(*mut pg_sys::HTAB);
+pub struct Table(*mut pg_sys::HTAB);
 
 impl Table {
-    pub(super) fn entries<Entry>(self) -> Vec<*mut Entry> {
+    pub fn entries<Entry>(self) -> Vec<*mut Entry> {
         // SAFETY: the table exists, and the scan is run to its end.
         unsafe {
             let mut scan: pg_sys::HASH_SEQ_STATUS = std::mem::zeroed();
@@ -81,7 +78,7 @@ impl Table {
 
     /// # Safety
     /// The table must have such keys and entries.
-    pub(super) unsafe fn find<'a, Key, Entry>(self, key: Key) -> Option<&'a mut Entry> {
+    pub unsafe fn find<'a, Key, Entry>(self, key: Key) -> Option<&'a mut Entry> {
         let action = pg_sys::HASHACTION::HASH_FIND;
         // SAFETY: see above.
         unsafe {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use pgrx::pg_sys;
 use units::Lsn;
 
-use crate::shared_memory;
+use crate::memory::shared_memory;
 
 const PAGE_BYTES: u64 = pg_sys::XLOG_BLCKSZ as u64;
 /// `SizeOfXLogShortPHD` and `SizeOfXLogLongPHD`: what stands on a log page before the first record.
@@ -40,7 +40,7 @@ pub fn replayed() -> Option<Lsn> {
     (replayed != 0 && unsafe { pg_sys::RecoveryInProgress() }).then_some(Lsn::from_raw(replayed))
 }
 
-/// A reader has all log up to here. The records of its skeleton, which end below its start, change nothing.
+/// A reader has all log up to here. The records of its bootstrap data directory, which end below its start, change nothing.
 pub fn note_replayed(end: Lsn) {
     shared_memory::replayed().fetch_max(end.raw(), Ordering::AcqRel);
 }

@@ -3,17 +3,17 @@
 use std::ffi::{c_int, c_void};
 use std::{io, ptr};
 
-use crate::errors;
+use crate::server::errors;
 
+/// The size of a memory page on x86-64, the only architecture that the library supports.
+const SMALL_PAGE_BYTES: usize = 4 << 10;
 /// On x86-64.
 pub const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// The tables lie in memory that the loader made read-only after relocation. Before any child exists.
 pub fn make_writable(table: *mut c_void, bytes: usize, writable: bool) {
-    // SAFETY: `sysconf` touches no memory.
-    let page_bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
-    let start = table as usize & !(page_bytes - 1);
-    let bytes = (table as usize + bytes).next_multiple_of(page_bytes) - start;
+    let start = table as usize & !(SMALL_PAGE_BYTES - 1);
+    let bytes = (table as usize + bytes).next_multiple_of(SMALL_PAGE_BYTES) - start;
     let access: c_int = libc::PROT_READ | if writable { libc::PROT_WRITE } else { 0 };
     // SAFETY: whole pages of the server's own data, which stay mapped and readable.
     if unsafe { libc::mprotect(start as *mut c_void, bytes, access) } != 0 {

@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// No request to cancel is meant for this one.
-pub(super) fn run<R>(body: impl FnOnce() -> R) -> R {
+pub fn run<R>(body: impl FnOnce() -> R) -> R {
     struct Ending;
     impl Drop for Ending {
         fn drop(&mut self) {
@@ -32,6 +32,6 @@ pub(super) fn run<R>(body: impl FnOnce() -> R) -> R {
 }
 
 /// Whether the transaction at hand is not the client's.
-pub(super) fn is_under_way() -> bool {
+pub fn is_under_way() -> bool {
     IS_UNDER_WAY.get()
 }

@@ -18,8 +18,12 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use pgrx::pg_sys;
+use rustix::process::{Pid, getpid, getppid};
 
-use crate::{cache_memory, drain, errors, self_check, settings};
+use crate::configuration::settings;
+use crate::memory::cache_memory;
+use crate::server::{errors, self_check};
+use crate::session::drain;
 
 /// The first child that slept through a failover ends so long after the postmaster. The next writer has its first commits by then.
 const LINGER_MIN: Duration = Duration::from_millis(100);
@@ -37,7 +41,7 @@ unsafe extern "C" {
 static FORKING: AtomicI32 = AtomicI32::new(0);
 
 /// Arms the postmaster, and every child it will fork. Does nothing without `borealis.instance_pid`.
-pub fn tie_to_instance_process() {
+pub fn end_with_instance_process() {
     let Some(instance) = settings::instance_pid() else {
         return;
     };
@@ -52,8 +56,7 @@ pub fn tie_to_instance_process() {
     }
     self_check::replace_import("prctl", libc::prctl as _, stay_armed as _);
     self_check::replace_import("epoll_wait", libc::epoll_wait as _, sleep as _);
-    // SAFETY: no arguments, no memory.
-    let parent = unsafe { libc::getppid() };
+    let parent = parent_pid();
     if parent != instance {
         errors::die(
             format!("process {parent} started this server, not the instance process {instance}"),
@@ -99,7 +102,7 @@ unsafe extern "C" fn sleep(set: c_int, events: *mut libc::epoll_event, count: c_
         if !PostmasterIsAliveInternal() {
             linger();
         }
-        if !arm() || libc::getppid() != pg_sys::PostmasterPid {
+        if !arm() || parent_pid() != pg_sys::PostmasterPid {
             libc::_exit(1);
         }
         *libc::__errno_location() = errno;
@@ -129,10 +132,14 @@ unsafe fn arm() -> bool {
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as c_ulong) == 0 }
 }
 
+/// A bare system call, which is async-signal-safe.
+fn parent_pid() -> libc::pid_t {
+    Pid::as_raw(getppid())
+}
+
 /// Runs in the process that forks, right before.
 unsafe extern "C" fn note_parent() {
-    // SAFETY: no arguments, no memory.
-    FORKING.store(unsafe { libc::getpid() }, Ordering::Relaxed);
+    FORKING.store(getpid().as_raw_pid(), Ordering::Relaxed);
 }
 
 /// Runs in every new process, right after the fork.
@@ -140,7 +147,7 @@ unsafe extern "C" fn arm_child() {
     // SAFETY: only async-signal-safe system calls.
     unsafe {
         // Another parent than the one that forked us: it died before we asked, and another process adopted us.
-        if !arm() || libc::getppid() != FORKING.load(Ordering::Relaxed) {
+        if !arm() || parent_pid() != FORKING.load(Ordering::Relaxed) {
             libc::_exit(1);
         }
     }

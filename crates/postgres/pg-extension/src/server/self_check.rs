@@ -11,8 +11,8 @@
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
-use crate::function_table::Table;
-use crate::{errors, memory_access};
+use crate::server::{errors, memory_access};
+use crate::storage::function_table::Table;
 
 // The functions are never called by these declarations: they only name addresses.
 #[rustfmt::skip]

@@ -7,11 +7,11 @@ use std::time::Duration;
 use pgrx::pg_sys;
 
 /// See the module.
-pub(super) struct WaitSet(*mut pg_sys::WaitEventSet);
+pub struct WaitSet(*mut pg_sys::WaitEventSet);
 
 impl WaitSet {
     /// The file stays open for as long as anybody waits.
-    pub(super) fn on(file: c_int) -> WaitSet {
+    pub fn on(file: c_int) -> WaitSet {
         // SAFETY: in a backend, which keeps its latch to its end.
         unsafe {
             let events = [
@@ -28,7 +28,7 @@ impl WaitSet {
     }
 
     /// Until the file can be read, the latch is set, or the time is up. An interrupt may end the process.
-    pub(super) fn wait(&self, limit: Option<Duration>) {
+    pub fn wait(&self, limit: Option<Duration>) {
         let limit_ms = limit.map_or(-1, |limit| limit.as_millis() as c_long + 1);
         // SAFETY: as PostgreSQL waits for its client (`secure_read`, be-secure.c).
         unsafe {

@@ -15,9 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::{pg_guard, pg_sys};
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
-use crate::last_words::{METHODS, Methods};
-use crate::{errors, handover, reserved_name, settings};
+use crate::configuration::{reserved_name, settings};
+use crate::server::errors;
+use crate::session::handover;
+use crate::session::send_guard::{METHODS, Methods};
 
 /// The kind of the message that answers an unknown protocol option (`NegotiateProtocolVersion`).
 const UNKNOWN_OPTION: c_char = b'v' as c_char;
@@ -28,7 +29,6 @@ unsafe extern "C-unwind" {
     fn load_hba() -> bool;
 }
 
-static mut PREVIOUS: AuthenticationHook = None;
 /// PostgreSQL's own way to its client.
 static mut STOCK: *const Methods = std::ptr::null();
 static IS_SHIPPER: AtomicBool = AtomicBool::new(false);
@@ -44,8 +44,6 @@ pub fn install() {
         let watching = Box::leak(Box::new(*STOCK));
         watching.putmessage = first_message;
         METHODS = watching;
-        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
-        CLIENT_AUTHENTICATION_HOOK = Some(authenticated);
     }
 }
 
@@ -73,7 +71,7 @@ unsafe extern "C-unwind" fn first_message(kind: c_char, content: *const c_char, 
 }
 
 fn has_read(rule: &[u8]) -> bool {
-    let complain = |error: &io::Error| errors::warn(format!("our own line for pg_hba.conf cannot be read: {error}"));
+    let complain = |error: &io::Error| errors::warn(format!("cannot load the built-in pg_hba.conf rule: {error}"));
     read(rule).inspect_err(complain).is_ok()
 }
 
@@ -94,18 +92,16 @@ fn read(rule: &[u8]) -> io::Result<()> {
     if is_read {
         Ok(())
     } else {
-        Err(io::Error::other("PostgreSQL does not take it"))
+        Err(io::Error::other("PostgreSQL rejected it"))
     }
 }
 
-/// Called when it is known who the client is, or that it may not come in.
-#[pg_guard]
-unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int) {
-    // SAFETY: set in `install`; the arguments are PostgreSQL's own. Most clients are let in before anything is sent to them.
+/// Restores PostgreSQL's output methods after the authentication. Most clients get no message before that.
+pub fn stop_watching() {
+    // SAFETY: plain variables of this process. `STOCK` is null if `install` has changed nothing.
     unsafe {
-        if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
+        if !STOCK.is_null() {
+            METHODS = STOCK;
         }
-        METHODS = STOCK;
     }
 }

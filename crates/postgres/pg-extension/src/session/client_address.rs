@@ -20,9 +20,10 @@ use rustix::io::retry_on_intr;
 use rustix::net::SocketAddrAny;
 use wire_format::handover::{Call, Ends};
 
-use crate::client_socket::{self, Port};
-use crate::timeouts::AuthenticationTimeout;
-use crate::{endpoint, self_check};
+use crate::server::self_check;
+use crate::server::timeouts::AuthenticationTimeout;
+use crate::session::client_socket::{self, Port};
+use crate::session::endpoint;
 
 /// In the postmaster.
 pub fn install() {

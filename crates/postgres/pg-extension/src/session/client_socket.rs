@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use pgrx::pg_sys;
 use wire_format::handover::Ends;
 
-use crate::errors;
+use crate::server::{errors, process};
 
 /// The beginning of `WaitEventSet`.
 #[repr(C)]
@@ -165,7 +165,7 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
         // `pg_stat_activity` has it once the backend has begun, and readers try again while the count is odd.
         if let Some(shown) = pg_sys::MyBEEntry
             .as_mut()
-            .filter(|shown| shown.st_procpid == pg_sys::MyProcPid)
+            .filter(|shown| shown.st_procpid == process::pid())
         {
             let count = AtomicI32::from_ptr(&raw mut shown.st_changecount);
             count.fetch_add(1, Ordering::SeqCst);

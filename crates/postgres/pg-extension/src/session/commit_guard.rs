@@ -3,12 +3,12 @@
 //! PostgreSQL waits for its synchronous standby, the instance process, before it shows a commit to anybody. But a session
 //! may turn that wait off, a cancel or a terminate cuts it short with a mere warning, and then the transaction is visible
 //! and reported while the volume may lose it. So before every commit, those of prepared transactions by a statement
-//! (`statements`) or by a subscription's worker (`subscriptions`) among them:
+//! (`utility_statements`) or by a subscription's worker (`subscriptions`) among them:
 //!
 //! - `synchronous_commit` is raised to `on`, whatever the session says;
 //! - SIGINT and SIGTERM are held back until the commit is over. On SIGTERM the client's connection is shut, so that no answer
-//!   ever leaves, unless the next server is to answer it (`lending`); the transaction stays invisible until its quorum;
-//! - a process whose wait the postmaster's death cut short, a moment before the kernel kills it as well (`life`), ends at once:
+//!   ever leaves, unless the next server is to answer it (`pooling`); the transaction stays invisible until its quorum;
+//! - a process whose wait the postmaster's death cut short, a moment before the kernel kills it as well (`parent_death`), ends at once:
 //!   it would go on, and a subscription's worker would tell its publisher that it needs the transaction no more.
 //!
 //! Invariants:
@@ -17,13 +17,13 @@
 
 mod subscriptions;
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, SyncCommitLevel, XactEvent};
 
-use crate::{client_socket, lending};
+use crate::server::process;
+use crate::session::{client_socket, pooling};
 
 const WANTED: c_int = SyncCommitLevel::SYNCHRONOUS_COMMIT_REMOTE_FLUSH as c_int;
 /// No value of `synchronous_commit`: nothing to put back.
@@ -87,7 +87,7 @@ extern "C" fn on_signal(number: c_int) {
     signal.arrived.store(true, Ordering::SeqCst);
     if number == libc::SIGTERM
         && let Some(socket) = client_socket::own()
-        && !lending::outlives_server()
+        && !pooling::outlives_server()
     {
         // SAFETY: shuts a socket down without closing it; harmless if it is shut already. `errno` is put back, as a
         // handler must.
@@ -100,14 +100,8 @@ extern "C" fn on_signal(number: c_int) {
     }
 }
 
-/// Watches every transaction; in the postmaster, so that every process inherits it.
-pub fn install() {
-    // SAFETY: the callback lives as long as the library, which is never unloaded.
-    unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut()) };
-}
-
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Guards a commit from its beginning to its end.
+pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE => {
             subscriptions::watch();
@@ -128,7 +122,7 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
 /// Whether this is a client's transaction that has only read, after an earlier one: a backend sets its handlers before its first.
 fn needs_no_wrapping() -> bool {
     // SAFETY: plain variables of this process.
-    let (kind, id) = unsafe { (pg_sys::MyBackendType, pg_sys::GetTopTransactionIdIfAny()) };
+    let (kind, id) = unsafe { (process::backend_type(), pg_sys::GetTopTransactionIdIfAny()) };
     let was_wrapped = |signal: &Signal| signal.previous.load(Ordering::Relaxed) != 0;
     kind == pg_sys::BackendType::B_BACKEND && id == pg_sys::InvalidTransactionId && SIGNALS.iter().all(was_wrapped)
 }

@@ -1,17 +1,19 @@
-//! How many backends are left for the endpoint, beside those whose clients it has not lent: by an instance's own port, or with TLS before 1.3.
+//! How many backends are left for the endpoint, beside those whose clients it has not attached: by an instance's own port, or with TLS
+//! before 1.3.
 
 use std::ffi::c_int;
 use std::sync::atomic::Ordering;
 
 use pgrx::{pg_guard, pg_sys};
 
-use crate::shared_memory;
+use crate::memory::shared_memory;
+use crate::server::process;
 
 /// This backend is one of those, until it ends. A walsender has a place of another kind.
 pub fn count_in() {
     // SAFETY: a plain variable; the function lives as long as the library.
     unsafe {
-        if !pg_sys::am_walsender {
+        if !process::is_walsender() {
             shared_memory::direct_clients().fetch_add(1, Ordering::Relaxed);
             pg_sys::before_shmem_exit(Some(count_out), pg_sys::Datum::null());
         }

@@ -1,6 +1,6 @@
 //! Before an orderly failover the writer lets its clients' transactions end, and get their answers.
 //!
-//! A transaction that begins too late waits. That of a lent client waits unread, and the next writer runs it. Any other waits before
+//! A transaction that begins too late waits. That of an attached client waits unread, and the next writer runs it. Any other waits before
 //! its first statement does anything, and is lost with its connection. If the failover does not come, both go on.
 //!
 //! `nextval` hands out values on the strength of a WAL record that another transaction has written and not flushed. So the drain makes
@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
-use crate::client_places::{self, Client};
-use crate::{log_position, shared_memory};
+use crate::memory::shared_memory;
+use crate::server::{log_position, process};
+use crate::session::client_places::{self, Client};
 
 /// How long new transactions wait for a failover.
 const HOLD_US: i64 = 2_000_000;
@@ -45,7 +46,8 @@ pub fn hold_if_late() {
     let since = shared_memory::held_since().load(Ordering::Acquire);
     // SAFETY: variables of this process.
     let is_late = || unsafe {
-        pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND && since < pg_sys::GetCurrentTransactionStartTimestamp()
+        process::backend_type() == pg_sys::BackendType::B_BACKEND
+            && since < pg_sys::GetCurrentTransactionStartTimestamp()
     };
     if since != 0 && !HOLDS_READS.load(Ordering::Relaxed) && is_late() {
         hold(since, || {
@@ -87,7 +89,7 @@ pub fn hold_answer() {
     // SAFETY: variables of this process. Both counts are zero only if it holds no LWLock, is not exiting and is in no signal handler
     // that sends a message.
     let can_wait = || unsafe {
-        pg_sys::MyBackendType == pg_sys::BackendType::B_BACKEND
+        process::backend_type() == pg_sys::BackendType::B_BACKEND
             && (pg_sys::InterruptHoldoffCount, pg_sys::CritSectionCount) == (0, 0)
     };
     // SAFETY: reads the clock.
@@ -115,7 +117,7 @@ pub fn take(step: Drain) {
     if step == Drain::Hold {
         // SAFETY: reads the clock.
         shared_memory::held_since().store(unsafe { pg_sys::GetCurrentTimestamp() }, Ordering::SeqCst);
-        // A sleep that began before this would end in a kill (`life`).
+        // A sleep that began before this would end in a kill (`parent_death`).
         client_places::wake_all();
     }
     let (began, before) = (Instant::now(), client_places::all().collect::<Vec<_>>());

@@ -1,10 +1,10 @@
-//! What PostgreSQL's OpenSSL knows of a client with TLS, so that the slate can go on without it.
+//! What PostgreSQL's OpenSSL knows of a client with TLS, so that the shared state can go on without it.
 //!
 //! Handshake and authentication are PostgreSQL's own. OpenSSL tells the traffic secrets of TLS 1.3 as it would for a key log, and
 //! shows each record, which is counted here. A backend that gets such a client from another one gives PostgreSQL a connection to look
 //! at, for `pg_stat_ssl` and `sslinfo`.
 //!
-//! Invariant: once the slate has the secrets, OpenSSL sends nothing more.
+//! Invariant: once the shared state has the secrets, OpenSSL sends nothing more.
 //!
 //! Source: be-secure-openssl.c (`be_tls_init`, `be_tls_close`), backend_status.c (`pgstat_bestart`) of PostgreSQL 15.
 
@@ -15,8 +15,8 @@ use std::ptr::null_mut;
 use pg_session::{Number, Secrets};
 use pgrx::pg_sys;
 
-use crate::client_socket::Port;
-use crate::errors;
+use crate::server::errors;
+use crate::session::client_socket::Port;
 
 /// Kinds of what OpenSSL shows (ssl3.h): the head of a record, and a message of the handshake.
 const RECORD_HEAD: c_int = 0x100;
@@ -27,12 +27,10 @@ const KEY_UPDATE: u8 = 24;
 
 /// Any of OpenSSL's own structures.
 pub type Opaque = *mut c_void;
-type ContextHook = Option<unsafe extern "C-unwind" fn(Opaque, bool)>;
 type MessageCallback = unsafe extern "C" fn(c_int, c_int, c_int, *const u8, usize, Opaque, Opaque);
 
 // The server's own library: this one links none.
 unsafe extern "C" {
-    static mut openssl_tls_init_hook: ContextHook;
     pub fn SSL_read(connection: Opaque, into: *mut c_void, bytes: c_int) -> c_int;
     pub fn SSL_write(connection: Opaque, from: *const c_void, bytes: c_int) -> c_int;
     pub fn SSL_shutdown(connection: Opaque) -> c_int;
@@ -56,8 +54,6 @@ unsafe extern "C" {
     fn d2i_X509(reused: *mut Opaque, from: *mut *const u8, bytes: c_long) -> Opaque;
 }
 
-static mut PREVIOUS: ContextHook = None;
-
 /// What OpenSSL has told of one direction.
 #[derive(Default)]
 struct Direction {
@@ -72,22 +68,13 @@ thread_local! {
     static DIRECTIONS: RefCell<[Direction; 2]> = RefCell::default();
 }
 
-/// In the postmaster, before it reads its certificate.
-pub fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+/// Has OpenSSL report the secrets and records of every connection of this context.
+///
+/// # Safety
+/// `context` must be an `SSL_CTX`.
+pub unsafe fn observe(context: Opaque) {
+    // SAFETY: see above; both callbacks live as long as the library.
     unsafe {
-        PREVIOUS = openssl_tls_init_hook;
-        openssl_tls_init_hook = Some(on_context);
-    }
-}
-
-/// An error of the hook before passes over this frame as it was raised.
-unsafe extern "C-unwind" fn on_context(context: Opaque, is_start: bool) {
-    // SAFETY: PostgreSQL's own arguments; both callbacks live as long as the library.
-    unsafe {
-        if let Some(previous) = PREVIOUS {
-            previous(context, is_start);
-        }
         SSL_CTX_set_keylog_callback(context, on_secret);
         SSL_CTX_set_msg_callback(context, on_message);
     }
@@ -162,7 +149,7 @@ pub fn certificate() -> Vec<u8> {
     }
 }
 
-/// Those of a client whose records the slate can make: it has TLS 1.3, and takes records of any length.
+/// Those of a client whose records the shared state can make: it has TLS 1.3, and takes records of any length.
 pub fn secrets() -> Option<Secrets> {
     // SAFETY: a connection has its session once the handshake has ended. 1 to 4 name a limit (RFC 6066, section 4).
     if let 1..=4 = unsafe { SSL_SESSION_get_max_fragment_length(SSL_get_session(port()?.ssl)) } {
@@ -181,9 +168,9 @@ pub fn is_settled() -> bool {
 /// Takes the connection from OpenSSL. Gives its secrets, and the numbers of the next record from the client and of the next one to it.
 pub fn take() -> Option<(Secrets, [Number; 2])> {
     let port = port()?;
-    // SAFETY: PostgreSQL's own connection. Its last record would have a number that the slate has used.
+    // SAFETY: PostgreSQL's own connection. Its last record would have a number that the shared state has used.
     unsafe { SSL_set_quiet_shutdown(port.ssl, 1) };
-    let secrets = secrets().expect("the endpoint gives a slate only for a client that was introduced");
+    let secrets = secrets().expect("the endpoint gives a shared state only for a client that was introduced");
     let numbers = DIRECTIONS.with_borrow(|both| both.each_ref().map(|direction| Number(direction.records_count)));
     Some((secrets, numbers))
 }
@@ -192,7 +179,7 @@ pub fn take() -> Option<(Secrets, [Number; 2])> {
 pub fn show(suite: u16, certificate: &[u8]) {
     let made = |what: Opaque| match what.is_null() {
         true => errors::die(
-            "OpenSSL does not take what the client began with".to_owned(),
+            "OpenSSL cannot restore the client's TLS session".to_owned(),
             "Connect again.",
         ),
         false => what,

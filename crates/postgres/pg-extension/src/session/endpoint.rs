@@ -9,7 +9,7 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 use wire_format::handover::{Call, YES};
 
-use crate::settings;
+use crate::configuration::settings;
 
 /// How long the endpoint may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

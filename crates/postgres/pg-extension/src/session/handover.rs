@@ -4,11 +4,11 @@
 //! bytes, at the cost of two more wake-ups for every message. So once a client is authenticated this process asks the
 //! endpoint for the client's socket and puts it in the place of its own. Whatever is in the way, a client that went on
 //! talking before it was let in or an endpoint that does not answer, leaves everything as it was. A client that
-//! comes with a slate outlives this process (`lending`).
+//! comes with a shared state outlives this process (`pooling`).
 //!
 //! Source: auth.c (`ClientAuthentication`) of PostgreSQL 15.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_void;
 use std::io;
 use std::net::TcpStream;
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
@@ -18,11 +18,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use pgrx::pg_sys;
 use wire_format::handover::{Call, FULL, Handover, YES, cancel_key};
 
-use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port, connection};
-use crate::lending::{self, SharedBoard};
-use crate::{client_address, client_socket, direct_clients, encryption, endpoint, errors, settings};
+use crate::configuration::settings;
+use crate::server::{errors, process};
+use crate::session::client_socket::{Port, connection};
+use crate::session::pooling::{self, SharedChannel};
+use crate::session::{client_address, client_socket, direct_clients, encryption, endpoint};
 
-const STATUS_OK: c_int = 0;
 /// Where `tcpi_bytes_received`, `tcpi_bytes_sent` and `tcpi_bytes_retrans` stand in the kernel's `struct tcp_info`
 /// (linux/tcp.h), which libc knows in part only.
 const BYTES_RECEIVED_AT: usize = 128;
@@ -34,30 +35,19 @@ unsafe extern "C-unwind" {
     fn pq_buffer_has_data() -> bool;
 }
 
-static mut PREVIOUS: AuthenticationHook = None;
 /// The client was let in without a password, since the endpoint has brought it back.
 static IS_RETURNING: AtomicBool = AtomicBool::new(false);
 
 /// What the endpoint gives.
 struct Given {
     client: OwnedFd,
-    board: Option<SharedBoard>,
+    channel: Option<SharedChannel>,
     endpoint: UnixStream,
 }
 
-/// Asks for every client from now on; in the postmaster. Does nothing without `borealis.endpoint_socket`.
-pub fn install() {
-    if settings::endpoint_socket().is_empty() {
-        return;
-    }
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
-        CLIENT_AUTHENTICATION_HOOK = Some(after_authentication);
-    }
-    client_address::install();
-    encryption::install();
-    lending::install();
+/// Whether a proxy hands its clients over to this server, which requires `borealis.endpoint_socket`.
+pub fn is_enabled() -> bool {
+    !settings::endpoint_socket().is_empty()
 }
 
 /// Before the authentication: whether the endpoint says that this client was let in before, and has lost its backend.
@@ -70,45 +60,39 @@ pub fn ask_whether_returning() -> bool {
     let is_returning = asking().is_some();
     IS_RETURNING.store(is_returning, Ordering::Relaxed);
     if is_returning {
-        lending::reserve_names();
+        pooling::reserve_names();
     }
     is_returning
 }
 
-#[pgrx::pg_guard]
-unsafe extern "C-unwind" fn after_authentication(port: *mut pg_sys::Port, status: c_int) {
-    // SAFETY: set in `install`; the library that hooked before expects to be called, with what we were given.
-    if let Some(previous) = unsafe { PREVIOUS } {
-        // SAFETY: as above.
-        unsafe { pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status)) };
-    }
-    if status != STATUS_OK {
-        return;
-    }
+/// Asks the proxy for the socket of the client that has just been authenticated.
+///
+/// # Safety
+/// `port` must be this process's, and a transaction must have begun.
+pub unsafe fn take_client(port: *mut Port) {
     // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
-    let is_superuser =
-        || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port.cast::<Port>()).user_name, true)) };
+    let is_superuser = || unsafe { pg_sys::superuser_arg(pg_sys::get_role_oid((*port).user_name, true)) };
     let is_superuser = connection().is_some() && is_superuser();
     let given = ask(is_superuser).unwrap_or_else(|error| {
         pgrx::debug1!("borealis: the client's connection stays with the endpoint: {error}");
         None
     });
-    let board = given.as_ref().and_then(|given| given.board.as_ref());
-    if board.is_some_and(|board| board.left().has_begun()) != IS_RETURNING.load(Ordering::Relaxed) {
-        errors::refuse_for_now("the endpoint and this process have missed each other".to_owned());
+    let channel = given.as_ref().and_then(|given| given.channel.as_ref());
+    if channel.is_some_and(|channel| channel.left().has_begun()) != IS_RETURNING.load(Ordering::Relaxed) {
+        errors::refuse_for_now("the proxy could not attach the session to this backend".to_owned());
     }
-    if board.is_none() {
+    if channel.is_none() {
         direct_clients::count_in();
     }
     let Some(given) = given else {
         return client_address::report_authenticated();
     };
-    if given.board.is_some() && !IS_RETURNING.load(Ordering::Relaxed) {
-        lending::keep_rules();
+    if given.channel.is_some() && !IS_RETURNING.load(Ordering::Relaxed) {
+        pooling::keep_rules();
     }
     client_socket::take_over(given.client);
-    match given.board {
-        Some(board) => lending::begin(board, given.endpoint, is_superuser),
+    match given.channel {
+        Some(channel) => pooling::begin(channel, given.endpoint, is_superuser),
         // Open as long as this process lives: its end tells the endpoint.
         None => drop(given.endpoint.into_raw_fd()),
     }
@@ -129,7 +113,7 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
         return Ok(None);
     }
     // SAFETY: plain variables of this process.
-    let key = unsafe { cancel_key(pg_sys::MyProcPid, pg_sys::MyCancelKey) };
+    let key = unsafe { cancel_key(process::pid(), pg_sys::MyCancelKey) };
     let handover = Handover {
         ends,
         sent,
@@ -156,12 +140,12 @@ fn ask(is_superuser: bool) -> io::Result<Option<Given>> {
         }
         _ => return Ok(None),
     };
-    let map = |slate| SharedBoard::map(slate, client.as_raw_fd());
+    let map = |shared_state| SharedChannel::map(shared_state, client.as_raw_fd());
     Ok(Some(Given {
         client: files
             .next()
             .ok_or_else(|| io::Error::other("the client's socket did not come with the answer"))?,
-        board: files.next().map(map).transpose()?,
+        channel: files.next().map(map).transpose()?,
         endpoint,
     }))
 }

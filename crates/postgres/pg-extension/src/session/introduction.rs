@@ -1,6 +1,6 @@
 //! The endpoint cannot read the first message of a client with TLS, so this process tells it, before PostgreSQL acts on it.
 //!
-//! A startup message waits here until the endpoint has a seat for its role and database; the process takes none of `max_connections`
+//! A startup message waits here until the endpoint has a pool slot for its role and database; the process takes none of `max_connections`
 //! before that. The endpoint also carries out cancel requests, because the session may be on another backend or instance.
 //!
 //! Source: postmaster.c (`BackendInitialize`, `ProcessStartupPacket`) of PostgreSQL 15.
@@ -14,9 +14,9 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use wire_format::handover::{CANCEL_REQUEST, Call, STARTUP_BYTES_MAX};
 
-use crate::encryption::{self, Opaque, SSL_shutdown, SSL_write};
-use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
-use crate::{client_socket, endpoint};
+use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
+use crate::session::encryption::{self, Opaque, SSL_shutdown, SSL_write};
+use crate::session::{client_socket, endpoint};
 
 thread_local! {
     /// What there is of the first message; `None` once that is whole.
@@ -38,7 +38,7 @@ pub fn overhear(connection: Opaque, bytes: &[u8]) {
     if (is_cancel || encryption::secrets().is_some())
         && let Err(error) = introduce(connection, &message, is_cancel)
     {
-        pgrx::log!("borealis: the endpoint has not heard of a client with TLS: {error}");
+        pgrx::log!("borealis: could not report a TLS client to the proxy: {error}");
     }
 }
 

@@ -1,25 +1,24 @@
-//! A client that the endpoint has lent to this backend, and that outlives it.
+//! A client that the endpoint has attached to this backend, and that outlives it.
 //!
-//! Everything between the two passes through the client's slate (`transport`), on which the backend also notes what statements do
-//! (`statements`) and what the session has (`session`). A backend that gets a slate that was written on goes on from there
+//! Everything between the two passes through the client's shared state (`transport`), on which the backend also notes what statements do
+//! (`statements`) and what the session has (`session`). A backend that gets a shared state that was written on goes on from there
 //! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`), or have several
-//! at once (`party`), which take `turns`.
+//! at once (`multiplexing`), which take `scheduling`.
 //!
-//! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `ties`). docs/operate/connection-pooling.md lists it.
+//! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `pins`).
+//! docs/reference/pooled-session-state.md lists it.
 //!
-//! Invariant: nothing of PostgreSQL is called while the slate is borrowed, since any call may send a message.
+//! Invariant: nothing of PostgreSQL is called while the shared state is borrowed, since any call may send a message.
 
-mod board;
+mod attachment;
 mod caches;
-mod catalog;
+mod channel;
 pub mod connected;
-mod contexts;
 mod libraries;
 mod library_names;
-mod loan;
 mod login;
-mod own_transaction;
-mod party;
+mod multiplexing;
+mod pins;
 mod placeholders;
 mod prepared;
 mod random;
@@ -27,32 +26,31 @@ mod readmission;
 mod reply;
 mod resumption;
 mod routines;
+mod scheduling;
 mod sequences;
 mod session;
 mod settings;
 mod sharing;
 mod socket_options;
 mod statements;
-mod ties;
+mod time_slice_timer;
 mod transport;
-mod turn_timer;
-mod turns;
-mod wait_set;
 mod watch;
 
 use std::ffi::c_int;
 use std::os::unix::net::UnixStream;
 
-pub use board::SharedBoard;
+pub use attachment::outlives_server;
+pub use channel::SharedChannel;
 pub use libraries::warn_of_unknown_libraries;
-pub use loan::outlives_server;
-pub use login::keep_rules;
-use pg_session::{Change, Slate, Topic};
+pub use login::{keep_rules, note_own_authentication_hook};
+use pg_session::{Change, SharedState, Topic};
 use pgrx::{pg_guard, pg_sys};
 pub use readmission::reserve_names;
-pub use statements::{Utility, before_execution};
+pub use routines::note_function_use;
+pub use statements::{Utility, before_execution, note_completion, on_transaction_event};
 
-use crate::{drain, encryption, last_words};
+use crate::session::{drain, encryption, send_guard};
 
 /// The name under which a session has its client's certificate.
 const CERTIFICATE: &[u8] = b"certificate";
@@ -60,37 +58,35 @@ const CERTIFICATE: &[u8] = b"certificate";
 /// In the postmaster.
 pub fn install() {
     transport::install();
-    statements::install();
     session::install();
     caches::install();
     routines::install();
     random::install();
-    login::install();
 }
 
-/// The client of this `board` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.
-pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
-    let left = board.left();
-    transport::begin(board.socket());
-    let mut slate = Slate::take_up(board, left);
+/// The client of this `channel` is this backend's from now on. The end of the connection to its `endpoint` tells that the backend is gone.
+pub fn begin(channel: SharedChannel, endpoint: UnixStream, is_superuser: bool) {
+    let left = channel.left();
+    transport::begin(channel.socket());
+    let mut shared_state = SharedState::take_up(channel, left);
     if !left.has_begun() {
-        slate.note_volume(loan::volume());
+        shared_state.note_volume(attachment::volume());
     }
     if let Some((secrets, [receiving, sending])) = encryption::take() {
-        slate.encrypt(&secrets, receiving, sending);
-        slate.note(Change::Set(Topic::Identity, CERTIFICATE, &encryption::certificate()));
+        shared_state.encrypt(&secrets, receiving, sending);
+        shared_state.note(Change::Set(Topic::Identity, CERTIFICATE, &encryption::certificate()));
     }
-    let shown = slate.suite().filter(|_| left.has_begun()).map(|suite| {
-        let certificate = slate.session().get(Topic::Identity, CERTIFICATE);
+    let shown = shared_state.suite().filter(|_| left.has_begun()).map(|suite| {
+        let certificate = shared_state.session().get(Topic::Identity, CERTIFICATE);
         (suite, certificate.expect("the first backend has noted it").to_vec())
     });
-    loan::begin(slate, left.has_begun());
+    attachment::begin(shared_state, left.has_begun());
     if let Some((suite, certificate)) = shown {
         encryption::show(suite, &certificate);
     }
     watch::begin(endpoint);
     drain::leave_holding_to_reads();
-    loan::IS_SUPERUSER.get_or_init(|| match left.has_begun() {
+    attachment::IS_SUPERUSER.get_or_init(|| match left.has_begun() {
         true => readmission::begin(left.identity),
         false => is_superuser,
     });
@@ -101,9 +97,9 @@ pub fn begin(board: SharedBoard, endpoint: UnixStream, is_superuser: bool) {
 /// A session that ends in order is over, unless only its server's end is the reason.
 #[pg_guard]
 unsafe extern "C-unwind" fn before_exit(_code: c_int, _argument: pg_sys::Datum) {
-    last_words::look();
+    send_guard::look();
     if !outlives_server() {
-        loan::close();
+        attachment::close();
     }
-    loan::leave();
+    attachment::leave();
 }

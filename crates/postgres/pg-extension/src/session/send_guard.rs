@@ -13,11 +13,7 @@
 use std::ffi::{c_char, c_int};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use pgrx::pg_guard;
-use pgrx::pg_sys;
-
-use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
-use crate::drain;
+use crate::session::drain;
 
 /// `PQ_SEND_BUFFER_SIZE` (pqcomm.c): when so much is waiting, some of it is sent without a call of `flush`.
 const BUFFER_BYTES: usize = 8192;
@@ -44,8 +40,6 @@ unsafe extern "C" {
     static POSTMASTER_ALIVE: [c_int; 2];
 }
 
-static mut PREVIOUS: AuthenticationHook = None;
-
 /// PostgreSQL's own way to its client.
 static mut STOCK: *const Methods = std::ptr::null();
 /// What was put into the buffer since the last look, at most.
@@ -60,31 +54,17 @@ static OURS: Methods = Methods {
     putmessage_noblock,
 };
 
-/// Looks from now on; in the postmaster, for every process that has a client.
-pub fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
+/// Guards everything that this process sends to its client from now on. Runs once, after the authentication.
+pub fn begin() {
+    // SAFETY: plain variables of this process; the tables live as long as it does.
     unsafe {
-        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
-        CLIENT_AUTHENTICATION_HOOK = Some(authenticated);
-    }
-}
-
-/// Called when it is known who the client is, or that it may not come in.
-#[pg_guard]
-unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int) {
-    // SAFETY: the first is set in `install`, and its arguments are PostgreSQL's own. The others are plain variables of this process;
-    // the tables live as long as it does.
-    unsafe {
-        if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
-        }
         STOCK = METHODS;
         METHODS = &raw const OURS;
     }
 }
 
 fn stock() -> &'static Methods {
-    // SAFETY: set in `authenticated`, before anybody has our table.
+    // SAFETY: set in `begin`, before anybody has our table.
     unsafe { &*STOCK }
 }
 

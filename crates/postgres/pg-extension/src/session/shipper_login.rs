@@ -3,7 +3,7 @@
 //! The instance process is PostgreSQL's one synchronous standby: a server that it cannot log in to reports no commit. But every name
 //! and every right of a role is its owner's to change, and so is every line of `pg_hba.conf`. So it needs none of them:
 //!
-//! - It is let in by a line of its own (`own_rules`).
+//! - It is let in by a line of its own (`builtin_hba`).
 //! - Once let in, it is the bootstrap superuser, the one role that cannot be dropped, by whatever name that has now. In this process's
 //!   own cached copies of the catalog's row, all that PostgreSQL looks at, that role may log in and replicate.
 //! - The instance's maintenance session logs in the same way, and also gets a database that it may connect to.
@@ -12,47 +12,29 @@
 
 use std::ffi::{CStr, c_int};
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, SysCacheIdentifier};
 use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
-use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
-use crate::shared_catalogs::databases;
-use crate::{cache, drain, errors, own_rules, settings};
+use crate::server::errors;
+use crate::server::shared_catalogs::databases;
+use crate::session::client_socket::Port;
+use crate::session::{builtin_hba, drain};
+use crate::storage::cache;
 
 /// The longest name of a role, and the length of the one that the log shipper sends, so that any fits into its place.
 const NAME_BYTES_MAX: usize = pg_sys::NAMEDATALEN as usize - 1;
 
-static mut PREVIOUS: AuthenticationHook = None;
-
-/// Lets it in from now on; in the postmaster, for every process that will have a client. Does nothing without
-/// `borealis.instance_pid`.
-pub fn install() {
-    if settings::instance_pid().is_none() {
-        return;
-    }
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
-        CLIENT_AUTHENTICATION_HOOK = Some(authenticated);
-    }
-}
-
-/// Called when it is known who the client is, or that it may not come in.
-#[pg_guard]
-unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int) {
-    // SAFETY: set in `install`; the arguments are PostgreSQL's own.
-    unsafe {
-        if let Some(previous) = PREVIOUS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
-        }
-    }
-    if status == pg_sys::STATUS_OK as c_int && own_rules::is_shipper() {
+/// Makes the authenticated client the bootstrap superuser if it is the log shipper.
+///
+/// # Safety
+/// `port` must be this process's, and a transaction must have begun.
+pub unsafe fn admit(port: *mut Port) {
+    if builtin_hba::is_shipper() {
         // It also comes when memory is short, and nobody else may look at the cache for long.
         cache::look();
         // SAFETY: PostgreSQL's own `Port`, with the name that the client sent.
-        let user = unsafe { CStr::from_ptr((*port.cast::<Port>()).user_name) }.to_bytes();
+        let user = unsafe { CStr::from_ptr((*port).user_name) }.to_bytes();
         let is_asked_for = |step: &Drain| user.starts_with(drain_login(*step).as_bytes());
         [Drain::Finish, Drain::Hold]
             .into_iter()
@@ -60,8 +42,8 @@ unsafe extern "C-unwind" fn authenticated(port: *mut pg_sys::Port, status: c_int
             .for_each(drain::take);
         // SAFETY: PostgreSQL's own `Port`, in the transaction in which it looks the role up next.
         unsafe {
-            choose_database(port.cast());
-            become_bootstrap_superuser(port.cast());
+            choose_database(port);
+            become_bootstrap_superuser(port);
         }
     }
 }

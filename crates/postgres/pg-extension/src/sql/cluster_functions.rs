@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, Pg_finfo_record};
 use pgrx::{FromDatum, PgSqlErrorCode, Spi, pg_guard};
+use rustix::process::{Pid, Signal, kill_process};
 use wire_format::feed::Directive;
 
-use crate::functions::{datum, export, require_shared_memory};
-use crate::{broker_client, builtin_functions, errors, log_position, settings};
+use crate::configuration::settings;
+use crate::server::{builtin_functions, errors, log_position};
+use crate::sql::functions::{datum, export, require_shared_memory};
+use crate::storage::broker_client;
 
 export!(pg_finfo_borealis_topology);
 export!(pg_finfo_borealis_wait_for_lsn);
@@ -66,7 +69,10 @@ pub extern "C-unwind" fn borealis_wait_for_lsn(call: FunctionCallInfo) -> Datum 
     require_shared_memory();
     let wanted = log_position::without_page_header(argument::<i64>(call, 0).cast_unsigned());
     let Ok(limit) = u64::try_from(argument::<i32>(call, 1)).map(Duration::from_millis) else {
-        refuse("the timeout is negative".to_owned(), "0 looks once, and does not wait.");
+        refuse(
+            "the timeout is negative".to_owned(),
+            "A timeout of 0 checks once without waiting.",
+        );
     };
     datum(log_position::wait_for(wanted, limit))
 }
@@ -83,15 +89,15 @@ pub extern "C-unwind" fn borealis_crash(call: FunctionCallInfo) -> Datum {
         "dispatcher" | "node" => settings::instance_pid().unwrap_or(postmaster),
         other => refuse(
             format!("there is no {other:?} to crash"),
-            "There are 'instance', 'dispatcher' and 'node'.",
+            "Valid values are 'instance', 'dispatcher' and 'node'.",
         ),
     };
     pgrx::log!("borealis: process {victim} is killed, as aurora_inject_crash asks");
-    // SAFETY: system calls without memory. The server ends, so nothing is left to clean up for.
-    unsafe {
-        libc::kill(victim, libc::SIGKILL);
-        libc::_exit(1)
+    if let Some(Err(error)) = Pid::from_raw(victim).map(|victim| kill_process(victim, Signal::KILL)) {
+        errors::warn(format!("could not kill process {victim}: {error}"));
     }
+    // SAFETY: the server ends, so nothing is left to clean up.
+    unsafe { libc::_exit(1) }
 }
 
 /// `aurora_inject_replica_failure(percent, seconds, reader)`; an empty name means all readers.
@@ -104,7 +110,10 @@ pub extern "C-unwind" fn borealis_stall(call: FunctionCallInfo) -> Datum {
     // SAFETY: a static text; it raises an error on a reader.
     unsafe { pg_sys::PreventCommandDuringRecovery(c"aurora_inject_replica_failure()".as_ptr()) };
     let [Ok(percent @ ..=100), Ok(seconds)] = [0, 1].map(|index| u32::try_from(argument::<i32>(call, index))) else {
-        refuse("percent go from 0 to 100, and seconds from 0 on".to_owned(), "");
+        refuse(
+            "the percentage must be between 0 and 100, and the seconds must not be negative".to_owned(),
+            "",
+        );
     };
     let session = match argument::<String>(call, 2).as_str() {
         "" => 0,

@@ -5,7 +5,9 @@
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, Pg_finfo_record};
 use pgrx::{IntoDatum, PgSqlErrorCode, Spi, pg_guard};
 
-use crate::{cache, errors, overlay, shared_memory, sizes, storage_manager};
+use crate::memory::shared_memory;
+use crate::server::errors;
+use crate::storage::{cache, overlay, sizes, storage_manager};
 
 macro_rules! export {
     ($information:ident) => {

@@ -13,8 +13,11 @@ use pgrx::bgworkers::{BackgroundWorker, BackgroundWorkerBuilder};
 use pgrx::pg_sys::{self, Datum, GucContext, GucSource, Oid};
 use pgrx::{Spi, pg_guard};
 
-use crate::shared_catalogs::{INVALID_DATABASE, databases, labels};
-use crate::{errors, promotion, settings, warm_start};
+use crate::configuration::settings;
+use crate::replica::promotion;
+use crate::server::errors;
+use crate::server::shared_catalogs::{INVALID_DATABASE, databases, labels};
+use crate::storage::warm_start;
 
 const VIEW: &str = include_str!("cache_view.sql");
 const FUNCTIONS: &str = include_str!("cluster_functions.sql");

@@ -10,7 +10,8 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction, Relation};
 use pgrx::{FromDatum, IntoDatum, pg_guard};
 use units::{ForkKey, PAGE_BYTES};
 
-use crate::{broker_client, builtin_functions, sizes, storage_manager};
+use crate::server::builtin_functions;
+use crate::storage::{broker_client, sizes, storage_manager};
 
 static STOCK_DATABASE_SIZE: OnceLock<[PGFunction; 2]> = OnceLock::new();
 static STOCK_TABLESPACE_SIZE: OnceLock<[PGFunction; 2]> = OnceLock::new();

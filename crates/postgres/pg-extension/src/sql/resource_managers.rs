@@ -5,7 +5,7 @@ use std::ffi::CStr;
 
 use pgrx::pg_sys::{self, RmgrData};
 
-use crate::errors;
+use crate::server::errors;
 
 /// `RM_MAX_ID`.
 const LAST: usize = u8::MAX as usize;
@@ -23,7 +23,7 @@ pub fn refuse_custom() {
         let name = unsafe { CStr::from_ptr(manager.rm_name) }.to_string_lossy();
         errors::die(
             format!("an extension brings resource manager {id}, \"{name}\", whose records no storage node can redo"),
-            "Take it out of shared_preload_libraries.",
+            "Remove it from shared_preload_libraries.",
         );
     }
 }

@@ -9,18 +9,17 @@
 //! Source: postinit.c (`InitPostgres`), launcher.c (`get_subscription_list`) of PostgreSQL 15.
 
 use std::collections::BTreeSet;
-use std::ffi::{CStr, c_void};
+use std::ffi::CStr;
 use std::fs::{self, File};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{io, ptr};
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, NameData, Oid, SnapshotData, SnapshotType, XactEvent};
 use units::Lsn;
 use wire_format::writer_epoch::{DISABLE_SUBSCRIPTIONS_FILE, DISABLED_SUBSCRIPTIONS_FILE};
 
-use crate::errors;
+use crate::server::errors;
 
 /// `SubscriptionRelationId`.
 const CATALOG: Oid = Oid::from_u32(6100);
@@ -36,20 +35,18 @@ struct Subscription {
     is_enabled: bool,
 }
 
-static HAS_COMMITTED: AtomicBool = AtomicBool::new(false);
+/// Whether this process must look for the request in its next commit. Every process inherits the postmaster's value.
+static IS_REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// Watches the first commit of every process, if the instance process has asked for it; in the postmaster.
+/// Notes whether the instance process has asked to disable the subscriptions. Runs in the postmaster.
 pub fn install() {
-    if Path::new(DISABLE_SUBSCRIPTIONS_FILE).exists() {
-        // SAFETY: the callback lives as long as the library, which is never unloaded.
-        unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), ptr::null_mut()) };
-    }
+    IS_REQUESTED.store(Path::new(DISABLE_SUBSCRIPTIONS_FILE).exists(), Ordering::Relaxed);
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Disables the subscriptions in the first commit of a process, if the instance process has asked for it.
+pub fn on_transaction_event(event: XactEvent::Type) {
     if event == XactEvent::XACT_EVENT_PRE_COMMIT
-        && !HAS_COMMITTED.swap(true, Ordering::Relaxed)
+        && IS_REQUESTED.swap(false, Ordering::Relaxed)
         && let Err(error) = serve_request()
     {
         errors::die(format!("cannot disable the subscriptions: {error}"), "");

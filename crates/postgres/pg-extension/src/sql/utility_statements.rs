@@ -1,37 +1,17 @@
-//! The hooks at which statements begin. Of utility statements: what Borealis refuses, what it changes, and what needs more than the
-//! storage manager sees.
+//! Utility statements that Borealis refuses or changes, or that need more than the storage manager sees.
 //!
-//! Refused until it works: moving a database to another tablespace. Refused for good: setting what Borealis owns
+//! Refused until it works: moving a database to another tablespace. Refused permanently: setting what Borealis owns
 //! (`protected_settings`).
 
-use std::ffi::{c_char, c_int, c_void};
+use pgrx::PgSqlErrorCode;
+use pgrx::pg_sys::{self, NodeTag, Oid, PlannedStmt, TransactionStmtKind};
 
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use pgrx::pg_sys::{self, NodeTag, ObjectAccessType, Oid, PlannedStmt, TransactionStmtKind};
-use pgrx::{PgSqlErrorCode, pg_guard};
-
-use crate::c_string::text;
-use crate::lending::connected::{self, ExclusiveUse};
-use crate::{
-    auto_settings, commit_guard, databases, drain, errors, lending, protected_settings, range_maps, tablespaces,
-};
-
-static mut PREVIOUS_START: pg_sys::ExecutorStart_hook_type = None;
-static mut PREVIOUS_UTILITY: pg_sys::ProcessUtility_hook_type = None;
-static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
-
-/// Sets the hooks; in the postmaster.
-pub fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS_START = pg_sys::ExecutorStart_hook;
-        pg_sys::ExecutorStart_hook = Some(start_executor);
-        PREVIOUS_UTILITY = pg_sys::ProcessUtility_hook;
-        pg_sys::ProcessUtility_hook = Some(utility);
-        PREVIOUS_ACCESS = pg_sys::object_access_hook;
-        pg_sys::object_access_hook = Some(object_access);
-    }
-}
+use crate::configuration::{auto_settings, protected_settings};
+use crate::server::c_string::text;
+use crate::server::errors;
+use crate::session::pooling::connected::{self, ExclusiveUse};
+use crate::session::{commit_guard, drain};
+use crate::storage::{databases, range_maps, tablespaces};
 
 /// Raises the error that says what does not work yet, and what does.
 pub fn refuse(what: &str, hint: &str) -> ! {
@@ -55,69 +35,18 @@ fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
     }
 }
 
-// PostgreSQL's own, without a guard around it: see `utility`.
-unsafe extern "C-unwind" {
-    fn standard_ExecutorStart(query: *mut pg_sys::QueryDesc, flags: c_int);
-    #[link_name = "standard_ProcessUtility"]
-    fn stock_utility(
-        planned: *mut PlannedStmt,
-        query: *const c_char,
-        read_only: bool,
-        context: pg_sys::ProcessUtilityContext::Type,
-        parameters: pg_sys::ParamListInfo,
-        environment: *mut pg_sys::QueryEnvironment,
-        receiver: *mut pg_sys::DestReceiver,
-        completion: *mut pg_sys::QueryCompletion,
-    );
+/// A statement, ready for its execution.
+#[derive(Clone, Copy)]
+pub struct Prepared {
+    pub planned: *mut PlannedStmt,
+    pub read_only: bool,
+    afterwards: Afterwards,
 }
 
-/// Begins any other statement. An error passes over this frame as over that of [`utility`].
-unsafe extern "C-unwind" fn start_executor(query: *mut pg_sys::QueryDesc, flags: c_int) {
-    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_START` was set in `install`.
-    unsafe {
-        guarded(|| {
-            lending::before_execution();
-            drain::hold_if_late();
-        });
-        PREVIOUS_START.unwrap_or(standard_ExecutorStart)(query, flags);
-    }
-}
-
-/// Executes a utility statement.
-///
-/// An error of the statement passes over this frame as PostgreSQL raised it. A guard would make it anew from what it knows
-/// of it, without its position, its context and the names of the table and constraint. So nothing here has a destructor.
-#[allow(clippy::too_many_arguments)]
-unsafe extern "C-unwind" fn utility(
-    planned: *mut PlannedStmt,
-    query: *const c_char,
-    read_only: bool,
-    context: pg_sys::ProcessUtilityContext::Type,
-    parameters: pg_sys::ParamListInfo,
-    environment: *mut pg_sys::QueryEnvironment,
-    receiver: *mut pg_sys::DestReceiver,
-    completion: *mut pg_sys::QueryCompletion,
-) {
-    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_UTILITY` was set in `install`.
-    unsafe {
-        let is_at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
-        let lent = guarded(|| lending::Utility::begin(planned, query, is_at_top));
-        let prepared = guarded(|| prepare(planned, read_only, context));
-        PREVIOUS_UTILITY.unwrap_or(stock_utility)(
-            prepared.planned,
-            query,
-            prepared.read_only,
-            context,
-            parameters,
-            environment,
-            receiver,
-            completion,
-        );
-        guarded(|| {
-            lent.into_iter()
-                .for_each(|statement| statement.end(completion.as_ref()))
-        });
-        guarded(|| match prepared.afterwards {
+impl Prepared {
+    /// Runs after PostgreSQL has executed the statement successfully.
+    pub fn finish(self) {
+        match self.afterwards {
             Afterwards::Nothing => {}
             Afterwards::DatabaseCopied => range_maps::log(),
             Afterwards::DatabaseGone(database) => {
@@ -127,16 +56,8 @@ unsafe extern "C-unwind" fn utility(
             Afterwards::SettingsWritten => auto_settings::keep(),
             Afterwards::TablespaceCreated => tablespaces::created(),
             Afterwards::TablespaceGone(tablespace) => tablespaces::dropped(tablespace),
-        });
+        }
     }
-}
-
-/// A statement, ready for its execution.
-#[derive(Clone, Copy)]
-struct Prepared {
-    planned: *mut PlannedStmt,
-    read_only: bool,
-    afterwards: Afterwards,
 }
 
 /// What is to be done once PostgreSQL has executed a statement.
@@ -160,7 +81,7 @@ enum Afterwards {
 ///
 /// # Safety
 /// The statement must be a planned utility statement of PostgreSQL's.
-unsafe fn prepare(
+pub unsafe fn prepare(
     planned: *mut PlannedStmt,
     read_only: bool,
     context: pg_sys::ProcessUtilityContext::Type,
@@ -328,32 +249,6 @@ unsafe fn copy_through_log(options: Vec<*mut pg_sys::DefElem>) {
                 );
                 (*option).arg = pg_sys::makeString(pg_sys::pstrdup(c"wal_log".as_ptr())).cast();
             }
-        }
-    }
-}
-
-#[pg_guard]
-unsafe extern "C-unwind" fn object_access(
-    access: ObjectAccessType::Type,
-    class: Oid,
-    object: Oid,
-    sub_object: c_int,
-    argument: *mut c_void,
-) {
-    // SAFETY: set in `install`; the arguments are PostgreSQL's own.
-    unsafe {
-        if let Some(previous) = PREVIOUS_ACCESS {
-            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(access, class, object, sub_object, argument));
-        }
-    }
-    if class == pg_sys::DatabaseRelationId {
-        connected::check_access(access, object);
-    }
-    if access == ObjectAccessType::OAT_POST_CREATE && sub_object == 0 {
-        match class {
-            pg_sys::DatabaseRelationId => databases::creating(object.to_u32()),
-            pg_sys::TableSpaceRelationId => tablespaces::creating(object.to_u32()),
-            _ => {}
         }
     }
 }

@@ -17,11 +17,13 @@ use wire_format::broker::{
 };
 use wire_format::feed::Directive;
 
-use crate::counters::count;
-use crate::page::PageBytes;
-use crate::readahead::Announced;
-use crate::size_entry::SizeEntry;
-use crate::{errors, life, log_position, settings, shared_memory};
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position, parent_death, process};
+use crate::storage::page::PageBytes;
+use crate::storage::readahead::Announced;
+use crate::storage::size_entry::SizeEntry;
 
 /// A question is asked this often before its failure is reported.
 const ATTEMPTS_MAX: u32 = 3;
@@ -97,7 +99,7 @@ impl Connection {
         read_exact(&mut self.stream, &mut header)?;
         let header = AnswerHeader::decode(&header).map_err(|error| invalid(error.to_string()))?;
         if header.number != request.number {
-            return Err(invalid("the answer is to another question".to_owned()).into());
+            return Err(invalid("the response belongs to another request".to_owned()).into());
         }
         Ok(header)
     }
@@ -121,12 +123,12 @@ impl Connection {
         let pages = header.value as usize;
         let head_bytes = PagesHead::bytes_of(pages.min(ANSWER_PAGES_MAX));
         if header.payload_bytes as usize != head_bytes + pages * PAGE_BYTES {
-            return Err(invalid("the answer has another length than its pages".to_owned()).into());
+            return Err(invalid("the length of the response does not match its pages".to_owned()).into());
         }
         let mut head = vec![0; head_bytes];
         read_exact(&mut self.stream, &mut head)?;
         let head = PagesHead::decode(&head).filter(|head| head.blocks[0] == key.block);
-        let head = head.ok_or_else(|| invalid("the answer has other pages".to_owned()))?;
+        let head = head.ok_or_else(|| invalid("the response contains other pages than were requested".to_owned()))?;
         read_exact(&mut self.stream, page)?;
         let mut in_a_row = 1;
         let mut other: PageBytes = [0; PAGE_BYTES];
@@ -256,14 +258,14 @@ fn ask_for<T>(
             Err(AskError::Io(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX {
-                    life::await_kill();
+                    parent_death::await_kill();
                     errors::raise(
                         PgSqlErrorCode::ERRCODE_IO_ERROR,
                         format!(
                             "the instance process does not answer at {}: {error}",
                             settings::broker_socket()
                         ),
-                        "The instance ends or restarts; try again when it is back.",
+                        "The instance is stopping or restarting. Retry when it is available.",
                     );
                 }
             }
@@ -321,8 +323,7 @@ pub fn read_page(
             Status::Ok => connection.pages(key, header, page, &mut early).map(Ok),
             _ => connection.payload(header).map(Err),
         });
-        // SAFETY: a plain variable of this process.
-        let is_replay = unsafe { pg_sys::MyBackendType == pg_sys::BackendType::B_STARTUP };
+        let is_replay = process::backend_type() == pg_sys::BackendType::B_STARTUP;
         match received {
             Ok(in_a_row) => return in_a_row,
             // An error there would end the server. The instance process has waited, and has logged why.

@@ -11,12 +11,13 @@ use std::ops::Range;
 use page_cache::{Facts, Usage};
 use units::{ForkKey, Lsn, PageKey};
 
-use crate::cache_memory::{adopted_at, cuts, for_all_partitions, is_short, with_partition};
-use crate::judge::is_map;
-use crate::page::{self, PageBytes};
-use crate::{last_written, log_position, overlay};
+use crate::memory::cache_memory::{adopted_at, cuts, for_all_partitions, is_short, with_partition};
+use crate::server::log_position;
+use crate::storage::overlay_retention::is_map;
+use crate::storage::page::{self, PageBytes};
+use crate::storage::{last_written, overlay};
 
-pub use crate::cache_memory::{pages_max, takes_over};
+pub use crate::memory::cache_memory::{pages_max, takes_over};
 
 /// So many blocks are removed one by one; more are cut at once, which may cost others their pages.
 const BLOCKS_REMOVED_SINGLY_MAX: u32 = 256;

@@ -9,9 +9,11 @@ use std::sync::atomic::Ordering;
 
 use units::{PAGE_BYTES, PageKey, fork};
 
-use crate::counters::count;
-use crate::page::{self, Kind, PageBytes};
-use crate::{errors, last_written, log_position, shared_memory};
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position};
+use crate::storage::last_written;
+use crate::storage::page::{self, Kind, PageBytes};
 
 /// `SPGIST_METAPAGE_BLKNO`.
 const SPGIST_META_BLOCK: u32 = 0;

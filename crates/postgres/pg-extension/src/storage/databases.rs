@@ -2,25 +2,17 @@
 //!
 //! Invariant: of a database that does not exist nothing is kept, neither pages nor sizes.
 
-use std::ffi::c_void;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, XactEvent};
 use units::ForkKey;
 
-use crate::{cache, overlay, range_maps, sizes};
+use crate::storage::{cache, overlay, range_maps, sizes};
 
 const NONE: u32 = 0;
 
 /// The database that this process's transaction creates. One at most: `CREATE DATABASE` runs in no larger transaction.
 static CREATED: AtomicU32 = AtomicU32::new(NONE);
-
-/// Watches every transaction; in the postmaster, so that every process inherits it.
-pub fn install() {
-    // SAFETY: the callback lives as long as the library, which is never unloaded.
-    unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut()) };
-}
 
 /// Notes that this transaction creates a database, of which nothing is copied yet.
 pub fn creating(database: u32) {
@@ -49,8 +41,8 @@ pub fn forget(database: u32) {
     sizes::forget_database(database);
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Forgets a new database if the transaction that created it aborts.
+pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_COMMIT => CREATED.store(NONE, Ordering::Relaxed),
         XactEvent::XACT_EVENT_ABORT => {

@@ -12,7 +12,7 @@
 //!
 //! Invariant: no new relation gets the number of one that the volume has, or whose pages are still being dropped.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int};
 use std::fs::OpenOptions;
 use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
@@ -23,7 +23,9 @@ use pgrx::pg_guard;
 use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, RelationKey};
 
-use crate::{broker_client, errors, self_check, shared_memory, storage_manager};
+use crate::memory::shared_memory;
+use crate::server::{errors, self_check};
+use crate::storage::{broker_client, storage_manager};
 
 /// `access` as the server calls it.
 type Access = unsafe extern "C-unwind" fn(*const c_char, c_int) -> c_int;
@@ -31,8 +33,6 @@ type Access = unsafe extern "C-unwind" fn(*const c_char, c_int) -> c_int;
 /// Puts our function in place of the server's `access`; in the postmaster, so that every process has it.
 pub fn install() {
     self_check::replace_import("access", libc::access as _, access as Access as _);
-    // SAFETY: the callback lives as long as the library, which is never unloaded.
-    unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), ptr::null_mut()) };
 }
 
 /// `access` (unistd.h). May raise an error where the path is a relation's: `GetNewRelFileNode` allows for interrupts there.
@@ -120,8 +120,8 @@ fn advance_counter(from: u32, to: u32) {
     }
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Reserves the file numbers of dropped relations before the commit.
+pub fn on_transaction_event(event: XactEvent::Type) {
     if matches!(
         event,
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE

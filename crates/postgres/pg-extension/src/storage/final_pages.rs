@@ -16,9 +16,11 @@ use pgrx::pg_sys::{self, Datum};
 use units::{PAGE_BYTES, PageKey, fork};
 use wire_format::final_pages::{FILE, encode};
 
-use crate::overlay_partition::Keep;
-use crate::page::{self, PageBytes};
-use crate::{errors, overlay, shared_memory};
+use crate::memory::shared_memory;
+use crate::server::errors;
+use crate::storage::overlay;
+use crate::storage::overlay_partition::Keep;
+use crate::storage::page::{self, PageBytes};
 
 /// The file while it is written.
 const NEXT: &str = "borealis_final_pages.next";

@@ -18,16 +18,16 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 
-use pgrx::pg_guard;
 use pgrx::pg_sys::{self, ForkNumber, Oid, RelFileNode, XactEvent};
 use units::{ForkKey, PageKey, RelationKey, fork};
 
-use crate::judge::until;
-use crate::overlay_partition::Keep;
-use crate::page::PageBytes;
-use crate::{last_written, log_position, room};
+use crate::server::{log_position, process};
+use crate::storage::overlay_partition::Keep;
+use crate::storage::overlay_retention::until;
+use crate::storage::page::PageBytes;
+use crate::storage::{last_written, overlay_space};
 
 /// `SizeOfPageHeaderData`.
 const HEADER_BYTES: usize = 24;
@@ -35,12 +35,6 @@ const HEADER_BYTES: usize = 24;
 thread_local! {
     /// What this process's VACUUM looks at: the relation, its indexes, a few catalogs.
     static VACUUMED: RefCell<BTreeSet<RelationKey>> = const { RefCell::new(BTreeSet::new()) };
-}
-
-/// Watches every transaction; in the postmaster, so that every process inherits it.
-pub fn install() {
-    // SAFETY: the callback lives as long as the library, which is never unloaded.
-    unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut()) };
 }
 
 /// Until when a page of a free space map has to stay that says nothing yet; `None` if it is none. It needs no record: what it begins
@@ -81,8 +75,8 @@ pub fn log(key: &PageKey, page: &PageBytes) -> Option<Keep> {
 fn may_log() -> bool {
     // SAFETY: plain variables of this process, and a look at shared memory.
     unsafe {
-        !room::is_critical()
-            && !pg_sys::am_walsender
+        !overlay_space::is_critical()
+            && !process::is_walsender()
             && (&raw const pg_sys::ShutdownRequestPending).read_volatile() == 0
             && pg_sys::XLogInsertAllowed()
     }
@@ -123,8 +117,8 @@ pub fn asked(fork: ForkKey) {
     }
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Logs the free space maps of vacuumed relations before the commit.
+pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_PRE_COMMIT => {
             let relations = VACUUMED.take();

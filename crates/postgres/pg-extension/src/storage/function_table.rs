@@ -4,7 +4,7 @@ use std::ffi::{c_char, c_void};
 
 use pgrx::pg_sys::{BlockNumber, ForkNumber, RelFileNodeBackend, SMgrRelation};
 
-use crate::memory_access;
+use crate::server::memory_access;
 
 /// PostgreSQL's table of storage manager functions (`f_smgr` in smgr.c), which no header declares.
 #[repr(C)]

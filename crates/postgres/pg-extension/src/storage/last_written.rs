@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use page_cache::Hashed;
 use units::{ForkKey, Lsn, PageKey};
 
-use crate::{settings, shared_memory};
+use crate::configuration::settings;
+use crate::memory::shared_memory;
 
 /// Stands for the fork as a whole: creation and truncation. No fork has this block (`InvalidBlockNumber`).
 const WHOLE_FORK: u32 = u32::MAX;

@@ -10,14 +10,13 @@
 //! - Pages of unlogged relations never come here, but for INIT forks, which are logged.
 
 use std::cell::RefCell;
-use std::ffi::c_void;
 
-use pgrx::pg_guard;
-use pgrx::pg_sys::{self, XactEvent};
+use pgrx::pg_sys::XactEvent;
 use units::{ForkKey, PageKey};
 
-use crate::overlay_partition::Keep;
-use crate::{last_written, log_position, overlay, page};
+use crate::server::log_position;
+use crate::storage::overlay_partition::Keep;
+use crate::storage::{last_written, overlay, page};
 
 /// The most runs of blocks that a transaction remembers. A build makes two, whatever its size: all pages, then its root.
 /// Pages of further runs stay in the overlay, as long as the instance lives.
@@ -33,12 +32,6 @@ struct Run {
 thread_local! {
     /// What this process's transaction wrote.
     static RUNS: RefCell<Vec<Run>> = const { RefCell::new(Vec::new()) };
-}
-
-/// Watches every transaction; in the postmaster, so that every process inherits it.
-pub fn install() {
-    // SAFETY: the callback lives as long as the library, which is never unloaded.
-    unsafe { pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut()) };
 }
 
 /// Whether a page is kept because nobody logged it yet.
@@ -64,8 +57,8 @@ pub fn note(key: &PageKey) {
     });
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Releases the transaction's pages when it commits.
+pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE => {
             RUNS.take().iter().for_each(forget);

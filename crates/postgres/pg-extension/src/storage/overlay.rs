@@ -2,7 +2,7 @@
 //!
 //! PostgreSQL evicts a page once its log is flushed *here*; the volume may have it later. And some things are in no log at
 //! all: command ids of running transactions, cycle ids of a running VACUUM, the free space map, pages of an index that
-//! is being built. Such pages stay here until that no longer matters: see `judge`.
+//! is being built. Such pages stay here until that no longer matters: see `overlay_retention`.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -14,12 +14,14 @@ use page_cache::Hashed;
 use pgrx::PgSqlErrorCode;
 use units::{ByteCount, ForkKey, Lsn, PAGE_BYTES, PageKey, RelationKey};
 
-use crate::counters::count;
-use crate::judge::Judge;
-use crate::overlay_partition::{Keep, Spill, StoreError, Usage};
-use crate::page::PageBytes;
-use crate::room::{self, WaitForRoom};
-use crate::{errors, log_position, settings, shared_memory};
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position};
+use crate::storage::overlay_partition::{Keep, Spill, StoreError, Usage};
+use crate::storage::overlay_retention::Retention;
+use crate::storage::overlay_space::{self, WaitForRoom};
+use crate::storage::page::PageBytes;
 
 /// A writer that finds no memory waits this often for the volume before it uses the spill file, this long each time.
 const WAITS_MAX: u32 = 10;
@@ -101,7 +103,7 @@ pub fn has(key: &PageKey) -> bool {
 
 /// Keeps a page until the volume gives it back as it is: one that could be forgotten at once only takes an older one away.
 pub fn store(key: PageKey, page: &PageBytes, keep: Keep) {
-    if Judge::new().may_forget(&keep) {
+    if Retention::new().may_forget(&keep) {
         drop_at_once(&key);
     } else {
         insist(key, page, keep);
@@ -117,11 +119,11 @@ pub fn insist(key: PageKey, page: &PageBytes, keep: Keep) {
     let mut at_last = false;
     loop {
         let spill: Option<&dyn Spill> = if waits == WAITS_MAX { Some(&OpenedSpill) } else { None };
-        let mut judge = Judge::new();
+        let mut retention = Retention::new();
         let stored = shared_memory::with_overlay(key.hashed(), |partition| {
             partition.store(key, page, keep, spill, &mut |keep| match at_last {
-                false => judge.may_forget(keep),
-                true => judge.may_forget_at_last(keep),
+                false => retention.may_forget(keep),
+                true => retention.may_forget_at_last(keep),
             })
         });
         match stored {
@@ -130,19 +132,19 @@ pub fn insist(key: PageKey, page: &PageBytes, keep: Keep) {
                 flushes -= 1;
                 log_position::flush(Lsn::from_raw(keep.lsn));
             }
-            Err(StoreError::NoMemory) if lags(judge.durable()) && !room::is_critical() => {
+            Err(StoreError::NoMemory) if lags(retention.durable()) && !overlay_space::is_critical() => {
                 count(&shared_memory::counters().writer_waits);
                 std::thread::sleep(WAIT);
                 waits += 1;
             }
             Err(StoreError::NoMemory) => waits = WAITS_MAX,
             Err(StoreError::Full) if !at_last => at_last = true,
-            Err(StoreError::Full) if judge.may_forget_at_last(&keep) => return drop_at_once(&key),
+            Err(StoreError::Full) if retention.may_forget_at_last(&keep) => return drop_at_once(&key),
             Err(StoreError::Full) => room.wait(&key, &keep),
             Err(StoreError::Spill(error)) => errors::raise(
                 PgSqlErrorCode::ERRCODE_DISK_FULL,
                 format!("cannot keep {key} in {}: {error}", settings::spill_file()),
-                "Make room for the file.",
+                "Free disk space for the spill file.",
             ),
         }
     }

@@ -4,14 +4,14 @@
 //!
 //! Invariants:
 //! - An entry has either a slot in memory or a block of the spill file, never both, never none.
-//! - An entry is only forgotten if the judge says so, or by name.
+//! - An entry is only forgotten if the retention rule allows it, or by name.
 
 use std::io;
 
 use units::PageKey;
 
-use crate::fixed_table::FixedTable;
-use crate::page::PageBytes;
+use crate::memory::fixed_table::FixedTable;
+use crate::storage::page::PageBytes;
 
 const NONE: u32 = u32::MAX;
 

@@ -21,10 +21,11 @@
 use pgrx::pg_sys;
 use units::{ForkKey, Lsn, PageKey, fork};
 
-use crate::counters::count;
-use crate::overlay_partition::Keep;
-use crate::page::{self, PageBytes};
-use crate::{log_position, shared_memory};
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::log_position;
+use crate::storage::overlay_partition::Keep;
+use crate::storage::page::{self, PageBytes};
 
 /// Until when a page has to stay, once it was written with this last-written LSN.
 pub fn keep_for(key: &PageKey, page: &PageBytes, written: Lsn) -> Keep {
@@ -79,16 +80,16 @@ pub enum Reason {
 }
 
 /// What decides whether a page may be forgotten, looked up at most once.
-pub struct Judge {
+pub struct Retention {
     durable: Lsn,
     oldest_xid: Option<u32>,
     vacuum: Option<bool>,
 }
 
-impl Judge {
+impl Retention {
     /// Judges by how much log the volume has now.
-    pub fn new() -> Judge {
-        Judge {
+    pub fn new() -> Retention {
+        Retention {
             durable: log_position::durable(),
             oldest_xid: None,
             vacuum: None,

@@ -12,10 +12,12 @@ use page_cache::Hashed;
 use pgrx::{PgSqlErrorCode, pg_sys};
 use units::{Lsn, PageKey};
 
-use crate::counters::count;
-use crate::judge::{Judge, Reason};
-use crate::overlay_partition::Keep;
-use crate::{errors, log_position, settings, shared_memory};
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position, process};
+use crate::storage::overlay_partition::Keep;
+use crate::storage::overlay_retention::{Reason, Retention};
 
 /// How long the volume may stand still before a writer gives up.
 const STANDSTILL_MAX: Duration = Duration::from_secs(30);
@@ -37,9 +39,9 @@ struct Holders {
 }
 
 impl Holders {
-    fn add(&mut self, keep: &Keep, judge: &mut Judge) {
+    fn add(&mut self, keep: &Keep, retention: &mut Retention) {
         self.pages += 1;
-        match judge.reason(keep) {
+        match retention.reason(keep) {
             Some(Reason::Forever) => self.forever += 1,
             Some(Reason::Commands) => self.commands += 1,
             Some(Reason::Vacuum) => self.vacuum += 1,
@@ -55,11 +57,11 @@ impl Holders {
     }
 
     fn around(key: &PageKey, keep: &Keep) -> Holders {
-        let mut judge = Judge::new();
+        let mut retention = Retention::new();
         let mut holders = Holders::default();
-        holders.add(keep, &mut judge);
+        holders.add(keep, &mut retention);
         shared_memory::with_overlay(key.hashed(), |partition| {
-            partition.keeps().for_each(|keep| holders.add(keep, &mut judge));
+            partition.keeps().for_each(|keep| holders.add(keep, &mut retention));
         });
         holders
     }
@@ -68,11 +70,11 @@ impl Holders {
         let share = |pages: u64, why: &str| (pages != 0).then(|| format!("{pages} {why}"));
         let shares = [
             share(self.commands, "with rows of transactions that still run"),
-            share(self.volume, "whose log the volume does not have yet"),
+            share(self.volume, "whose WAL the volume does not have yet"),
             share(self.vacuum, "of indexes split during a VACUUM that still runs"),
             share(
                 self.forever,
-                "that no log restores (sequences, indexes that are being built, pages without rows yet)",
+                "that WAL cannot restore (sequences, indexes that are being built, pages without rows yet)",
             ),
         ];
         shares.into_iter().flatten().collect::<Vec<_>>().join(", ")
@@ -96,7 +98,7 @@ impl WaitForRoom {
         let Some(first) = holders.first else {
             refuse(key, &holders, "and waiting for the volume would not free any");
         };
-        if is_critical() || is_walsender() {
+        if is_critical() || process::is_walsender() {
             refuse(key, &holders, "and this process must not wait for it");
         }
         if log_position::flushed() < first {
@@ -112,7 +114,10 @@ impl WaitForRoom {
             match self.standstill {
                 Some((at, since)) if at == durable => {
                     if STANDSTILL_MAX < since.elapsed() {
-                        let why = format!("and the volume took no log for {} seconds", STANDSTILL_MAX.as_secs());
+                        let why = format!(
+                            "and the volume accepted no WAL for {} seconds",
+                            STANDSTILL_MAX.as_secs()
+                        );
                         refuse(key, &holders, &why);
                     }
                 }
@@ -128,11 +133,6 @@ impl WaitForRoom {
 pub fn is_critical() -> bool {
     // SAFETY: a plain counter of this process.
     unsafe { pg_sys::CritSectionCount != 0 }
-}
-
-fn is_walsender() -> bool {
-    // SAFETY: a plain flag of this process.
-    unsafe { pg_sys::am_walsender }
 }
 
 /// A page is usually written with its buffer locked, where PostgreSQL holds interrupts off; an error is allowed there, so
@@ -157,7 +157,7 @@ fn heed_interrupts(key: &PageKey) {
     if wanted {
         errors::raise(
             PgSqlErrorCode::ERRCODE_QUERY_CANCELED,
-            format!("canceled while {key} waited for the volume to take the log of pages before it"),
+            format!("canceled while {key} waited for the WAL of earlier pages to become durable"),
             "",
         );
     }

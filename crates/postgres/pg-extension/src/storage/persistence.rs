@@ -16,7 +16,8 @@ use std::mem::offset_of;
 use pgrx::pg_sys::{self, RelationData, SMgrRelation};
 use units::{PAGE_BYTES, RelationKey, fork};
 
-use crate::{broker_client, log_position};
+use crate::server::log_position;
+use crate::storage::broker_client;
 
 /// What PostgreSQL calls the persistence of a relation; temporary ones are never asked about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

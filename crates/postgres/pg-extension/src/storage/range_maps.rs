@@ -12,8 +12,9 @@ use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, ForkNumber, Oid, ReadBufferMode, RelFileNode};
 use units::{ForkKey, RelationKey, fork};
 
-use crate::page::{self, PageBytes};
-use crate::{errors, sizes};
+use crate::server::errors;
+use crate::storage::page::{self, PageBytes};
+use crate::storage::sizes;
 
 /// `BRIN_METAPAGE_BLKNO`.
 const META_BLOCK: u32 = 0;
@@ -55,7 +56,7 @@ pub fn extended(copy: ForkKey) {
             Some(source) => copies.relations.push((source.relation, copy.relation)),
             None => errors::raise(
                 PgSqlErrorCode::ERRCODE_INTERNAL_ERROR,
-                format!("cannot tell what {copy} is a copy of"),
+                format!("cannot determine the source of the copied relation {copy}"),
                 "",
             ),
         }

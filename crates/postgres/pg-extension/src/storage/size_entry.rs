@@ -2,7 +2,7 @@
 
 use units::{ForkKey, Lsn};
 
-use crate::fixed_table::FixedTable;
+use crate::memory::fixed_table::FixedTable;
 
 /// A partition of the table.
 pub type SizesTable<'a> = FixedTable<'a, ForkKey, SizeEntry>;

@@ -17,9 +17,11 @@ use page_cache::Hashed;
 use pgrx::PgSqlErrorCode;
 use units::{ForkKey, Lsn, fork};
 
-use crate::counters::count;
-use crate::size_entry::{SizeEntry, SizesTable};
-use crate::{broker_client, errors, log_position, shared_memory};
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position};
+use crate::storage::broker_client;
+use crate::storage::size_entry::{SizeEntry, SizesTable};
 
 /// How many entries that the volume knows are looked for at a time, once there is no other room.
 const ROOM_WANTED: usize = 64;

@@ -22,15 +22,17 @@ use pgrx::pg_sys::{self, BlockNumber, ForkNumber, RelFileNode, RelFileNodeBacken
 use pgrx::{PgSqlErrorCode, pg_guard};
 use units::{ForkKey, PAGE_BYTES, RelationKey, fork};
 
-use crate::counters::count;
-use crate::function_table::{self, Table};
-use crate::page::{self, PageBytes};
-use crate::persistence::{self, Persistence};
-use crate::size_entry::SizeEntry;
-use crate::storage_manager::volume_pages::{keep, read_from_volume, remove_unknown, skip_to};
-use crate::{
-    broker_client, cache, compare, databases, errors, free_space, judge, last_written, log_position, overlay, settings,
-    shared_memory, sizes,
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position};
+use crate::storage::function_table::{self, Table};
+use crate::storage::page::{self, PageBytes};
+use crate::storage::persistence::{self, Persistence};
+use crate::storage::size_entry::SizeEntry;
+use crate::storage::storage_manager::volume_pages::{keep, read_from_volume, remove_unknown, skip_to};
+use crate::storage::{
+    broker_client, cache, compare, databases, free_space, last_written, overlay, overlay_retention, sizes,
 };
 
 static MD: OnceLock<Md> = OnceLock::new();
@@ -403,7 +405,7 @@ unsafe extern "C-unwind" fn prefetch(relation: SMgrRelation, number: ForkNumber:
     match fork_of(relation, number) {
         Some(fork) if !is_file(relation, fork) => {
             let key = fork.page(block);
-            if !judge::is_map(fork) && !cache::has(&key) {
+            if !overlay_retention::is_map(fork) && !cache::has(&key) {
                 broker_client::read_ahead(key);
             }
             true

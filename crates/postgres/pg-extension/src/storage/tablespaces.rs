@@ -18,7 +18,7 @@ use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 use pgrx::{FromDatum, IntoDatum, PgSqlErrorCode, pg_guard};
 use wire_format::broker::TABLESPACE_LOCATIONS;
 
-use crate::{builtin_functions, errors};
+use crate::server::{builtin_functions, errors};
 
 static STOCK_LOCATION: OnceLock<[PGFunction; 1]> = OnceLock::new();
 

@@ -22,9 +22,11 @@ use pgrx::pg_sys::{self, Datum, ForkNumber, GucContext, GucSource, Oid};
 use pgrx::{PgSqlErrorCode, PgTryBuilder, pg_guard};
 use units::{PageKey, RelationKey, fork};
 
-use crate::page_list::PageList;
-use crate::shared_catalogs::databases;
-use crate::{broker_client, cache, settings, storage_manager};
+use crate::configuration::settings;
+use crate::server::process;
+use crate::server::shared_catalogs::databases;
+use crate::storage::page_list::PageList;
+use crate::storage::{broker_client, cache, storage_manager};
 
 /// How long a worker stays in a database.
 const CONNECTED_MAX: Duration = Duration::from_millis(500);
@@ -52,8 +54,7 @@ pub fn start() {
 
 /// A worker that begins in this function, and tells this process of its end.
 pub fn worker(function: &str, argument: u64) -> BackgroundWorkerBuilder {
-    // SAFETY: a plain variable of this process.
-    let pid = unsafe { pg_sys::MyProcPid };
+    let pid = process::pid();
     BackgroundWorkerBuilder::new("borealis warm start")
         .set_library("borealis")
         .set_function(function)

@@ -151,7 +151,7 @@ fn a_writer_without_room_waits_for_the_volume() {
         let output = loader.wait_with_output().expect("it ends");
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(
-            error.contains("waited for the volume") || error.contains(said),
+            error.contains("waited for the WAL of earlier pages") || error.contains(said),
             "{end}: {error}"
         );
         assert!(!output.status.success(), "{end}");

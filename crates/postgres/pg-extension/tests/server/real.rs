@@ -133,7 +133,7 @@ fn databases_and_many_relations() {
     cluster.sql("drop database again");
     // One that fails while it is copied leaves nothing behind, however far it came; a whole copy notes what there is of the
     // template.
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     cluster.sql_in(
         "copy",
         "create table big as select i, repeat('b', 900) f from generate_series(1, 30000) i",
@@ -164,7 +164,7 @@ fn databases_and_many_relations() {
 fn more_relations_than_the_size_table_holds() {
     let settings = [COMPARED, &["borealis.relation_sizes=1024", "autovacuum=off"]].concat();
     let cluster = Cluster::start("sizes", 6215, &settings);
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     let for_all = |statements: &str| {
         cluster.sql(&format!(
             "do $$ begin for i in 1..500 loop execute format('{statements}', i, i); end loop; end $$"
@@ -240,7 +240,7 @@ fn a_sequence_stays_while_its_log_is_ahead() {
     // No checkpoint but its own.
     let settings = [COMPARED, &["autovacuum=off", "checkpoint_timeout=1h"]].concat();
     let cluster = Cluster::start("ahead", 6217, &settings);
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     let kept = || {
         cluster.sql("checkpoint; select borealis_evict_all()");
         let kept = cluster.sql("select c->>'overlay_pages_kept_forever' from (select borealis_counters()::json c) x");
@@ -270,7 +270,7 @@ fn a_truncation_needs_no_room_in_the_size_table() {
         "autovacuum=off",
     ];
     let cluster = Cluster::start("noroom", 6218, &settings);
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     cluster.sql("delete from pg_description");
     // A transaction that stays open, with more tables than there is room for; each that has none fails by itself.
     let fill = "begin;
@@ -312,7 +312,7 @@ fn functions_and_sizes() {
     // Autovacuum would lock what is to be evicted.
     let settings = [COMPARED, &["autovacuum=off"]].concat();
     let cluster = Cluster::start("functions", 6207, &settings);
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     assert_eq!(cluster.sql("select borealis_version()"), env!("CARGO_PKG_VERSION"));
     cluster.sql("create table t (a int primary key, f text, g text); insert into t select i, repeat('x', 500), 'g' from generate_series(1, 4000) i");
     let blocks = "select pg_relation_size('t') / 8192 = (select max((ctid::text::point)[0]) + 1 from t)";
@@ -413,7 +413,7 @@ fn a_full_overlay_fails_the_statement_only() {
 fn a_volume_that_does_not_answer_fails_the_statement_only() {
     let settings = [COMPARED, &["autovacuum=off"]].concat();
     let cluster = Cluster::start("broken", 6210, &settings);
-    cluster.sql(include_str!("../../src/functions.sql"));
+    cluster.sql(include_str!("../../src/sql/functions.sql"));
     cluster.sql("create table t as select i, repeat('x', 700) f from generate_series(1, 3000) i");
     cluster.sql("checkpoint; select borealis_evict_all()");
     let stuck = cluster.dir.join("stuck");

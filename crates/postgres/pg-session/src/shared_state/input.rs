@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::{Board, Catching, Slate};
+use super::{Catching, Channel, SharedState};
 use crate::conversation::{Block, Request, Rest};
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::{HEAD_BYTES, PARSE_EMPTY, SYNC, request};
@@ -11,7 +11,7 @@ use crate::record::CONTENT_BYTES_MAX;
 /// Bytes taken from the socket at once, as PostgreSQL does (`PQ_RECV_BUFFER_SIZE`).
 const RECEIVE_BYTES: usize = 8 << 10;
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// Gives the next bytes, as `recv` does: 0 at the end, an error if there are none yet. `into` has room for an empty `Parse`.
     pub fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
@@ -37,7 +37,7 @@ impl<B: Board> Slate<B> {
             let conversation = &mut self.conversation;
             let count = (conversation.received - conversation.handed).min(conversation.unhanded);
             let count = count.min(into.len());
-            let bytes = &self.board.area(Area::Inbox)[conversation.handed..][..count];
+            let bytes = &self.channel.area(Area::Inbox)[conversation.handed..][..count];
             into[..count].copy_from_slice(bytes);
             if matches!(self.message[..], [request::PARSE | request::CLOSE, ..]) && self.message.len() <= BOX_BYTES {
                 self.message.extend_from_slice(bytes);
@@ -77,7 +77,7 @@ impl<B: Board> Slate<B> {
             return self.receive_data();
         }
         let at = self.conversation.received;
-        let count = self.board.receive(Area::Inbox, at..at + RECEIVE_BYTES)?;
+        let count = self.channel.receive(Area::Inbox, at..at + RECEIVE_BYTES)?;
         self.conversation.received += count;
         Ok(count)
     }
@@ -91,7 +91,9 @@ impl<B: Board> Slate<B> {
         }
         let conversation = &mut self.conversation;
         let from = conversation.needed_from();
-        self.board.area(Area::Inbox).copy_within(from..conversation.received, 0);
+        self.channel
+            .area(Area::Inbox)
+            .copy_within(from..conversation.received, 0);
         conversation.handed -= from;
         conversation.received -= from;
         if let Some(request) = &mut conversation.request {
@@ -102,7 +104,7 @@ impl<B: Board> Slate<B> {
     /// Follows `PostgresMain` (postgres.c) and `CopyGetData` (copyfromparse.c) of PostgreSQL 15.
     fn begin_message(&mut self) {
         let conversation = &mut self.conversation;
-        let head = self.board.area(Area::Inbox)[conversation.handed..].first_chunk();
+        let head = self.channel.area(Area::Inbox)[conversation.handed..].first_chunk();
         let [kind, length @ ..]: [u8; HEAD_BYTES] = *head.expect("a message begins when its head is there");
         let length = u32::from_be_bytes(length) as usize;
         conversation.unhanded = HEAD_BYTES.max(1 + length);

@@ -1,8 +1,8 @@
 //! The session's journal. A change counts once the answer that tells of it is released.
 
-use super::{Board, Slate};
+use super::{Channel, SharedState};
 use crate::layout::SESSION_BYTES_MAX;
-use crate::outlook::Tie;
+use crate::outlook::PinReason;
 use crate::session::{Change, Session, Topic};
 
 /// A shorter journal is not worth writing anew.
@@ -14,19 +14,22 @@ fn significant(name: &[u8]) -> &[u8] {
     &name[..name.len().min(NAME_BYTES_MAX)]
 }
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// Notes a change of the session. One that is too large stays with its backend for good.
     pub fn note(&mut self, change: Change<'_>) {
         let mut entry = Vec::new();
         change.encode(&mut entry);
         let conversation = &mut self.conversation;
-        let room = &mut self.board.area(conversation.journal_area())[conversation.journal.written..];
-        match room.get_mut(..entry.len()).filter(|_| !conversation.is_tied(Tie::Size)) {
+        let room = &mut self.channel.area(conversation.journal_area())[conversation.journal.written..];
+        match room
+            .get_mut(..entry.len())
+            .filter(|_| !conversation.is_pinned(PinReason::Size))
+        {
             Some(room) => {
                 room.copy_from_slice(&entry);
                 conversation.journal.written += entry.len();
             }
-            None => conversation.set_tie(Tie::Size, true),
+            None => conversation.set_pin(PinReason::Size, true),
         }
     }
 
@@ -45,9 +48,9 @@ impl<B: Board> Slate<B> {
         Session::read(self.journal()).expect("only `note` writes the journal")
     }
 
-    /// The same unread, for a caller that keeps a copy while the slate goes on.
+    /// The same unread, for a caller that keeps a copy while the shared state goes on.
     pub fn journal(&mut self) -> &[u8] {
-        &self.board.area(self.conversation.journal_area())[..self.conversation.journal.written]
+        &self.channel.area(self.conversation.journal_area())[..self.conversation.journal.written]
     }
 
     /// The caller publishes the conversation before it changes anything else.
@@ -59,10 +62,11 @@ impl<B: Board> Slate<B> {
             conversation.session_bytes = journal.len() as u32;
             conversation.is_second_journal ^= true;
             conversation.journal.written = journal.len();
-            self.board.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
-            conversation.set_tie(
-                Tie::Size,
-                conversation.is_tied(Tie::Size) || SESSION_BYTES_MAX + self.unnamed.journal_bytes < journal.len(),
+            self.channel.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
+            conversation.set_pin(
+                PinReason::Size,
+                conversation.is_pinned(PinReason::Size)
+                    || SESSION_BYTES_MAX + self.unnamed.journal_bytes < journal.len(),
             );
         }
         self.conversation.journal.released = self.conversation.journal.written;

@@ -2,17 +2,17 @@
 
 use std::io;
 
-use super::{Board, Slate};
+use super::{Channel, SharedState};
 use crate::conversation::{Block, Phase, Rest, Written};
 use crate::layout::{Area, BOX_BYTES};
 use crate::message::{self, HEAD_BYTES, first_text, request};
-use crate::outlook::Tie;
+use crate::outlook::PinReason;
 use crate::session::{Change, Topic};
 
 /// So many bytes leave although nobody asked for that, as in PostgreSQL (`PQ_SEND_BUFFER_SIZE`).
 const GATHERED_BYTES_MAX: usize = 8 << 10;
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// Puts a message into the outbox, from its byte `at` on, which begins as 0. `false`: the caller has to release and send what is
     /// there, and to call again.
     pub fn put(&mut self, kind: u8, body: &[u8], at: &mut usize) -> bool {
@@ -21,7 +21,7 @@ impl<B: Board> Slate<B> {
         if *written != 0 && is_full {
             return false;
         }
-        let outbox = self.board.area(Area::Outbox);
+        let outbox = self.channel.area(Area::Outbox);
         if *at == 0 {
             outbox[*written..][..HEAD_BYTES].copy_from_slice(&message::head(kind, body.len()));
             (*written, *at) = (*written + HEAD_BYTES, HEAD_BYTES);
@@ -52,7 +52,7 @@ impl<B: Board> Slate<B> {
             return;
         }
         conversation.outbox.released = conversation.outbox.written;
-        conversation.set_tie(Tie::LongMessage, self.is_amid_message);
+        conversation.set_pin(PinReason::LongMessage, self.is_amid_message);
         if let Some(request) = &mut conversation.request {
             request.repeatable_from = None;
         }
@@ -66,7 +66,7 @@ impl<B: Board> Slate<B> {
             let count = match self.keys {
                 Some(_) => self.send_data()?,
                 None => self
-                    .board
+                    .channel
                     .send(self.conversation.sent..self.conversation.outbox.released)?,
             };
             let conversation = &mut self.conversation;

@@ -3,11 +3,11 @@
 //! What the client sends is received as it is, and decrypted into the inbox one whole record at a time. What it is to get is encrypted
 //! in the backend's own memory.
 //!
-//! Invariant: before a byte of a record leaves, the slate says what the record of that number carries.
+//! Invariant: before a byte of a record leaves, the shared state says what the record of that number carries.
 
 use std::io;
 
-use super::{Board, Keys, Slate};
+use super::{Channel, Keys, SharedState};
 use crate::conversation::{Phase, Records, Sending};
 use crate::layout::{Area, BOX_BYTES};
 use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, KEY_UPDATE, Number, RECORD_BYTES_MAX, Secrets};
@@ -48,11 +48,11 @@ impl Records {
     }
 }
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// Before the greeting: the client has TLS, and these are the numbers of the next record from it and of the next one to it.
     pub fn encrypt(&mut self, secrets: &Secrets, receiving: Number, sending: Number) {
         assert!(!self.conversation.has_begun());
-        self.board.area(Area::Secrets).copy_from_slice(&secrets.0);
+        self.channel.area(Area::Secrets).copy_from_slice(&secrets.0);
         self.keys = Some(Keys::new(secrets));
         self.conversation.records = Records {
             is_used: true,
@@ -87,7 +87,7 @@ impl<B: Board> Slate<B> {
     pub(super) fn receive_data(&mut self) -> io::Result<usize> {
         while !self.conversation.records.is_closed {
             let records = &mut self.conversation.records;
-            let unopened = &self.board.area(Area::Records)[records.opened as usize..records.received as usize];
+            let unopened = &self.channel.area(Area::Records)[records.opened as usize..records.received as usize];
             let wanted = match record::wanted_bytes(unopened) {
                 Ok(wanted) => wanted,
                 Err(alert) => return self.abort(alert),
@@ -105,7 +105,7 @@ impl<B: Board> Slate<B> {
             match content.and_then(|content| records.accept(content)) {
                 Ok(Some([])) => {}
                 Ok(Some(bytes)) => {
-                    self.board.area(Area::Inbox)[self.conversation.received..][..bytes.len()].copy_from_slice(bytes);
+                    self.channel.area(Area::Inbox)[self.conversation.received..][..bytes.len()].copy_from_slice(bytes);
                     self.conversation.received += bytes.len();
                     return Ok(bytes.len());
                 }
@@ -128,7 +128,7 @@ impl<B: Board> Slate<B> {
 
     /// Less than one record is there.
     fn receive_records(&mut self) -> io::Result<usize> {
-        // The slate may still need the records that were opened since it was last published.
+        // The shared state may still need the records that were opened since it was last published.
         self.publish();
         let records = &mut self.conversation.records;
         let (opened, received) = (records.opened as usize, records.received as usize);
@@ -139,13 +139,13 @@ impl<B: Board> Slate<B> {
                     "the copy would lie over its original"
                 )
             };
-            self.board.area(Area::Records).copy_within(opened..received, 0);
+            self.channel.area(Area::Records).copy_within(opened..received, 0);
             (records.opened, records.received) = (0, records.received - records.opened);
             self.publish();
         }
         let at = self.conversation.records.received as usize;
         let count = self
-            .board
+            .channel
             .receive(Area::Records, at..BOX_BYTES.min(at + RECORD_BYTES_MAX))?;
         self.conversation.records.received += count as u32;
         Ok(count)
@@ -170,7 +170,7 @@ impl<B: Board> Slate<B> {
         let at_hand = *records.at_hand.get_or_insert(next);
         let (content, carried) = match at_hand {
             Sending::Data(count) => {
-                let bytes = &self.board.area(Area::Outbox)[self.conversation.sent..][..count.into()];
+                let bytes = &self.channel.area(Area::Outbox)[self.conversation.sent..][..count.into()];
                 (Content::Data(bytes), bytes.len())
             }
             Sending::KeyUpdate => (Content::Handshake(&KEY_UPDATE), 0),
@@ -181,9 +181,9 @@ impl<B: Board> Slate<B> {
         keys.server.seal(records.sending, content, &mut keys.record);
         while (self.conversation.records.sent as usize) < keys.record.len() {
             self.conversation.check();
-            self.board.publish(&self.conversation);
+            self.channel.publish(&self.conversation);
             let records = &mut self.conversation.records;
-            records.sent += self.board.send_record(&keys.record[records.sent as usize..])? as u32;
+            records.sent += self.channel.send_record(&keys.record[records.sent as usize..])? as u32;
         }
         let records = &mut self.conversation.records;
         (records.at_hand, records.sent) = (None, 0);

@@ -1,6 +1,6 @@
 //! What the next backend does about the request that the last one left.
 
-use super::{Board, Catching, Slate};
+use super::{Catching, Channel, SharedState};
 use crate::conversation::{Block, Completion, Rest, Written};
 use crate::message;
 
@@ -29,12 +29,12 @@ pub enum Loss {
 impl Loss {
     /// The body of the error. Pools keep a connection after either SQLSTATE, and programs repeat a transaction after the first.
     pub fn error(self) -> Vec<u8> {
-        const LOOK: &str = "The session goes on. Look at the data before you repeat anything.";
+        const LOOK: &str = "The session is still usable. Check whether the transaction committed before retrying.";
         let (code, text, hint) = match self {
             Loss::Transaction => (
                 "40001",
                 "borealis: the server has ended, and the transaction with it",
-                "The session goes on. Run the transaction again.",
+                "The session is still usable. Retry the transaction.",
             ),
             Loss::Outcome => (
                 "40003",
@@ -71,7 +71,7 @@ pub struct Resumption {
     pub answer: Answer,
 }
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// Decides; `verdict` is that on [`Conversation::commit`](crate::Conversation::commit), if there is one. The caller restores the
     /// session, puts the answer, and releases it before it reads. If it dies before that, the next backend decides the same.
     pub fn resume(&mut self, verdict: Verdict) -> Resumption {

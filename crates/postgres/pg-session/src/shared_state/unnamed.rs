@@ -3,7 +3,7 @@
 //! Most clients replace it with every request, so the next backend restores it only if a `Bind` or `Describe` refers to it. Only a
 //! `Parse` message can create it. The backend therefore reads that of an empty statement first, and fills the statement in.
 
-use super::{Board, Slate};
+use super::{Channel, SharedState};
 use crate::layout::{Area, BOX_BYTES, UNNAMED_BYTES_MAX};
 use crate::message::{HEAD_BYTES, first_text, request};
 use crate::session::{Change, Session, Topic};
@@ -16,11 +16,11 @@ pub(super) struct Unnamed {
     pub(super) journal_bytes: usize,
     /// The one in the journal is the latest, and this backend has not restored it.
     is_missing: bool,
-    /// The latest one does not fit on the slate.
+    /// The latest one does not fit in the shared state.
     is_oversized: bool,
 }
 
-impl<B: Board> Slate<B> {
+impl<B: Channel> SharedState<B> {
     /// The `Parse` at hand has created this unnamed statement.
     pub fn keep_unnamed(&mut self, statement: Vec<u8>) {
         let fits = statement.len() <= UNNAMED_BYTES_MAX;
@@ -50,7 +50,7 @@ impl<B: Board> Slate<B> {
         if !self.unnamed.is_missing || self.is_discarding {
             return false;
         }
-        let message = &self.board.area(Area::Inbox)[self.conversation.handed..self.conversation.received];
+        let message = &self.channel.area(Area::Inbox)[self.conversation.handed..self.conversation.received];
         match (message[0], &message[HEAD_BYTES..]) {
             (request::BIND, body) => matches!(body.get(first_text(body).len() + 1), None | Some(0)),
             (request::DESCRIBE, body) => matches!(body, [] | [b'S'] | [b'S', 0, ..]),

@@ -37,11 +37,11 @@ fn a_cancel_fails_one_request_wherever_that_is_split() {
                 after(&[&request[split..], &whole(b'Q', b"next\0")].concat()),
                 Progress::Cancelled
             );
-            let (mut slate, mut answer) = (world.attach(&cancellation.finish()), Vec::new());
+            let (mut shared_state, mut answer) = (world.attach(&cancellation.finish()), Vec::new());
             far.read_to_end(&mut answer).expect("an end");
             assert_eq!(answer, [whole(b'E', &error), whole(b'Z', b"I")].concat());
-            assert_eq!(slate.resume(Verdict::Unknown).answer, Answer::Nothing);
-            assert_eq!(hear(&mut slate), Some((b'Q', b"next\0".to_vec())));
+            assert_eq!(shared_state.resume(Verdict::Unknown).answer, Answer::Nothing);
+            assert_eq!(hear(&mut shared_state), Some((b'Q', b"next\0".to_vec())));
         }
     }
 }
@@ -50,11 +50,11 @@ fn a_cancel_fails_one_request_wherever_that_is_split() {
 fn a_request_that_may_have_committed_is_not_cancelled() {
     for has_commit in [false, true] {
         let mut world = World::new(whole(b'Q', b"COMMIT\0"), usize::MAX);
-        let mut slate = world.greet();
-        hear(&mut slate);
+        let mut shared_state = world.greet();
+        hear(&mut shared_state);
         match has_commit {
-            true => slate.note_commit(1, 1, Rest::Nothing),
-            false => slate.note_lasting(),
+            true => shared_state.note_commit(1, 1, Rest::Nothing),
+            false => shared_state.note_lasting(),
         }
         assert!(Cancellation::begin(&world.detach(), sockets().0).is_none());
     }
@@ -69,16 +69,16 @@ fn the_unnamed_statement_is_restored_once_and_only_for_a_message_that_uses_it() 
         whole(b'D', b"S\0"),
     ];
     let mut world = World::new(sent.concat(), usize::MAX);
-    let mut slate = world.greet();
-    slate.keep_unnamed(b"kept".to_vec());
-    slate.settle();
-    let (mut slate, mut kinds) = (world.take_up(), Vec::new());
-    slate.resume(Verdict::Unknown);
-    while let Some((kind, _)) = hear(&mut slate) {
+    let mut shared_state = world.greet();
+    shared_state.keep_unnamed(b"kept".to_vec());
+    shared_state.settle();
+    let (mut shared_state, mut kinds) = (world.take_up(), Vec::new());
+    shared_state.resume(Verdict::Unknown);
+    while let Some((kind, _)) = hear(&mut shared_state) {
         kinds.push(kind);
         if kind == b'P' {
-            assert_eq!(slate.unnamed_to_restore(), Some(&b"kept"[..]));
-            slate.note_unnamed_restored();
+            assert_eq!(shared_state.unnamed_to_restore(), Some(&b"kept"[..]));
+            shared_state.note_unnamed_restored();
         }
     }
     assert_eq!(kinds, b"BDPBD");
@@ -87,12 +87,12 @@ fn the_unnamed_statement_is_restored_once_and_only_for_a_message_that_uses_it() 
 #[test]
 fn a_long_unnamed_statement_costs_nothing_once_it_is_replaced() {
     let mut world = World::new(Vec::new(), usize::MAX);
-    let mut slate = world.greet();
+    let mut shared_state = world.greet();
     for (bytes, can_move) in [(UNNAMED_BYTES_MAX + 1, false), (UNNAMED_BYTES_MAX, true), (1, true)] {
-        slate.keep_unnamed(vec![0; bytes]);
-        say(&mut slate, message::READY, b"I");
-        flush(&mut slate);
-        assert_eq!(slate.conversation().outlook().can_move(), can_move);
+        shared_state.keep_unnamed(vec![0; bytes]);
+        say(&mut shared_state, message::READY, b"I");
+        flush(&mut shared_state);
+        assert_eq!(shared_state.conversation().outlook().can_move(), can_move);
     }
-    assert!(slate.journal().len() < 100);
+    assert!(shared_state.journal().len() < 100);
 }

@@ -83,9 +83,9 @@ fn a_record_that_was_changed_or_repeated_ends_the_session() {
             secrets: Some(secrets()),
             ..World::new(bytes, usize::MAX)
         };
-        let mut slate = world.greet();
-        assert_eq!(std::iter::from_fn(|| hear(&mut slate)).count(), messages_count);
-        assert_eq!(slate.conversation().outlook(), Outlook::Over);
+        let mut shared_state = world.greet();
+        assert_eq!(std::iter::from_fn(|| hear(&mut shared_state)).count(), messages_count);
+        assert_eq!(shared_state.conversation().outlook(), Outlook::Over);
         assert_eq!(heard(&world.to_client).1, Some(Alert(alert)));
     }
 }
@@ -94,11 +94,11 @@ fn a_record_that_was_changed_or_repeated_ends_the_session() {
 fn the_endpoint_goes_on_with_the_keys_and_numbers_of_the_last_backend() {
     let said = [whole(b'Q', b"?"), whole(b'X', b"")].concat();
     let mut world = world(&said, &[(6, Some(true)), (5, None)], 1);
-    let mut slate = world.greet();
-    hear(&mut slate);
-    say(&mut slate, message::READY, b"I");
-    flush(&mut slate);
-    let numbers = slate.conversation().numbers();
+    let mut shared_state = world.greet();
+    hear(&mut shared_state);
+    say(&mut shared_state, message::READY, b"I");
+    flush(&mut shared_state);
+    let numbers = shared_state.conversation().numbers();
     assert_eq!(numbers.map(u64::from_le_bytes), [1 << 48 | 1; 2]);
     let heads = world.heads();
     let is_goodbye = |first: &[u8]| heads.is_goodbye(&mut first.to_vec());
@@ -123,12 +123,12 @@ fn alert_after(contents: &[(u8, &[u8])]) -> Option<u8> {
         secrets: Some(secrets()),
         ..World::new(records, usize::MAX)
     };
-    let mut slate = world.greet();
-    assert!(!matches!(slate.read(&mut [0; 8]), Ok(1..)));
-    slate.say_goodbye().expect("the socket has room");
-    say(&mut slate, message::READY, b"I");
-    slate.release();
-    assert!(slate.send().is_err());
+    let mut shared_state = world.greet();
+    assert!(!matches!(shared_state.read(&mut [0; 8]), Ok(1..)));
+    shared_state.say_goodbye().expect("the socket has room");
+    say(&mut shared_state, message::READY, b"I");
+    shared_state.release();
+    assert!(shared_state.send().is_err());
     heard(&world.to_client).1.map(|alert| alert.0)
 }
 
@@ -158,11 +158,11 @@ fn each_protocol_violation_gets_its_alert_and_nothing_follows() {
 #[test]
 fn the_sending_key_is_replaced_at_its_limit() {
     let mut world = world(&[], &[], 7);
-    let mut slate = world.greet();
+    let mut shared_state = world.greet();
     for _ in 0..4 {
-        say(&mut slate, message::READY, b"I");
-        flush(&mut slate);
+        say(&mut shared_state, message::READY, b"I");
+        flush(&mut shared_state);
     }
-    assert_eq!(slate.conversation().records.sending, Number(1 << 48 | 2));
+    assert_eq!(shared_state.conversation().records.sending, Number(1 << 48 | 2));
     assert_eq!(heard(&world.to_client), (whole(message::READY, b"I").repeat(5), None));
 }

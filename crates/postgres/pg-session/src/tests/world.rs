@@ -1,4 +1,4 @@
-//! The memory of a slate and the socket of a client, under a backend that may be killed at any step.
+//! The memory of a shared state and the socket of a client, under a backend that may be killed at any step.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::panic::resume_unwind;
 
 use super::{encryption, flush, say};
-use crate::layout::{self, Area, HEADS_BYTES, SLATE_BYTES};
+use crate::layout::{self, Area, HEADS_BYTES, SHARED_STATE_BYTES};
 use crate::*;
 
 /// What outlives a backend.
@@ -29,7 +29,7 @@ pub(super) struct Killed;
 impl World {
     pub(super) fn new(from_client: Vec<u8>, piece_bytes: usize) -> World {
         World {
-            memory: vec![0; SLATE_BYTES],
+            memory: vec![0; SHARED_STATE_BYTES],
             published: Conversation::default(),
             counts: (0, 0),
             from_client: from_client.into(),
@@ -52,19 +52,19 @@ impl World {
     }
 
     /// A backend that has greeted its client.
-    pub(super) fn greet(&mut self) -> Slate<&mut World> {
-        let (secrets, mut slate) = (self.secrets.take(), Slate::take_up(self, Conversation::default()));
+    pub(super) fn greet(&mut self) -> SharedState<&mut World> {
+        let (secrets, mut shared_state) = (self.secrets.take(), SharedState::take_up(self, Conversation::default()));
         if let Some(secrets) = secrets {
-            slate.encrypt(&secrets, encryption::FIRST, encryption::FIRST);
+            shared_state.encrypt(&secrets, encryption::FIRST, encryption::FIRST);
         }
-        say(&mut slate, message::READY, b"I");
-        flush(&mut slate);
-        slate
+        say(&mut shared_state, message::READY, b"I");
+        flush(&mut shared_state);
+        shared_state
     }
 
     /// What the endpoint reads.
     pub(super) fn heads(&self) -> Heads {
-        let mut heads = Heads(*self.memory.first_chunk().expect("a slate"));
+        let mut heads = Heads(*self.memory.first_chunk().expect("a shared state"));
         let head = &mut heads.0[layout::head_at(0)..];
         self.published.write_head(head.first_chunk_mut().expect("a head"));
         head[layout::RECEIVED_AT..][..4].copy_from_slice(&(self.counts.0 as u32).to_le_bytes());
@@ -74,27 +74,28 @@ impl World {
     }
 
     /// What the endpoint keeps once the backend is gone.
-    pub(super) fn detach(&mut self) -> Parcel {
+    pub(super) fn detach(&mut self) -> DetachedSession {
         let heads = self.heads();
         self.memory[..HEADS_BYTES].copy_from_slice(&heads.0);
-        let last = std::mem::replace(&mut self.memory, vec![0; SLATE_BYTES]);
-        Parcel::pack(|at, bytes| (&last[at..]).read_exact(bytes)).expect("all parts lie within the slate")
+        let last = std::mem::replace(&mut self.memory, vec![0; SHARED_STATE_BYTES]);
+        DetachedSession::pack(|at, bytes| (&last[at..]).read_exact(bytes))
+            .expect("all parts lie within the shared state")
     }
 
-    pub(super) fn attach(&mut self, parcel: &Parcel) -> Slate<&mut World> {
-        let unpacked = parcel.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
-        unpacked.expect("all parts lie within the slate");
-        Slate::take_up(self, parcel.heads().conversation().expect("it was published"))
+    pub(super) fn attach(&mut self, detached_session: &DetachedSession) -> SharedState<&mut World> {
+        let unpacked = detached_session.unpack(&[], |at, bytes| (&mut self.memory[at..]).write_all(bytes));
+        unpacked.expect("all parts lie within the shared state");
+        SharedState::take_up(self, detached_session.heads().conversation().expect("it was published"))
     }
 
-    /// Another backend, whose slate has nothing but what the endpoint brings.
-    pub(super) fn take_up(&mut self) -> Slate<&mut World> {
-        let parcel = self.detach();
-        self.attach(&parcel)
+    /// Another backend, whose shared state has nothing but what the endpoint brings.
+    pub(super) fn take_up(&mut self) -> SharedState<&mut World> {
+        let detached_session = self.detach();
+        self.attach(&detached_session)
     }
 }
 
-impl Board for &mut World {
+impl Channel for &mut World {
     fn area(&mut self, area: Area) -> &mut [u8] {
         &mut self.memory[area.range()]
     }

@@ -1,4 +1,4 @@
-//! A client is lent to a backend, taken back when that is gone or wanted by others, and lent to the next one.
+//! A client is attached to a backend, detached when that is gone or wanted by others, and attached to the next one.
 //!
 //! Invariant: at most one backend has a client. The endpoint takes it back only when the backend has said so or has ended, and kills one
 //! that could wake up.
@@ -10,22 +10,22 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use pg_session::{Outlook, Parcel};
+use pg_session::{DetachedSession, Outlook};
 use rustix::process::Signal;
 use tokio::net::TcpStream;
 use wire_format::handover::PoolRequest;
 
 use super::Endpoint;
 use super::detached::Detached;
-use super::party::{self, Gathering};
-use super::routing::{Found, Wish};
+use super::multiplexing::{self, NewGroup};
+use super::routing::{Found, RouteRequest};
 use crate::backend::First;
-use crate::handover::{Borrower, Login, Rejoined, Wanted};
-use crate::loan::{Loan, Notes};
-use crate::metrics::{CLOSED_TIED, CUT, KEPT, MOVED, refused};
-use crate::pool::{Door, Seat, Whereabouts};
+use crate::handover::{Login, PooledBackend, Rejoined, Wanted};
+use crate::metrics::{CLOSED_PINNED, CUT, KEPT, MOVED, refused};
+use crate::pool::{GroupSender, PoolSlot, Whereabouts};
+use crate::pooled_session::{Notes, PooledSession};
 use crate::sessions::{Interrupt, Stay};
-use crate::slate_file::SlateFile;
+use crate::shared_state_file::SharedStateFile;
 use crate::startup::StartupError;
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
@@ -34,55 +34,63 @@ const REJOIN_GRACE: Duration = Duration::from_secs(1);
 const REPLACED_GRACE: Duration = Duration::from_millis(50);
 
 /// A client and the backend that has it.
-pub(super) struct Lent {
+pub(super) struct Attached {
     client: std::net::TcpStream,
-    seat: Seat,
-    backend: Borrower,
+    slot: PoolSlot,
+    backend: PooledBackend,
     is_recalled: bool,
 }
 
-impl Lent {
-    fn new(client: std::net::TcpStream, seat: Seat, backend: Borrower) -> Lent {
-        Lent {
+impl Attached {
+    fn new(client: std::net::TcpStream, slot: PoolSlot, backend: PooledBackend) -> Attached {
+        Attached {
             client,
-            seat,
+            slot,
             backend,
             is_recalled: false,
         }
     }
 
-    /// Gives the client to a new backend, with the slate on which it stands.
+    /// Gives the client to a new backend, with the shared state on which it stands.
     pub(super) async fn to_new(
         client: std::net::TcpStream,
-        seat: Seat,
+        slot: PoolSlot,
         new: Wanted,
-        slate: SlateFile,
+        shared_state: SharedStateFile,
         login: Option<Login>,
-    ) -> Lent {
-        seat.note(&new.handover);
-        let given = new.give(&[client.as_fd(), slate.as_fd()]).await;
-        Lent::new(client, seat, Borrower { given, slate, login })
+    ) -> Attached {
+        slot.note(&new.handover);
+        let given = new.give(&[client.as_fd(), shared_state.as_fd()]).await;
+        Attached::new(
+            client,
+            slot,
+            PooledBackend {
+                given,
+                shared_state,
+                login,
+            },
+        )
     }
 
-    /// Gives the client to a backend that has none, and on whose slate it stands.
-    pub(super) async fn to_free(client: std::net::TcpStream, seat: Seat, free: Borrower) -> Lent {
-        let recall = seat.recall();
+    /// Gives the client to a backend that has none, and in whose shared state it stands.
+    pub(super) async fn to_free(client: std::net::TcpStream, slot: PoolSlot, free: PooledBackend) -> Attached {
+        let recall = slot.recall();
         free.given
             .say(PoolRequest::Next(recall).encode(), &[client.as_fd()])
             .await;
-        Lent {
+        Attached {
             is_recalled: recall.is_some(),
-            ..Lent::new(client, seat, free)
+            ..Attached::new(client, slot, free)
         }
     }
 
-    /// As [`Lent::back`], and passes the session's interrupts on to the backend meanwhile.
-    async fn supervise(&mut self, loan: &Loan) -> Option<u64> {
+    /// As [`Attached::back`], and passes the session's interrupts on to the backend meanwhile.
+    async fn supervise(&mut self, pooled: &PooledSession) -> Option<u64> {
         loop {
             let interrupt = tokio::select! {
                 biased;
                 back = self.back() => return back,
-                interrupt = loan.interrupted() => interrupt,
+                interrupt = pooled.interrupted() => interrupt,
             };
             match interrupt {
                 Interrupt::Cancel(_receipt) => self.backend.given.signal(Signal::INT),
@@ -96,13 +104,13 @@ impl Lent {
         }
     }
 
-    /// Returns when the backend has given the client back, with its kin, or has ended. Cancel-safe.
+    /// Returns when the backend has given the client back, with its fingerprint, or has ended. Cancel-safe.
     async fn back(&mut self) -> Option<u64> {
         while !self.is_recalled {
             tokio::select! {
                 biased;
                 back = self.backend.given.returned() => return back,
-                turn = self.seat.wanted() => self.backend.given.say(PoolRequest::Recall(turn).encode(), &[]).await,
+                time_slice = self.slot.wanted() => self.backend.given.say(PoolRequest::Recall(time_slice).encode(), &[]).await,
             }
             self.is_recalled = true;
         }
@@ -112,70 +120,79 @@ impl Lent {
 
 /// Where a client goes that was kept.
 enum Next {
-    Lent(Lent),
-    Guest(Door, std::net::TcpStream, Parcel),
+    Attached(Attached),
+    MultiplexedClient(GroupSender, std::net::TcpStream, DetachedSession),
 }
 
 impl Next {
-    fn guest(door: Door, kept: &mut Detached) -> io::Result<Next> {
-        Ok(Next::Guest(door, kept.take_client()?, std::mem::take(&mut kept.parcel)))
+    fn member(sender: GroupSender, kept: &mut Detached) -> io::Result<Next> {
+        Ok(Next::MultiplexedClient(
+            sender,
+            kept.take_client()?,
+            std::mem::take(&mut kept.detached_session),
+        ))
     }
 }
 
 impl Endpoint {
     /// Enters a client of this endpoint in the table of sessions.
-    pub(super) fn register(&self, notes: Notes, client: &std::net::TcpStream) -> Loan {
-        Loan::new(
+    pub(super) fn register(&self, notes: Notes, client: &std::net::TcpStream) -> PooledSession {
+        PooledSession::new(
             notes,
             client.peer_addr().ok(),
             self.spread.is_none(),
-            &self.handovers.loans,
+            &self.handovers.pooled_sessions,
         )
     }
 
-    /// Goes on with a client that an earlier proxy has lent.
+    /// Goes on with a client that an earlier proxy has attached.
     pub(crate) async fn rejoin(&self, rejoined: Rejoined) -> Result<(), StartupError> {
         let Rejoined { client, mut backend } = rejoined;
         let pools = self
             .pools
             .as_ref()
-            .ok_or_else(|| io::Error::other("no client is lent any more"))?;
-        let loan = self.register(Notes::on(&backend.slate)?, &client);
-        let seat = pools.of(&loan.notes.instance).seat(loan.class.clone());
-        loan.note_backend(backend.given.pid, Stay::Alone(backend.slate.clone()));
+            .ok_or_else(|| io::Error::other("clients are no longer attached to backends"))?;
+        let pooled = self.register(Notes::on(&backend.shared_state)?, &client);
+        let slot = pools.of(&pooled.notes.instance).slot(pooled.pool_key.clone());
+        pooled.note_backend(backend.given.pid, Stay::Alone(backend.shared_state.clone()));
         // Either way the next step finds out whether it has ended.
         let _ = tokio::time::timeout(REJOIN_GRACE, backend.given.ended()).await;
-        self.watch(Lent::new(client, seat, backend), loan).await
+        self.watch(Attached::new(client, slot, backend), pooled).await
     }
 
     /// Serves a client that was given to this backend to its end, over as many backends as it takes.
-    pub(super) async fn watch(&self, lent: Lent, mut loan: Loan) -> Result<(), StartupError> {
-        let mut back = self.take_back(lent, &mut loan).await?;
-        while let Some((client, parcel)) = back {
-            let Some(next) = self.keep(TcpStream::from_std(client)?, parcel, &mut loan).await? else {
+    pub(super) async fn watch(&self, attached: Attached, mut pooled: PooledSession) -> Result<(), StartupError> {
+        let mut back = self.detach(attached, &mut pooled).await?;
+        while let Some((client, detached_session)) = back {
+            let Some(next) = self
+                .keep(TcpStream::from_std(client)?, detached_session, &mut pooled)
+                .await?
+            else {
                 break;
             };
             MOVED.increment();
-            let lent = match next {
-                Next::Lent(lent) => lent,
-                Next::Guest(door, client, parcel) => {
-                    let Some((client, same, whereabouts)) = party::attend(door, client, loan, parcel).await else {
+            let attached = match next {
+                Next::Attached(attached) => attached,
+                Next::MultiplexedClient(sender, client, detached_session) => {
+                    let Some((client, same, whereabouts)) =
+                        multiplexing::attend(sender, client, pooled, detached_session).await
+                    else {
                         break;
                     };
-                    loan = same;
+                    pooled = same;
                     match whereabouts {
-                        Whereabouts::Lent(seat, backend, is_recalled) => Lent {
+                        Whereabouts::Attached(slot, backend, is_recalled) => Attached {
                             is_recalled,
-                            ..Lent::new(client, seat, backend)
+                            ..Attached::new(client, slot, backend)
                         },
-                        Whereabouts::Kept(parcel) => {
-                            back = Some((client, parcel));
+                        Whereabouts::Kept(detached_session) => {
+                            back = Some((client, detached_session));
                             continue;
                         }
                     }
                 }
             };
-            back = self.take_back(lent, &mut loan).await?;
+            back = self.detach(attached, &mut pooled).await?;
         }
         Ok(())
     }
@@ -190,60 +207,76 @@ impl Endpoint {
     }
 
     /// Waits until the backend has given the client back, or has ended. `None`: the client is cut.
-    async fn take_back(&self, mut lent: Lent, loan: &mut Loan) -> io::Result<Option<(std::net::TcpStream, Parcel)>> {
-        loan.note_backend(lent.backend.given.pid, Stay::Alone(lent.backend.slate.clone()));
-        loan.class.kin = tokio::select! {
+    async fn detach(
+        &self,
+        mut attached: Attached,
+        pooled: &mut PooledSession,
+    ) -> io::Result<Option<(std::net::TcpStream, DetachedSession)>> {
+        pooled.note_backend(
+            attached.backend.given.pid,
+            Stay::Alone(attached.backend.shared_state.clone()),
+        );
+        pooled.pool_key.fingerprint = tokio::select! {
             biased;
-            back = lent.supervise(loan) => back,
-            () = self.overdue(&loan.notes.instance) => {
-                if !lent.backend.slate.heads()?.outlook().can_move() {
+            back = attached.supervise(pooled) => back,
+            () = self.overdue(&pooled.notes.instance) => {
+                if !attached.backend.shared_state.heads()?.outlook().can_move() {
                     CUT.increment();
                     tracing::info!("proxy.cut: the writer was replaced");
                     // The backend has it, too: closing our end would cut nothing.
-                    return lent.client.shutdown(Shutdown::Both).map(|()| None);
+                    return attached.client.shutdown(Shutdown::Both).map(|()| None);
                 }
-                lent.backend.given.kill()?;
-                lent.backend.given.ended().await;
+                attached.backend.given.kill()?;
+                attached.backend.given.ended().await;
                 None
             }
         };
-        let parcel = loan.detach(&lent.backend.slate)?;
-        if let Some(kin) = loan.class.kin {
-            lent.seat.free(kin, lent.backend);
+        let detached_session = pooled.detach(&attached.backend.shared_state)?;
+        if let Some(fingerprint) = pooled.pool_key.fingerprint {
+            attached.slot.free(fingerprint, attached.backend);
         }
-        Ok(Some((lent.client, parcel)))
+        Ok(Some((attached.client, detached_session)))
     }
 
-    /// Keeps a client without a backend until it needs one, and lends it to that. `None`: the client is closed.
-    async fn keep(&self, client: TcpStream, parcel: Parcel, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
-        let (mut kept, _counted) = (Detached::new(client, parcel), KEPT.hold());
+    /// Keeps a client without a backend until it needs one, and attaches it to that. `None`: the client is closed.
+    async fn keep(
+        &self,
+        client: TcpStream,
+        detached_session: DetachedSession,
+        pooled: &mut PooledSession,
+    ) -> Result<Option<Next>, StartupError> {
+        let (mut kept, _counted) = (Detached::new(client, detached_session), KEPT.hold());
         let found = loop {
             let receipt = tokio::select! {
                 biased;
-                interrupt = loan.interrupted() => match interrupt {
+                interrupt = pooled.interrupted() => match interrupt {
                     Interrupt::Cancel(receipt) => receipt,
                     Interrupt::Terminate => return Ok(None),
                 },
-                found = self.find_when_needed(&mut kept, loan) => break found?,
+                found = self.find_when_needed(&mut kept, pooled) => break found?,
             };
-            Box::pin(kept.cancel(receipt, loan)).await?;
+            Box::pin(kept.cancel(receipt, pooled)).await?;
         };
         match found {
-            Some(found) => Box::pin(self.lend(kept, *found, loan)).await,
+            Some(found) => Box::pin(self.attach(kept, *found, pooled)).await,
             None => Ok(None),
         }
     }
 
     /// `None`: the session has ended instead. Cancel-safe.
-    async fn find_when_needed(&self, kept: &mut Detached, loan: &Loan) -> Result<Option<Box<Found>>, StartupError> {
-        match kept.parcel.heads().outlook() {
+    async fn find_when_needed(
+        &self,
+        kept: &mut Detached,
+        pooled: &PooledSession,
+    ) -> Result<Option<Box<Found>>, StartupError> {
+        match kept.detached_session.heads().outlook() {
             Outlook::Over => return Ok(None),
-            Outlook::Tied { tie, .. } => {
-                CLOSED_TIED.add(tie as usize, 1);
-                tracing::info!(reason = tie.name(), "proxy.close: its session cannot move");
+            Outlook::Pinned { pin, .. } => {
+                CLOSED_PINNED.add(pin as usize, 1);
+                tracing::info!(reason = pin.name(), "proxy.close: its session cannot move");
                 let text = format!(
                     "borealis: the server has ended, and this session cannot move: it {}",
-                    tie.reason()
+                    pin.reason()
                 );
                 kept.close("57P01", &text);
                 return Ok(None);
@@ -251,37 +284,42 @@ impl Endpoint {
             Outlook::Idle if !kept.speaks().await? => return Ok(None),
             Outlook::Idle | Outlook::Waiting { .. } => {}
         }
-        let wish = Wish {
-            startup: &loan.notes.startup,
-            class: Some(&loan.class),
-            may_be_superuser: loan.notes.is_superuser,
-            instance: Some(loan.notes.instance.clone()),
+        let route_request = RouteRequest {
+            startup: &pooled.notes.startup,
+            pool_key: Some(&pooled.pool_key),
+            may_be_superuser: pooled.notes.is_superuser,
+            instance: Some(pooled.notes.instance.clone()),
             declined: None,
         };
         // Most clients are idle, and need no room for either.
-        Ok(Some(Box::new(Box::pin(self.find(kept.client(), wish)).await?)))
+        Ok(Some(Box::new(Box::pin(self.find(kept.client(), route_request)).await?)))
     }
 
-    async fn lend(&self, mut kept: Detached, found: Found, loan: &mut Loan) -> Result<Option<Next>, StartupError> {
-        let (instance, seat, backend) = match found {
-            Found::Free(instance, seat, free) => match Gathering::at(&seat) {
-                None => (instance, seat, Ok(free)),
-                Some(gathering) => {
-                    loan.note_instance(instance.clone());
-                    let door = gathering.begin(seat, free, self.overdue(instance));
-                    return Ok(Some(Next::guest(door, &mut kept)?));
+    async fn attach(
+        &self,
+        mut kept: Detached,
+        found: Found,
+        pooled: &mut PooledSession,
+    ) -> Result<Option<Next>, StartupError> {
+        let (instance, slot, backend) = match found {
+            Found::Free(instance, slot, free) => match NewGroup::at(&slot) {
+                None => (instance, slot, Ok(free)),
+                Some(new_group) => {
+                    pooled.note_instance(instance.clone());
+                    let sender = new_group.begin(slot, free, self.overdue(instance));
+                    return Ok(Some(Next::member(sender, &mut kept)?));
                 }
             },
             Found::New(routed) => match routed.first {
-                First::Wanted(wanted) => (routed.instance, routed.seat.expect("it has asked for one"), Err(wanted)),
+                First::Wanted(wanted) => (routed.instance, routed.slot.expect("it has asked for one"), Err(wanted)),
                 First::Answered(error) => {
                     kept.close_with(&error);
                     return Ok(None);
                 }
             },
-            Found::Invited(instance, door) => {
-                loan.note_instance(instance);
-                return Ok(Some(Next::guest(door, &mut kept)?));
+            Found::Invited(instance, sender) => {
+                pooled.note_instance(instance);
+                return Ok(Some(Next::member(sender, &mut kept)?));
             }
             Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),
             Found::Nothing(refusal) => {
@@ -290,14 +328,14 @@ impl Endpoint {
                 return Ok(None);
             }
         };
-        loan.note_instance(instance);
-        let slate = backend
+        pooled.note_instance(instance);
+        let shared_state = backend
             .as_ref()
-            .map_or_else(|_| SlateFile::new(), |free| Ok(free.slate.clone()))?;
-        loan.unpack(&kept.parcel, &slate)?;
-        Ok(Some(Next::Lent(match backend {
-            Ok(free) => Lent::to_free(kept.take_client()?, seat, free).await,
-            Err(new) => Lent::to_new(kept.take_client()?, seat, new, slate, None).await,
+            .map_or_else(|_| SharedStateFile::new(), |free| Ok(free.shared_state.clone()))?;
+        pooled.unpack(&kept.detached_session, &shared_state)?;
+        Ok(Some(Next::Attached(match backend {
+            Ok(free) => Attached::to_free(kept.take_client()?, slot, free).await,
+            Err(new) => Attached::to_new(kept.take_client()?, slot, new, shared_state, None).await,
         })))
     }
 }

@@ -3,27 +3,27 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::SystemTime;
 
-use pg_session::{Cancellation, GOODBYE_BYTES_MAX, Parcel, Progress};
+use pg_session::{Cancellation, DetachedSession, GOODBYE_BYTES_MAX, Progress};
 use rustix::net::{RecvFlags, SendFlags};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use crate::loan::Loan;
 use crate::metrics::CANCELLED;
+use crate::pooled_session::PooledSession;
 use crate::sessions::{Interrupt, Receipt};
 use crate::startup::fatal;
 
 /// See the module. When it is dropped, the client is told that an administrator has ended its session.
 pub(super) struct Detached {
     client: Option<TcpStream>,
-    pub(super) parcel: Parcel,
+    pub(super) detached_session: DetachedSession,
 }
 
 impl Detached {
-    pub(super) fn new(client: TcpStream, parcel: Parcel) -> Detached {
+    pub(super) fn new(client: TcpStream, detached_session: DetachedSession) -> Detached {
         Detached {
             client: Some(client),
-            parcel,
+            detached_session,
         }
     }
 
@@ -45,7 +45,7 @@ impl Detached {
 
     /// Closes the client with these whole messages. One that does not read, or is amid another message, gets none.
     pub(super) fn close_with(&mut self, messages: &[u8]) {
-        let heads = self.parcel.heads();
+        let heads = self.detached_session.heads();
         if let Some(client) = self.client.take().filter(|_| heads.outlook().may_be_told())
             && let Err(error) = rustix::net::send(client, &heads.last_words(messages), SendFlags::NOSIGNAL)
         {
@@ -56,7 +56,7 @@ impl Detached {
     /// Waits until an idle client sends a request. `false`: it has left or timed out, and is closed. Cancel-safe.
     pub(super) async fn speaks(&mut self) -> io::Result<bool> {
         let mut first = [0; GOODBYE_BYTES_MAX];
-        let timeout = self.parcel.heads().conversation().and_then(|conversation| {
+        let timeout = self.detached_session.heads().conversation().and_then(|conversation| {
             let left = conversation.idle_deadline()?.duration_since(SystemTime::now());
             let error = match conversation.is_between_transactions() {
                 true => ("57P05", "terminating connection due to idle-session timeout"),
@@ -73,7 +73,7 @@ impl Detached {
             return Ok(false);
         }
         let count = self.client().peek(&mut first).await?;
-        if self.parcel.heads().is_goodbye(&mut first[..count]) {
+        if self.detached_session.heads().is_goodbye(&mut first[..count]) {
             // A TLS client gets `close_notify`, which a reset for unread input could overtake.
             self.client().try_read(&mut first)?;
             self.close_with(&[]);
@@ -82,13 +82,15 @@ impl Detached {
     }
 
     /// Cancels the client's request, if it has one that can be cancelled.
-    pub(super) async fn cancel(&mut self, receipt: Receipt, loan: &Loan) -> io::Result<()> {
+    pub(super) async fn cancel(&mut self, receipt: Receipt, pooled: &PooledSession) -> io::Result<()> {
         let client = self.client.as_ref().expect("it was neither closed nor attached");
-        let Some(mut cancellation) = Cancellation::begin(&self.parcel, Socket { client, reads_count: 0 }) else {
+        let Some(mut cancellation) = Cancellation::begin(&self.detached_session, Socket { client, reads_count: 0 })
+        else {
             return Ok(());
         };
-        // If this ends early, nothing may be sent with the old parcel's TLS record numbers. The default is a session that is over.
-        self.parcel = Parcel::default();
+        // If this ends early, nothing may be sent with the old detached session's TLS record numbers. The default is a session that is
+        // over.
+        self.detached_session = DetachedSession::default();
         let mut progress = cancellation.advance(SystemTime::now())?;
         drop(receipt);
         loop {
@@ -101,13 +103,13 @@ impl Detached {
             tokio::task::yield_now().await;
             tokio::select! {
                 ready = client.ready(interest) => drop(ready?),
-                interrupt = loan.interrupted() => if matches!(interrupt, Interrupt::Terminate) {
+                interrupt = pooled.interrupted() => if matches!(interrupt, Interrupt::Terminate) {
                     break;
                 },
             }
             progress = cancellation.advance(SystemTime::now())?;
         }
-        self.parcel = cancellation.finish();
+        self.detached_session = cancellation.finish();
         Ok(())
     }
 }
@@ -118,8 +120,8 @@ impl Drop for Detached {
     }
 }
 
-/// After so many reads of a long request, the proxy's other tasks get a turn.
-const READS_PER_TURN: u64 = 64;
+/// After so many reads of a long request, the proxy's other tasks may run.
+const READS_PER_POLL: u64 = 64;
 
 /// The client's socket, for calls that do not wait.
 struct Socket<'a> {
@@ -130,7 +132,7 @@ struct Socket<'a> {
 impl Read for Socket<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.reads_count += 1;
-        if self.reads_count.is_multiple_of(READS_PER_TURN) {
+        if self.reads_count.is_multiple_of(READS_PER_POLL) {
             return Err(ErrorKind::WouldBlock.into());
         }
         match self.client.try_read(into) {

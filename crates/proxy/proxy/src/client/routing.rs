@@ -1,4 +1,4 @@
-//! Finding a backend for a client: first an instance that takes clients, then a seat there.
+//! Finding a backend for a client: first an instance that takes clients, then a pool slot there.
 
 use std::io;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::time::{Instant, timeout};
 
 use super::Endpoint;
 use crate::backend::{Backend, First};
-use crate::handover::{Borrower, Introduced};
-use crate::loan::Notes;
+use crate::handover::{Introduced, PooledBackend};
 use crate::logins::PendingLogin;
 use crate::metrics::{HELD, Reason, WAITING, refused};
-use crate::pool::{Door, Granted, Seat, Ticket};
-use crate::seats::{Class, Grant};
+use crate::pool::{Granted, GroupSender, PoolSlot, Ticket};
+use crate::pooled_session::Notes;
+use crate::slots::{Grant, PoolKey};
 use crate::startup::{Startup, StartupError, fatal};
 
 /// The first pause before a held client's connection is tried again; grows by a 32nd up to [`RETRY_PAUSE_MAX`].
@@ -26,11 +26,11 @@ const LINE_LIMIT: Duration = Duration::from_secs(1);
 const HEAD_START: Duration = Duration::from_millis(15);
 
 /// What a client needs.
-pub(super) struct Wish<'a> {
+pub(super) struct RouteRequest<'a> {
     /// What a new backend is sent.
     pub(super) startup: &'a Startup,
-    /// Whose seat it takes; `None` for a message that begins no session.
-    pub(super) class: Option<&'a Class>,
+    /// Whose pool slot it takes; `None` for a message that begins no session.
+    pub(super) pool_key: Option<&'a PoolKey>,
     pub(super) may_be_superuser: bool,
     /// Where it was, and stays if it can.
     pub(super) instance: Option<Instance>,
@@ -44,18 +44,18 @@ pub(super) struct Routed {
     pub(super) backend: Backend,
     /// What the backend did with the message.
     pub(super) first: First,
-    pub(super) seat: Option<Seat>,
+    pub(super) slot: Option<PoolSlot>,
 }
 
 /// What a client gets.
 pub(super) enum Found {
     New(Routed),
     /// A backend that has given another client back.
-    Free(Instance, Seat, Borrower),
+    Free(Instance, PoolSlot, PooledBackend),
     /// Such a one, which will let this new client in.
-    Offered(Notes, Seat, Borrower),
-    /// A backend that has a party.
-    Invited(Instance, Door),
+    Offered(Notes, PoolSlot, PooledBackend),
+    /// A backend that has a multiplexed group.
+    Invited(Instance, GroupSender),
     Nothing(Refusal),
 }
 
@@ -76,11 +76,15 @@ impl Refusal {
     pub(super) fn without_place() -> Refusal {
         Refusal {
             reason: Reason::NoPlace,
-            text: "the cluster endpoint has no place for another connection".to_owned(),
+            text: "the cluster endpoint has reached its connection limit".to_owned(),
         }
     }
 }
 
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it is only returned, and a box would cost an allocation for each attachment"
+)]
 enum Step {
     Found(Found),
     Queued(Instance, Ticket),
@@ -97,20 +101,25 @@ impl Endpoint {
     }
 
     /// Waits until there is a backend for the client, within the limits.
-    pub(super) async fn find(&self, client: &TcpStream, wish: Wish<'_>) -> Result<Found, StartupError> {
-        let is_cancel = wish.startup.is_cancel();
+    pub(super) async fn find(
+        &self,
+        client: &TcpStream,
+        route_request: RouteRequest<'_>,
+    ) -> Result<Found, StartupError> {
+        let is_cancel = route_request.startup.is_cancel();
         tokio::select! {
             biased;
-            found = self.find_in_time(wish) => Ok(found),
+            found = self.find_in_time(route_request) => Ok(found),
             // Nobody is left to be connected. Who cancels a query may well leave at once.
             () = gone(client), if !is_cancel => Err(StartupError::Gone),
         }
     }
 
-    async fn find_in_time(&self, mut wish: Wish<'_>) -> Found {
+    async fn find_in_time(&self, mut route_request: RouteRequest<'_>) -> Found {
         let (mut granted, deadline) = (None, Instant::now() + self.wait);
         loop {
-            let (instance, mut ticket) = match timeout(self.hold, self.route(&mut wish, granted.take())).await {
+            let (instance, mut ticket) = match timeout(self.hold, self.route(&mut route_request, granted.take())).await
+            {
                 Ok(Step::Found(found)) => return found,
                 Ok(Step::Queued(instance, ticket)) => (instance, ticket),
                 Err(_) => return Found::Nothing(self.without_server()),
@@ -118,18 +127,23 @@ impl Endpoint {
             let _counted = WAITING.hold();
             tokio::select! {
                 biased;
-                seat = ticket.granted() => granted = Some(seat),
+                slot = ticket.granted() => granted = Some(slot),
                 () = self.unfit(&instance) => {}
                 () = tokio::time::sleep_until(deadline) => return Found::Nothing(self.without_backend(&ticket)),
             }
-            wish.instance = Some(instance);
+            route_request.instance = Some(instance);
         }
     }
 
-    /// Waits for a seat for a client with TLS, whose handshake has bound it to this instance. `None`: it has none, and is not lent.
-    pub(super) async fn seat(&self, instance: &Instance, client: Introduced) -> io::Result<Option<(Startup, Seat)>> {
+    /// Waits for a pool slot for a client with TLS, whose handshake has bound it to this instance. `None`: it has none, and is not
+    /// attached.
+    pub(super) async fn slot(
+        &self,
+        instance: &Instance,
+        client: Introduced,
+    ) -> io::Result<Option<(Startup, PoolSlot)>> {
         let Some(pools) = &self.pools else { return Ok(None) };
-        let mut ticket = pools.of(instance).wait(&client.startup.class(), true, None);
+        let mut ticket = pools.of(instance).wait(&client.startup.pool_key(), true, None);
         let counted = WAITING.hold();
         let Ok(granted) = client
             .startup
@@ -142,21 +156,21 @@ impl Endpoint {
             return Ok(None);
         };
         drop(counted);
-        let Granted::Seat(seat, grant) = granted else {
-            unreachable!("no party is without a kin");
+        let Granted::PoolSlot(slot, grant) = granted else {
+            unreachable!("no multiplexed group is without a fingerprint");
         };
         if let Grant::InPlaceOf(free) = grant {
             free.given.retire().await;
         }
-        Ok(Some((client.admit(), seat)))
+        Ok(Some((client.admit(), slot)))
     }
 
-    /// Tries one instance after the other, as often as it takes. `granted` is a seat on that of the wish.
-    async fn route(&self, wish: &mut Wish<'_>, mut granted: Option<Granted>) -> Step {
+    /// Tries one instance after the other, as often as it takes. `granted` is a pool slot on the instance of the request.
+    async fn route(&self, route_request: &mut RouteRequest<'_>, mut granted: Option<Granted>) -> Step {
         let (mut writer, _counted) = (self.writer.clone(), HELD.hold());
         let (mut pause, mut first_in_line, mut has_waited) = (RETRY_PAUSE_MIN, None, false);
         loop {
-            let (named, last) = (writer.borrow_and_update().clone(), wish.instance.take());
+            let (named, last) = (writer.borrow_and_update().clone(), route_request.instance.take());
             let is_promoted =
                 self.spread.is_none() && named.as_ref().is_some_and(|named| self.postmasters.is_reader(named));
             let known = match &self.spread {
@@ -168,12 +182,12 @@ impl Endpoint {
             };
             let (granted, declined) = (
                 granted.take().filter(|_| known == last),
-                wish.declined.take().filter(|_| known == last),
+                route_request.declined.take().filter(|_| known == last),
             );
             if let Some(known) = known {
                 tokio::select! {
                     biased;
-                    tried = self.try_at(&known, wish, granted, declined) => match tried {
+                    tried = self.try_at(&known, route_request, granted, declined) => match tried {
                         Ok(step) => {
                             if let Some(line) = first_in_line.filter(|_| has_waited) {
                                 tokio::spawn(async move {
@@ -209,44 +223,56 @@ impl Endpoint {
     async fn try_at(
         &self,
         instance: &Instance,
-        wish: &Wish<'_>,
+        route_request: &RouteRequest<'_>,
         mut granted: Option<Granted>,
         mut declined: Option<Backend>,
     ) -> Result<Step, StartupError> {
-        if let Some((pools, class)) = self.pools.as_ref().zip(wish.class).filter(|_| granted.is_none()) {
-            let startup = wish.startup.can_reuse_backend().then(|| wish.startup.message().clone());
-            let mut ticket = pools.of(instance).wait(class, wish.may_be_superuser, startup);
+        if let Some((pools, pool_key)) = self
+            .pools
+            .as_ref()
+            .zip(route_request.pool_key)
+            .filter(|_| granted.is_none())
+        {
+            let startup = route_request
+                .startup
+                .can_reuse_backend()
+                .then(|| route_request.startup.message().clone());
+            let mut ticket = pools
+                .of(instance)
+                .wait(pool_key, route_request.may_be_superuser, startup);
             granted = ticket.at_once();
             if granted.is_none() {
                 return Ok(Step::Queued(instance.clone(), ticket));
             }
         }
-        let seat = match granted {
-            Some(Granted::Invitation(door)) => return Ok(Step::Found(Found::Invited(instance.clone(), door))),
-            Some(Granted::Seat(seat, Grant::Free(free))) => {
-                return Ok(Step::Found(Found::Free(instance.clone(), seat, free)));
+        let slot = match granted {
+            Some(Granted::Invitation(sender)) => return Ok(Step::Found(Found::Invited(instance.clone(), sender))),
+            Some(Granted::PoolSlot(slot, Grant::Free(free))) => {
+                return Ok(Step::Found(Found::Free(instance.clone(), slot, free)));
             }
-            Some(Granted::Seat(seat, Grant::InPlaceOf(mut free))) => {
-                let offer = free.offer(wish.startup).await;
-                if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.loans.has(*key)) {
-                    let notes = Notes::new(wish.startup, key, is_superuser, instance.clone());
-                    return Ok(Step::Found(Found::Offered(notes, seat, free)));
+            Some(Granted::PoolSlot(slot, Grant::InPlaceOf(mut free))) => {
+                let offer = free.offer(route_request.startup).await;
+                if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.pooled_sessions.has(*key)) {
+                    let notes = Notes::new(route_request.startup, key, is_superuser, instance.clone());
+                    return Ok(Step::Found(Found::Offered(notes, slot, free)));
                 }
                 // PostgreSQL forks meanwhile. The new process takes the old one's place only when it has the client's message.
-                let ((), connected) =
-                    tokio::join!(free.given.retire(), self.connected(wish.startup, instance, declined));
+                let ((), connected) = tokio::join!(
+                    free.given.retire(),
+                    self.connected(route_request.startup, instance, declined)
+                );
                 declined = Some(connected?);
-                Some(seat)
+                Some(slot)
             }
-            Some(Granted::Seat(seat, Grant::Room)) => Some(seat),
+            Some(Granted::PoolSlot(slot, Grant::Room)) => Some(slot),
             None => None,
         };
-        let (backend, first) = self.ask(wish.startup, instance, declined).await?;
+        let (backend, first) = self.ask(route_request.startup, instance, declined).await?;
         Ok(Step::Found(Found::New(Routed {
             instance: instance.clone(),
             backend,
             first,
-            seat,
+            slot,
         })))
     }
 

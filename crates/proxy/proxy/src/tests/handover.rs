@@ -11,7 +11,7 @@ use wire_format::handover::{Call, Ends, Handover, NO, YES};
 
 use crate::handover::Handovers;
 use crate::pool::Pools;
-use crate::seats::Limits;
+use crate::slots::Limits;
 
 use super::*;
 

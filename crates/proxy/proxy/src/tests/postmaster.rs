@@ -1,5 +1,5 @@
-//! No client's byte goes to a stranger who has the writer's port. The stranger here is this process: the postmaster is said to be
-//! another one.
+//! No client's byte goes to an unknown listener that has the writer's port. The unknown listener here is this process: the postmaster is
+//! said to be another one.
 
 use std::io::ErrorKind;
 
@@ -31,7 +31,7 @@ async fn only_the_writers_own_postmaster_is_connected_to_once_it_is_ready() {
     drop(listener);
     assert_eq!(connected().await, Err(ErrorKind::ConnectionRefused));
     instances.tell("instance-1", other, "ready   ");
-    let _stranger = TcpListener::bind(address).await.expect("the port is free");
+    let _unknown_listener = TcpListener::bind(address).await.expect("the port is free");
     assert_eq!(connected().await, Err(ErrorKind::PermissionDenied));
     // After an orderly end nothing is left of what the postmaster wrote.
     std::fs::remove_file(instances.0.join("instance-1/data/postmaster.pid")).expect("it is there");
@@ -42,11 +42,14 @@ async fn only_the_writers_own_postmaster_is_connected_to_once_it_is_ready() {
 async fn a_stranger_on_the_writers_port_gets_nothing_of_a_client() {
     let instances = Instances::new("stranger");
     instances.tell("instance-1", 1, "ready   ");
-    let stranger = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let (told, known) = watch::channel(writer("instance-1", &stranger));
+    let unknown_listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (told, known) = watch::channel(writer("instance-1", &unknown_listener));
     let (mut client, _serving) = client(&instances.endpoint(known, 10_000), true).await;
     for _ in 0..2 {
-        let (mut stream, _) = stranger.accept().await.expect("the endpoint looks who is there");
+        let (mut stream, _) = unknown_listener
+            .accept()
+            .await
+            .expect("the endpoint looks who is there");
         let mut got = Vec::new();
         stream.read_to_end(&mut got).await.expect("an end");
         assert!(got.is_empty(), "{got:?}");

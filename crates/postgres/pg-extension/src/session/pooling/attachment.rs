@@ -1,4 +1,4 @@
-//! What this process knows of the client that it was lent.
+//! What this process knows of the client that was attached to it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -6,20 +6,20 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use pg_session::{Completion, Outlook, Resumption, Slate};
+use pg_session::{Completion, Outlook, Resumption, SharedState};
 use rustix::fs::{Mode, OFlags};
 use units::VolumeId;
 use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 
-use super::board::SharedBoard;
+use super::channel::SharedChannel;
 use super::sequences::Known;
-use crate::settings;
+use crate::configuration::settings;
 
 /// The line of `postmaster.pid` that tells what the postmaster does (`LOCK_FILE_LINE_PM_STATUS`, pidfile.h).
 const STATUS_LINE: usize = 8;
 
-pub(super) struct Loan {
-    pub(super) slate: Slate<SharedBoard>,
+pub(super) struct Attachment {
+    pub(super) shared_state: SharedState<SharedChannel>,
     /// Until the backend has caught up with a client that had another one.
     pub(super) prologue: Option<Prologue>,
     /// The client is in a transaction block that began on another backend.
@@ -28,7 +28,7 @@ pub(super) struct Loan {
     pub(super) completion: Option<Completion>,
     /// A statement may have changed the session since it was last idle.
     pub(super) may_have_changed: bool,
-    /// What the slate has as the session's settings, and the size of its list of libraries.
+    /// What the shared state has as the session's settings, and the size of its list of libraries.
     pub(super) settings: Vec<u8>,
     pub(super) libraries_bytes: usize,
     pub(super) sequences: Known,
@@ -52,21 +52,21 @@ pub(super) struct Prologue {
 /// Bodies of `ParameterStatus`, by name.
 pub(super) type Parameters = BTreeMap<Vec<u8>, Vec<u8>>;
 
-struct OfProcess(RefCell<Option<Loan>>);
+struct OfProcess(RefCell<Option<Attachment>>);
 
 // SAFETY: PostgreSQL calls the library on one thread only. Each message passes here, and a thread's own variable costs a call.
 unsafe impl Sync for OfProcess {}
 
-static LOAN: OfProcess = OfProcess(RefCell::new(None));
+static ATTACHMENT: OfProcess = OfProcess(RefCell::new(None));
 
 /// Whether the backend's role was one when it was let in.
 pub(super) static IS_SUPERUSER: OnceLock<bool> = OnceLock::new();
 /// An endpoint has the client's socket, too.
 pub(super) static IS_WATCHED: AtomicBool = AtomicBool::new(false);
 
-pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
-    LOAN.0.replace(Some(Loan {
-        slate,
+pub(super) fn begin(shared_state: SharedState<SharedChannel>, is_returning: bool) {
+    ATTACHMENT.0.replace(Some(Attachment {
+        shared_state,
         prologue: is_returning.then(Prologue::default),
         is_doomed: false,
         completion: None,
@@ -81,23 +81,23 @@ pub(super) fn begin(slate: Slate<SharedBoard>, is_returning: bool) {
 
 /// `None` if this process has no such client any more, or never had one; also in a signal handler that has interrupted a step.
 #[inline]
-pub(super) fn with<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
-    Some(step(LOAN.0.try_borrow_mut().ok()?.as_mut()?))
+pub(super) fn with<R>(step: impl FnOnce(&mut Attachment) -> R) -> Option<R> {
+    Some(step(ATTACHMENT.0.try_borrow_mut().ok()?.as_mut()?))
 }
 
 /// The same while the backend works for its client.
-pub(super) fn in_request<R>(step: impl FnOnce(&mut Loan) -> R) -> Option<R> {
+pub(super) fn in_request<R>(step: impl FnOnce(&mut Attachment) -> R) -> Option<R> {
     // SAFETY: a plain variable of this process.
     let is_ending = unsafe { pgrx::pg_sys::proc_exit_inprogress };
-    with(|loan| (loan.prologue.is_none() && !is_ending).then(|| step(loan)))?
+    with(|attachment| (attachment.prologue.is_none() && !is_ending).then(|| step(attachment)))?
 }
 
 pub(super) fn outlook() -> Option<Outlook> {
-    with(|loan| loan.slate.conversation().outlook())
+    with(|attachment| attachment.shared_state.conversation().outlook())
 }
 
 pub(super) fn is_between_transactions() -> bool {
-    with(|loan| loan.slate.conversation().is_between_transactions()) == Some(true)
+    with(|attachment| attachment.shared_state.conversation().is_between_transactions()) == Some(true)
 }
 
 /// Whether the client has ended its session between two transactions, so that the backend can go on with another.
@@ -107,20 +107,20 @@ pub(super) fn has_left() -> bool {
 
 /// Ends the session, and sends `close_notify` to a TLS client.
 pub(super) fn close() {
-    with(|loan| loan.slate.end());
-    if let Some(Err(error)) = with(|loan| loan.slate.say_goodbye()) {
+    with(|attachment| attachment.shared_state.end());
+    if let Some(Err(error)) = with(|attachment| attachment.shared_state.say_goodbye()) {
         pgrx::debug1!("borealis: could not send close_notify to the client: {error}");
     }
 }
 
-/// The slate stays as it is, and the client hears nothing more from this process.
+/// The shared state stays as it is, and the client hears nothing more from this process.
 pub(super) fn leave() {
     take();
 }
 
-/// The same, in a backend that goes on with the slate.
-pub(super) fn take() -> Option<Loan> {
-    LOAN.0.try_borrow_mut().ok()?.take()
+/// The same, in a backend that goes on with the shared state.
+pub(super) fn take() -> Option<Attachment> {
+    ATTACHMENT.0.try_borrow_mut().ok()?.take()
 }
 
 /// Whether this process has a client that an endpoint keeps, and its server was told to stop. Safe in a signal handler.
@@ -135,7 +135,7 @@ pub fn outlives_server() -> bool {
     IS_WATCHED.load(Ordering::Relaxed) && is_stopping() == Ok(true)
 }
 
-/// That of this server, as a slate names it.
+/// That of this server, as a shared state names it.
 pub(super) fn volume() -> [u8; 16] {
     settings::volume().map(VolumeId::bytes).unwrap_or_default()
 }

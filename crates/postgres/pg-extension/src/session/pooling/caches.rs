@@ -15,7 +15,8 @@ use std::ffi::c_int;
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
 
-use super::{contexts, libraries};
+use super::libraries;
+use crate::server::contexts;
 
 /// What the caches may have absorbed since their last reset. Each level includes those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

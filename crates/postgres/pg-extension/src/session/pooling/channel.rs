@@ -1,4 +1,4 @@
-//! The slate's memory, which the endpoint has, too, and the client's socket.
+//! The shared state's memory, which the endpoint has, too, and the client's socket.
 
 use std::cell::Cell;
 use std::ffi::c_int;
@@ -11,12 +11,12 @@ use std::rc::Rc;
 use std::sync::atomic::{Ordering, compiler_fence};
 
 use pg_session::layout::{
-    Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, SENT_AT, SLATE_BYTES, head_at, slate_behind,
+    Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, SENT_AT, SHARED_STATE_BYTES, head_at, state_behind,
 };
-use pg_session::{Board, Conversation};
+use pg_session::{Channel, Conversation};
 
 /// The start of a head. `recvmmsg` and `sendmmsg` write their count into the header that they are given, before they return: so it is
-/// on the slate even if the process never runs again.
+/// in the shared state even if the process never runs again.
 #[repr(C)]
 struct Head {
     /// The outlook and the preload pin.
@@ -32,7 +32,7 @@ const _: () = {
     assert!(head_at(0).is_multiple_of(align_of::<Head>()) && head_at(1).is_multiple_of(align_of::<Head>()));
 };
 
-/// The first word of a slate is 0 until a head is published. Then its lowest bit names the head, and the others this build's
+/// The first word of a shared state is 0 until a head is published. Then its lowest bit names the head, and the others this build's
 /// [`Conversation`]. Another version of the library takes no client up.
 const WRITTEN: u32 = 0x51A7_0000 | (size_of::<Conversation>() as u32) << 4 | VERSION << 1;
 const VERSION: u32 = 5;
@@ -40,7 +40,7 @@ const VERSION: u32 = 5;
 /// Right after an answer most clients have said nothing new yet. Where that was so, the backend saves itself the look so many times.
 const WAITS_IN_A_ROW: u8 = 15;
 
-/// Where a slate is.
+/// Where a shared state is.
 #[derive(Clone)]
 pub(super) struct Place {
     file: Rc<OwnedFd>,
@@ -48,7 +48,7 @@ pub(super) struct Place {
 }
 
 /// See the module.
-pub struct SharedBoard {
+pub struct SharedChannel {
     memory: *mut u8,
     place: Place,
     socket: c_int,
@@ -58,38 +58,47 @@ pub struct SharedBoard {
     waits_left: u8,
 }
 
-impl SharedBoard {
-    /// Maps this backend's first slate. Each of its clients is on PostgreSQL's `socket`.
-    pub fn map(file: OwnedFd, socket: c_int) -> io::Result<SharedBoard> {
+impl SharedChannel {
+    /// Maps this backend's first shared state. Each of its clients is on PostgreSQL's `socket`.
+    pub fn map(file: OwnedFd, socket: c_int) -> io::Result<SharedChannel> {
         if rustix::fs::fstat(&file)?.st_size != FILE_BYTES as i64 {
-            return Err(io::Error::other("its slate has another size"));
+            return Err(io::Error::other("its shared session state has a different size"));
         }
         let file = Rc::new(file);
-        SharedBoard::map_behind(&Place { file, number: 0 }, 0, socket)
+        SharedChannel::map_behind(&Place { file, number: 0 }, 0, socket)
     }
 
-    /// Maps the slate that comes so many behind another one.
-    pub(super) fn map_behind(other: &Place, count: usize, socket: c_int) -> io::Result<SharedBoard> {
-        let (file, (number, start)) = (other.file.clone(), slate_behind(other.number, count));
+    /// Maps the shared state that comes so many behind another one.
+    pub(super) fn map_behind(other: &Place, count: usize, socket: c_int) -> io::Result<SharedChannel> {
+        let (file, (number, start)) = (other.file.clone(), state_behind(other.number, count));
         let (access, sharing) = (
             libc::PROT_READ | libc::PROT_WRITE,
             libc::MAP_SHARED | libc::MAP_NORESERVE,
         );
         // SAFETY: a new mapping of a part of a file that nobody cuts.
-        let memory = unsafe { libc::mmap(null_mut(), SLATE_BYTES, access, sharing, file.as_raw_fd(), start as i64) };
+        let memory = unsafe {
+            libc::mmap(
+                null_mut(),
+                SHARED_STATE_BYTES,
+                access,
+                sharing,
+                file.as_raw_fd(),
+                start as i64,
+            )
+        };
         if memory == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        let board = SharedBoard {
+        let channel = SharedChannel {
             memory: memory.cast(),
             place: Place { file, number },
             socket,
             has_sent: Cell::new(false),
             waits_left: 0,
         };
-        match board.selector() {
-            selector if selector == 0 || selector & !1 == WRITTEN => Ok(board),
-            _ => Err(io::Error::other("its slate is of another version")),
+        match channel.selector() {
+            selector if selector == 0 || selector & !1 == WRITTEN => Ok(channel),
+            _ => Err(io::Error::other("its shared session state has a different version")),
         }
     }
 
@@ -115,7 +124,7 @@ impl SharedBoard {
         self.has_sent.set(false);
     }
 
-    /// The client's socket and the file of slates.
+    /// The client's socket and the file of shared states.
     pub(super) fn files(&self) -> [BorrowedFd<'_>; 2] {
         // SAFETY: PostgreSQL keeps its socket open to the end of the process.
         [unsafe { BorrowedFd::borrow_raw(self.socket) }, self.place.file.as_fd()]
@@ -136,7 +145,7 @@ impl SharedBoard {
         // SAFETY: a field of the published head; one header, as `transfer` has filled it in. The kernel only reads the bytes.
         unsafe {
             let send = |header| libc::sendmmsg(socket, header, 1, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
-            SharedBoard::transfer(bytes.cast_mut(), &raw mut (*head).sending, send)
+            SharedChannel::transfer(bytes.cast_mut(), &raw mut (*head).sending, send)
         }
     }
 
@@ -161,14 +170,14 @@ impl SharedBoard {
     }
 }
 
-impl Drop for SharedBoard {
+impl Drop for SharedChannel {
     fn drop(&mut self) {
         // SAFETY: the mapping, of which nothing is borrowed any more.
-        unsafe { libc::munmap(self.memory.cast(), SLATE_BYTES) };
+        unsafe { libc::munmap(self.memory.cast(), SHARED_STATE_BYTES) };
     }
 }
 
-impl Board for SharedBoard {
+impl Channel for SharedChannel {
     fn area(&mut self, area: Area) -> &mut [u8] {
         let range = area.range();
         // SAFETY: a part of the mapping that the endpoint writes only while this backend has no client.
@@ -198,7 +207,7 @@ impl Board for SharedBoard {
         // SAFETY: a field of the published head; one header, as `transfer` has filled it in.
         let received = unsafe {
             let receive = |header| libc::recvmmsg(socket, header, 1, libc::MSG_DONTWAIT, null_mut());
-            SharedBoard::transfer(&raw mut self.area(area)[into], &raw mut (*head).receiving, receive)
+            SharedChannel::transfer(&raw mut self.area(area)[into], &raw mut (*head).receiving, receive)
         };
         if follows_answer && received.is_err() {
             self.waits_left = WAITS_IN_A_ROW;

@@ -18,9 +18,11 @@ use pgrx::pg_sys::panic::ErrorReport;
 use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, ObjectAccessType, Oid};
 use wire_format::handover::{Call, Server};
 
-use super::{catalog, loan, own_transaction};
-use crate::c_string::text;
-use crate::{endpoint, errors, settings};
+use super::attachment;
+use crate::configuration::settings;
+use crate::server::c_string::text;
+use crate::server::{catalog, errors, own_transaction, process};
+use crate::session::endpoint;
 
 /// As long as PostgreSQL waits for other backends to end.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -87,7 +89,7 @@ pub(super) fn enforce_limits() {
         let role = catalog::row::<FormData_pg_authid>(AUTHOID, pg_sys::GetAuthenticatedUserId().into());
         role.zip(catalog::row::<FormData_pg_database>(
             DATABASEOID,
-            pg_sys::MyDatabaseId.into(),
+            process::database().into(),
         ))
     });
     let Some((role, database)) = rows else { return };
@@ -121,13 +123,12 @@ fn is_droppable(database: Oid) -> bool {
     // SAFETY: in the statement's transaction; the cache has such rows.
     unsafe {
         let row = catalog::row::<FormData_pg_database>(DATABASEOID, database.into());
-        database != pg_sys::MyDatabaseId && row.is_some_and(|row| !row.datistemplate)
+        database != process::database() && row.is_some_and(|row| !row.datistemplate)
     }
 }
 
 fn require_unused(database: Oid, kind: &str) {
-    // SAFETY: a plain variable of this process.
-    let is_own = database == unsafe { pg_sys::MyDatabaseId } && loan::IS_WATCHED.load(Ordering::Relaxed);
+    let is_own = database == process::database() && attachment::IS_WATCHED.load(Ordering::Relaxed);
     let began = Instant::now();
     let detail = loop {
         match count(&groups(PgLogLevel::ERROR), |group| group.database == database).saturating_sub(is_own.into()) {

@@ -9,14 +9,15 @@ use std::ffi::{CStr, CString};
 use std::mem::ManuallyDrop;
 use std::ptr::null_mut;
 
-use pg_session::Tie;
+use pg_session::PinReason;
 use pgrx::pg_sys::{self, PGFunction};
 use pgrx::{PgLogLevel, PgSqlErrorCode};
 
+use super::attachment;
 use super::library_names::{is_poolable, name_of};
-use super::loan;
-use crate::builtin_functions::Function;
-use crate::{errors, settings};
+use crate::configuration::settings;
+use crate::server::builtin_functions::Function;
+use crate::server::errors;
 
 struct Library {
     name: String,
@@ -164,9 +165,9 @@ pub(super) fn note_use(path: &str) {
 pub(super) fn update_pins() {
     let summary = summary();
     let has_state = summary.uses_unknown || call(summary.isn_is_weak);
-    loan::with(|loan| {
-        loan.slate.set_tie(Tie::Library, has_state);
-        loan.slate.set_preload_pin(summary.has_unknown);
+    attachment::with(|attachment| {
+        attachment.shared_state.set_pin(PinReason::Library, has_state);
+        attachment.shared_state.set_preload_pin(summary.has_unknown);
     });
 }
 

@@ -1,6 +1,6 @@
 //! The libraries whose backend-local state is known, and the operator's list of further ones.
 //!
-//! A library belongs here only after its static variables were examined. docs/operate/connection-pooling.md has the result for each.
+//! A library belongs here only after its static variables were examined. docs/reference/pooled-session-state.md has the result for each.
 
 /// These keep nothing for a session but settings, or have state that `caches` resets or `libraries` watches.
 ///

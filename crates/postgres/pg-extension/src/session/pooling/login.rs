@@ -21,11 +21,12 @@ use pgrx::pg_sys::ffi::pg_guard_ffi_boundary;
 use pgrx::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier};
 use wire_format::handover::CancelKey;
 
-use super::catalog::row;
 use super::settings::{self, APPLICATION};
-use super::{loan, own_transaction, session, ties};
-use crate::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
-use crate::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
+use super::{attachment, pins, session};
+use crate::server::catalog::row;
+use crate::server::timeouts::{self, AuthenticationTimeout, disable_timeout, enable_timeout_after};
+use crate::server::{own_transaction, process};
+use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 
 /// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
 const REPEATABLE_METHODS: [c_int; 4] = [2, 4, 5, 6];
@@ -80,7 +81,7 @@ enum Stage {
     Rewind,
 }
 
-/// The last of our own hooks.
+/// Our dispatcher of the authentication hook.
 static OWN_HOOK: OnceLock<AuthenticationHook> = OnceLock::new();
 
 thread_local! {
@@ -88,8 +89,8 @@ thread_local! {
     static STAGE: Cell<Stage> = const { Cell::new(Stage::Over) };
 }
 
-/// In the postmaster, after our other hooks.
-pub(super) fn install() {
+/// Remembers the hook that has just been installed, so that a backend can tell whether another library has installed one since.
+pub fn note_own_authentication_hook() {
     // SAFETY: a plain variable.
     OWN_HOOK.get_or_init(|| unsafe { CLIENT_AUTHENTICATION_HOOK });
 }
@@ -132,7 +133,7 @@ pub(super) fn is_repeatable(previous: &Session<'_>, has_same_session: impl FnOnc
         // The list only grows, and ends with an empty name.
         let mut added = libraries[first.libraries_bytes - 1..].split(|byte| *byte == 0);
         added.all(|path| path.is_empty() || path.ends_with(USUAL_LIBRARY))
-            && ties::temporary_schema().is_none()
+            && pins::temporary_schema().is_none()
             && has_same_rules(first)
             && own_transaction::run(|| {
                 settings::reset(&first.application, &[]);
@@ -162,7 +163,7 @@ fn may_connect() -> bool {
     // SAFETY: in a transaction; each cache has such rows.
     unsafe {
         let role = row::<FormData_pg_authid>(SysCacheIdentifier::AUTHNAME, (*port()).user_name.into());
-        let database = row::<FormData_pg_database>(SysCacheIdentifier::DATABASEOID, pg_sys::MyDatabaseId.into());
+        let database = row::<FormData_pg_database>(SysCacheIdentifier::DATABASEOID, process::database().into());
         let Some((role, database)) = role.zip(database) else {
             return false;
         };
@@ -173,7 +174,7 @@ fn may_connect() -> bool {
         let right = pg_sys::pg_database_aclcheck(database.oid, role.oid, pg_sys::ACL_CONNECT);
         role.oid == pg_sys::GetAuthenticatedUserId()
             && role.rolcanlogin
-            && loan::IS_SUPERUSER.get() == Some(&role.rolsuper)
+            && attachment::IS_SUPERUSER.get() == Some(&role.rolsuper)
             && database.datallowconn
             && right == pg_sys::AclResult::ACLCHECK_OK
             && (role.rolsuper || has_room())
@@ -200,14 +201,16 @@ fn has_repeatable_method(first: &First) -> bool {
     })
 }
 
-/// The new client's slate gets an empty session, which the backend restores like any other.
+/// The new client's shared state gets an empty session, which the backend restores like any other.
 pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
     let application = FIRST.with_borrow(|first| first.as_ref().map(|first| first.application.clone()));
     session::note_identity(&application.expect("it has offered the login"));
     let libraries = previous.get(Topic::Libraries, &[]).unwrap_or_default();
-    loan::with(|loan| {
-        loan.slate.note(Change::Set(Topic::Libraries, &[], libraries));
-        loan.slate.settle();
+    attachment::with(|attachment| {
+        attachment
+            .shared_state
+            .note(Change::Set(Topic::Libraries, &[], libraries));
+        attachment.shared_state.settle();
     });
     STAGE.set(Stage::Prologue(key));
 }
@@ -216,7 +219,7 @@ pub(super) fn begin(previous: &Session<'_>, key: CancelKey) {
 pub(super) fn authenticate() -> Option<CancelKey> {
     let Stage::Prologue(key) = STAGE.get() else { return None };
     STAGE.set(Stage::Proof);
-    // SAFETY: as `PerformAuthentication` does it, without our hooks, which have done their work for this process. PostgreSQL has begun
+    // SAFETY: as `PerformAuthentication` does it, without our hook, which has done its work for this process. PostgreSQL has begun
     // to read a message, and has nothing of it yet: so it stands again in the end. Every error ends the process.
     let prove = |port: *mut Port| unsafe {
         if let Some(name) = std::mem::replace(&mut (*port).authn_id, std::ptr::null()).as_ref() {
@@ -248,7 +251,7 @@ pub(super) fn authenticate() -> Option<CancelKey> {
 pub(super) fn read(into: &mut [u8]) -> Option<io::Result<usize>> {
     match STAGE.get() {
         Stage::Over | Stage::Prologue(_) => None,
-        Stage::Proof => Some(loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0))),
+        Stage::Proof => Some(attachment::with(|attachment| attachment.shared_state.read(into)).unwrap_or(Ok(0))),
         Stage::Rewind => Some(Ok(0)),
     }
 }

@@ -3,11 +3,12 @@
 use std::ffi::CStr;
 use std::sync::OnceLock;
 
-use pg_session::Tie;
+use pg_session::PinReason;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 
-use super::{contexts, loan};
-use crate::builtin_functions::{self, Function};
+use super::attachment;
+use crate::server::builtin_functions::{self, Function};
+use crate::server::{contexts, process};
 
 /// The functions that take an advisory lock for the session.
 const LOCKING: [(&CStr, Function); 8] = [
@@ -41,7 +42,7 @@ pub(super) fn install() {
 
 /// An error of PostgreSQL's function passes over this frame as it was raised.
 unsafe extern "C-unwind" fn lock<const AT: usize>(call: FunctionCallInfo) -> Datum {
-    loan::with(|loan| loan.slate.set_tie(Tie::Lock, true));
+    attachment::with(|attachment| attachment.shared_state.set_pin(PinReason::Lock, true));
     let stock = STOCK.get().and_then(|stock| stock[AT]).expect("it was replaced");
     // SAFETY: PostgreSQL's own function, with its own arguments.
     unsafe { stock(call) }
@@ -94,7 +95,7 @@ pub(super) fn has_replication_state() -> bool {
     unsafe {
         let owns = |at: usize| {
             let slots = (&raw const (*pg_sys::ReplicationSlotCtl).replication_slots).cast::<pg_sys::ReplicationSlot>();
-            (&raw const (*slots.add(at)).active_pid).read_volatile() == pg_sys::MyProcPid
+            (&raw const (*slots.add(at)).active_pid).read_volatile() == process::pid()
         };
         pg_sys::replorigin_session_origin != 0 || (0..pg_sys::max_replication_slots as usize).any(owns)
     }

@@ -10,7 +10,7 @@ use std::ffi::{CStr, c_int};
 
 use pgrx::pg_sys::{self, GucSource, config_generic};
 
-use crate::settings::places;
+use crate::configuration::settings::places;
 
 /// `endbr64`, with which a function may begin.
 const LANDING: [u8; 4] = [0xF3, 0x0F, 0x1E, 0xFA];

@@ -1,4 +1,4 @@
-//! A prepared statement as fields on the slate: its text, the types of its parameters, and the columns that the client knows.
+//! A prepared statement as fields in the shared state: its text, the types of its parameters, and the columns that the client knows.
 //!
 //! The next backend only parses the text. It takes the statement for one that a change of the catalog has made invalid, so
 //! PostgreSQL analyses it at its first use, and refuses it if its columns are others by then.
@@ -12,11 +12,11 @@ use std::ffi::{CStr, CString, c_int};
 use std::mem::offset_of;
 use std::ptr::null_mut;
 
-use pg_session::{Tie, fields};
+use pg_session::{PinReason, fields};
 use pgrx::pg_sys::{self, CachedPlanSource, FormData_pg_attribute, Oid, RawStmt};
 
-use super::loan;
-use crate::errors;
+use super::attachment;
+use crate::server::errors;
 
 /// Whether `PREPARE` made it, whether it gives rows, and whether backslashes in its literals were plain.
 type Flags = [u8; 3];
@@ -30,29 +30,33 @@ pub(super) fn note(name: &[u8]) {
             .as_ref()
             .map(|entry| encode(&*entry.plansource, entry.from_sql))
     };
-    loan::with(|loan| match statement {
-        Some(statement) => loan.slate.keep_statement(name, &statement),
+    attachment::with(|attachment| match statement {
+        Some(statement) => attachment.shared_state.keep_statement(name, &statement),
         // The name is in the client's encoding, and has other bytes in the server's.
-        None => loan.slate.set_tie(Tie::Size, true),
+        None => attachment.shared_state.set_pin(PinReason::Size, true),
     });
 }
 
-/// Before `ParseComplete`. Returns whether that answers a message of the client, and not one that the slate has injected.
+/// Before `ParseComplete`. Returns whether that answers a message of the client, and not one that the shared state has injected.
 pub(super) fn note_parsed() -> bool {
-    if let Some(name) = loan::with(|loan| loan.slate.name_parsed().map(<[u8]>::to_vec)).flatten() {
+    if let Some(name) =
+        attachment::with(|attachment| attachment.shared_state.name_parsed().map(<[u8]>::to_vec)).flatten()
+    {
         note(&name);
         return true;
     }
     // SAFETY: PostgreSQL has just saved the unnamed statement, in a transaction. After an injected message it is an empty one.
     unsafe {
         let source = &mut *last_saved();
-        if let Some(statement) = loan::with(|loan| loan.slate.unnamed_to_restore().map(<[u8]>::to_vec)).flatten() {
+        if let Some(statement) =
+            attachment::with(|attachment| attachment.shared_state.unnamed_to_restore().map(<[u8]>::to_vec)).flatten()
+        {
             fill(source, &statement);
-            loan::with(|loan| loan.slate.note_unnamed_restored());
+            attachment::with(|attachment| attachment.shared_state.note_unnamed_restored());
             return false;
         }
         let statement = encode(source, false);
-        loan::with(|loan| loan.slate.keep_unnamed(statement));
+        attachment::with(|attachment| attachment.shared_state.keep_unnamed(statement));
     }
     true
 }

@@ -14,8 +14,9 @@ use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction, pg_prng_state};
 use rustix::rand::{GetRandomFlags, getrandom};
 
-use super::loan;
-use crate::{builtin_functions, errors, settings};
+use super::attachment;
+use crate::configuration::settings;
+use crate::server::{builtin_functions, errors};
 
 // Without the guard of the binding: these raise no errors, and `random()` is called for each row.
 unsafe extern "C" {
@@ -94,7 +95,7 @@ unsafe extern "C-unwind" fn assign_seed(seed: f64, extra: *mut c_void) {
 
 /// Returns `false` where PostgreSQL's own function is needed: for the error of a bad seed, and in a process that is not pooled.
 fn try_seed(seed: f64) -> bool {
-    let is_ours = (-1.0..=1.0).contains(&seed) && loan::with(|_| ()).is_some();
+    let is_ours = (-1.0..=1.0).contains(&seed) && attachment::with(|_| ()).is_some();
     if is_ours {
         let mut state = pg_prng_state::default();
         pg_prng_fseed(&mut state, seed);
@@ -110,7 +111,14 @@ fn keep(generator: Generator) {
 
 /// The session's generator; `None` in a process that is not pooled.
 fn load() -> Option<Generator> {
-    let saved = loan::with(|loan| loan.slate.session().get(Topic::Random, &[])?.first_chunk().copied())?;
+    let saved = attachment::with(|attachment| {
+        attachment
+            .shared_state
+            .session()
+            .get(Topic::Random, &[])?
+            .first_chunk()
+            .copied()
+    })?;
     Some(Generator {
         state: saved.map_or_else(unpredictable, decode),
         is_seeded: saved.is_some(),
@@ -122,8 +130,9 @@ pub(super) fn save() {
     if IS_UNSAVED.take()
         && let Some(generator) = GENERATOR.get()
     {
-        loan::with(|loan| {
-            loan.slate
+        attachment::with(|attachment| {
+            attachment
+                .shared_state
                 .note(Change::Set(Topic::Random, &[], &encode(generator.state)))
         });
     }
@@ -131,7 +140,7 @@ pub(super) fn save() {
 
 /// A request that ended with its server may have committed the numbers that the saved state would give next.
 pub(super) fn forget_seed() {
-    loan::with(|loan| loan.slate.note(Change::Clear(Topic::Random)));
+    attachment::with(|attachment| attachment.shared_state.note(Change::Clear(Topic::Random)));
 }
 
 /// Drops the session's generator. Reseeds the one behind `TABLESAMPLE` and `normal_rand` if the session has drawn from it.

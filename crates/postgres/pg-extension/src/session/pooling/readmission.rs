@@ -14,9 +14,8 @@ use pg_session::Identity;
 use pgrx::pg_sys::SysCacheIdentifier::{self, AUTHNAME, AUTHOID, DATABASEOID};
 use pgrx::pg_sys::{self, Datum, FormData_pg_authid, FormData_pg_database, NameData, Oid};
 
-use super::catalog;
-use crate::client_socket::Port;
-use crate::shared_catalogs;
+use crate::server::{catalog, shared_catalogs};
+use crate::session::client_socket::Port;
 
 const UNLIMITED: i32 = -1;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use pg_session::Wait;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::loan::Loan;
+use super::attachment::Attachment;
 
 /// On a busy host a client that goes on at once may have to wait for a processor.
 const LONG_LIMIT: Duration = Duration::from_millis(12);
@@ -28,21 +28,21 @@ thread_local! {
 }
 
 /// Of an idle client: whether it says nothing in its time.
-pub(super) fn is_silent(loan: &mut Loan) -> bool {
-    // The request for which it was lent says nothing about its pace.
-    let is_reply = loan.answered_at.is_some();
+pub(super) fn is_silent(attachment: &mut Attachment) -> bool {
+    // The request for which it was attached says nothing about its pace.
+    let is_reply = attachment.answered_at.is_some();
     let (wait, limit) = match is_host_idle() {
         true => (Wait::Short, SHORT_LIMIT),
         false => (Wait::Long, LONG_LIMIT),
     };
-    let waits = is_reply && loan.slate.conversation().patience[wait as usize].waits();
+    let waits = is_reply && attachment.shared_state.conversation().patience[wait as usize].waits();
     let limit = if waits { limit } else { Duration::ZERO };
-    let board = loan.slate.board();
-    board.expect_input();
-    let mut client = [PollFd::from_borrowed_fd(board.files()[0], PollFlags::IN)];
+    let channel = attachment.shared_state.channel();
+    channel.expect_input();
+    let mut client = [PollFd::from_borrowed_fd(channel.files()[0], PollFlags::IN)];
     let is_silent = poll(&mut client, Some(&Timespec::try_from(limit).expect("it is short"))) == Ok(0);
     if is_reply {
-        loan.slate.note_look(wait, is_silent);
+        attachment.shared_state.note_look(wait, is_silent);
     }
     is_silent
 }

@@ -11,11 +11,11 @@ use std::time::Duration;
 use pg_session::{Block, Change, Commit, Completion, Conversation, Resumption, Session, Topic, Verdict, message};
 use pgrx::pg_sys;
 
-use super::loan::{self, Parameters};
+use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
-use super::{own_transaction, placeholders, prepared, readmission, session, settings};
-use crate::{errors, log_position};
+use super::{placeholders, prepared, readmission, session, settings};
+use crate::server::{errors, log_position, own_transaction};
 
 /// How long a reader may take to come as far as the session was.
 const REPLAY_LIMIT: Duration = Duration::from_secs(30);
@@ -23,8 +23,8 @@ const REPLAY_LIMIT: Duration = Duration::from_secs(30);
 /// Takes the place of the client for a message of the prologue.
 pub(super) fn overhear(kind: u8, body: &[u8]) {
     match kind {
-        message::PARAMETER => drop(loan::with(|loan| {
-            let parameters = &mut loan.prologue.as_mut()?.parameters;
+        message::PARAMETER => drop(attachment::with(|attachment| {
+            let parameters = &mut attachment.prologue.as_mut()?.parameters;
             parameters.insert(message::first_text(body).to_vec(), body.to_vec())
         })),
         // The last one of the greeting (`PostgresMain`, postgres.c).
@@ -38,13 +38,13 @@ pub(super) fn overhear(kind: u8, body: &[u8]) {
 
 /// The client gets the error that ends the prologue, behind what was released to it.
 pub(super) fn give_up() {
-    loan::with(|loan| {
-        if loan
+    attachment::with(|attachment| {
+        if attachment
             .prologue
             .take()
             .is_some_and(|prologue| prologue.resumption.is_none())
         {
-            loan.slate.resume(Verdict::Unknown);
+            attachment.shared_state.resume(Verdict::Unknown);
         }
     });
 }
@@ -54,9 +54,9 @@ pub(super) fn give_up() {
 pub(super) fn restore(previous: &Session<'_>) -> bool {
     let conversation = enter_volume();
     let verdict = conversation.commit().map_or(Verdict::Unknown, verdict_on);
-    let journal = loan::with(|loan| {
-        loan.prologue.as_mut()?.resumption = Some(loan.slate.resume(verdict));
-        Some(loan.slate.journal().to_vec())
+    let journal = attachment::with(|attachment| {
+        attachment.prologue.as_mut()?.resumption = Some(attachment.shared_state.resume(verdict));
+        Some(attachment.shared_state.journal().to_vec())
     });
     let journal = journal.flatten().expect("there is a prologue");
     let kept = Session::read(&journal).expect("a session has written it");
@@ -70,7 +70,7 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
         && !log_position::wait_for(units::Lsn::from_raw(conversation.seen), REPLAY_LIMIT)
     {
         errors::die(
-            "no reader has come as far as the session was".to_owned(),
+            "no reader has replayed the WAL that this session has already seen".to_owned(),
             "Connect again.",
         );
     }
@@ -108,15 +108,15 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
             lacking.for_each(|(name, statement)| prepared::restore(name, statement));
         });
     }
-    loan::with(|loan| {
-        loan.settings = made.to_vec();
-        loan.libraries_bytes = if has_libraries { libraries.len() } else { 0 };
+    attachment::with(|attachment| {
+        attachment.settings = made.to_vec();
+        attachment.libraries_bytes = if has_libraries { libraries.len() } else { 0 };
         if let Some(known) = kept.get(Topic::Sequences, &[]) {
-            loan.sequences = Known::decode(known);
+            attachment.sequences = Known::decode(known);
             // After this backend's death it would be out of date.
-            loan.slate.note(Change::Clear(Topic::Sequences));
+            attachment.shared_state.note(Change::Clear(Topic::Sequences));
         }
-        let prologue = loan.prologue.as_mut().expect("it has not ended");
+        let prologue = attachment.prologue.as_mut().expect("it has not ended");
         prologue.parameters.extend(
             previous
                 .all(Topic::Parameter)
@@ -133,23 +133,23 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
 
 /// How far the client is on this server's volume. Closes one that was amid a transaction on another.
 fn enter_volume() -> Conversation {
-    let volume = loan::volume();
-    if loan::with(|loan| loan.slate.conversation().is_undone_on(volume)) == Some(true) {
+    let volume = attachment::volume();
+    if attachment::with(|attachment| attachment.shared_state.conversation().is_undone_on(volume)) == Some(true) {
         errors::end_session(
-            "the cluster was backtracked, and the transaction has ended with the history that it left".to_owned(),
-            "Connect again, and look at the data before you repeat anything.",
+            "the cluster was backtracked, and the transaction belongs to an abandoned timeline".to_owned(),
+            "Reconnect, and check the data before retrying.",
         );
     }
-    let entered = loan::with(|loan| {
-        loan.slate.note_volume(volume);
-        *loan.slate.conversation()
+    let entered = attachment::with(|attachment| {
+        attachment.shared_state.note_volume(volume);
+        *attachment.shared_state.conversation()
     });
     entered.expect("there is a prologue")
 }
 
 /// Only the reign that follows the commit's knows where that one's transaction ids ended.
 fn verdict_on(commit: Commit) -> Verdict {
-    match loan::reign() {
+    match attachment::reign() {
         Some(reign) if reign.previous_epoch == commit.epoch && log_position::replayed().is_none() => {
             // SAFETY: a recent id below the next one has its status.
             let has_committed = || unsafe { pg_sys::TransactionIdDidCommit((commit.transaction as u32).into()) };
@@ -164,7 +164,7 @@ fn verdict_on(commit: Commit) -> Verdict {
 
 /// Enters the client's transaction block. Gives what the client waits for, and the parameters as they are now.
 pub(super) fn end_prologue() -> Option<(Resumption, Parameters)> {
-    let resumption = loan::with(|loan| loan.prologue.as_ref()?.resumption)??;
+    let resumption = attachment::with(|attachment| attachment.prologue.as_ref()?.resumption)??;
     // SAFETY: the backend waits for a command, outside of a transaction: this is what `BEGIN`, and an error after it, would do.
     unsafe {
         let context = pg_sys::CurrentMemoryContext;
@@ -178,9 +178,9 @@ pub(super) fn end_prologue() -> Option<(Resumption, Parameters)> {
         }
         pg_sys::CurrentMemoryContext = context;
     }
-    loan::with(|loan| {
-        loan.is_doomed = resumption.block != Block::None;
-        Some((resumption, loan.prologue.take()?.parameters))
+    attachment::with(|attachment| {
+        attachment.is_doomed = resumption.block != Block::None;
+        Some((resumption, attachment.prologue.take()?.parameters))
     })?
 }
 

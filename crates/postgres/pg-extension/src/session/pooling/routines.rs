@@ -5,17 +5,16 @@
 //!
 //! Source: clauses.c (`evaluate_function`, `inline_function`), execExpr.c (`ExecInitFunc`), fmgr.c of PostgreSQL 15.
 
-use std::ffi::{CStr, c_int, c_void};
+use std::ffi::CStr;
 use std::sync::OnceLock;
 
 use pgrx::pg_sys::SysCacheIdentifier::{LANGOID, PROCOID};
-use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
-use pgrx::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, ObjectAccessType, Oid, PGFunction};
+use pgrx::pg_sys::{self, Datum, FormData_pg_proc, FunctionCallInfo, Oid, PGFunction};
 
 use super::caches::{self, Exposure};
-use super::{catalog, libraries, loan};
-use crate::builtin_functions::{self, Function};
-use crate::c_string;
+use super::{attachment, libraries};
+use crate::server::builtin_functions::{self, Function};
+use crate::server::{c_string, catalog};
 
 /// `ClanguageId`, `SQLlanguageId` and `Anum_pg_language_lanplcallfoid` (pg_language_d.h).
 const C_LANGUAGE: Oid = Oid::from_u32(13);
@@ -33,22 +32,13 @@ const TIME_INPUTS: [(&CStr, Function); 5] = [
 const RELATIVE_TIMES: [&[u8]; 4] = [b"now", b"today", b"tomorrow", b"yesterday"];
 
 static STOCK_TIME_INPUTS: OnceLock<[PGFunction; TIME_INPUTS.len()]> = OnceLock::new();
-static mut PREVIOUS_ACCESS: pg_sys::object_access_hook_type = None;
-static mut PREVIOUS_LOOKUP: pg_sys::needs_fmgr_hook_type = None;
 
 /// Runs in the postmaster.
 pub(super) fn install() {
     STOCK_TIME_INPUTS.get_or_init(|| builtin_functions::replace(TIME_INPUTS));
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread.
-    unsafe {
-        PREVIOUS_ACCESS = pg_sys::object_access_hook;
-        pg_sys::object_access_hook = Some(on_access);
-        PREVIOUS_LOOKUP = pg_sys::needs_fmgr_hook;
-        pg_sys::needs_fmgr_hook = Some(on_lookup);
-    }
 }
 
-/// An error of the function that this one wraps passes over its frame as it was raised. So it is for the next two.
+/// An error of the function that this one wraps passes over its frame as it was raised.
 unsafe extern "C-unwind" fn read_time<const AT: usize>(call: FunctionCallInfo) -> Datum {
     let stock = STOCK_TIME_INPUTS
         .get()
@@ -67,34 +57,9 @@ unsafe extern "C-unwind" fn read_time<const AT: usize>(call: FunctionCallInfo) -
     }
 }
 
-unsafe extern "C-unwind" fn on_access(
-    access: ObjectAccessType::Type,
-    class: Oid,
-    object: Oid,
-    part: c_int,
-    argument: *mut c_void,
-) {
-    // SAFETY: called from PostgreSQL, with its own arguments; `PREVIOUS_ACCESS` was set in `install`.
-    unsafe {
-        if access == ObjectAccessType::OAT_FUNCTION_EXECUTE {
-            guarded(|| note(object));
-        }
-        if let Some(previous) = PREVIOUS_ACCESS {
-            previous(access, class, object, part, argument);
-        }
-    }
-}
-
-unsafe extern "C-unwind" fn on_lookup(function: Oid) -> bool {
-    // SAFETY: called from PostgreSQL; `PREVIOUS_LOOKUP` was set in `install`.
-    unsafe {
-        guarded(|| note(function));
-        PREVIOUS_LOOKUP.is_some_and(|previous| previous(function))
-    }
-}
-
-fn note(function: Oid) {
-    if function.to_u32() < pg_sys::FirstNormalObjectId || loan::with(|_| ()).is_none() {
+/// Notes that the session calls or looks up this function. Only a hook may call this, because it needs a transaction.
+pub fn note_function_use(function: Oid) {
+    if function.to_u32() < pg_sys::FirstNormalObjectId || attachment::with(|_| ()).is_none() {
         return;
     }
     // SAFETY: both hooks are called in a transaction. The cache has such rows.

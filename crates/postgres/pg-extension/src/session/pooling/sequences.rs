@@ -11,8 +11,8 @@ use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, Oid, PGFunction};
 use pgrx::{PgSqlErrorCode, PgTryBuilder};
 
-use super::{contexts, loan, own_transaction};
-use crate::builtin_functions;
+use super::attachment;
+use crate::server::{builtin_functions, contexts, own_transaction};
 
 /// PostgreSQL's `SeqTableData`.
 #[repr(C)]
@@ -103,10 +103,11 @@ fn own() -> Vec<Entry> {
 /// The value that the session knew of a sequence, unless `is_newer` says so of one of this backend's. PostgreSQL's own function has
 /// the error for a sequence that is gone, or not the role's to see.
 fn known_before(sequence: impl FnOnce(&Known) -> u32, is_newer: impl Fn(&Entry) -> bool) -> Option<Datum> {
-    let (sequence, value) = loan::with(|loan| {
-        loan.sequences
+    let (sequence, value) = attachment::with(|attachment| {
+        attachment
+            .sequences
             .values
-            .get_key_value(&sequence(&loan.sequences))
+            .get_key_value(&sequence(&attachment.sequences))
             .map(|(id, value)| (*id, *value))
     })??;
     let (mut is_gone, rights) = (false, pg_sys::ACL_SELECT | pg_sys::ACL_USAGE);
@@ -151,7 +152,7 @@ unsafe extern "C-unwind" fn setval<const AT: usize>(call: FunctionCallInfo) -> D
     }
 }
 
-/// Between two transactions: the loan knows all from now on, and PostgreSQL nothing.
+/// Between two transactions: the attachment knows all from now on, and PostgreSQL nothing.
 pub(super) fn take_from_backend() {
     let own = own();
     let used: Vec<_> = own.iter().filter(|entry| entry.increment != 0).collect();
@@ -167,11 +168,12 @@ pub(super) fn take_from_backend() {
             Some(last_value().unwrap_or(0) as u32)
         }
     };
-    loan::with(|loan| {
-        loan.sequences
+    attachment::with(|attachment| {
+        attachment
+            .sequences
             .values
             .extend(own.iter().map(|entry| (entry.sequence.to_u32(), entry.last)));
-        loan.sequences.last = last.unwrap_or(loan.sequences.last);
+        attachment.sequences.last = last.unwrap_or(attachment.sequences.last);
     });
     // SAFETY: as `DISCARD SEQUENCES`, which deletes the table's context.
     unsafe { ResetSequenceCaches() };

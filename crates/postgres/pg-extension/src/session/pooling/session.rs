@@ -1,4 +1,4 @@
-//! What the session has is noted on the slate before each `ReadyForQuery`.
+//! What the session has is noted in the shared state before each `ReadyForQuery`.
 //!
 //! Settings count as they are between transactions: a transaction that is lost takes its own along. They are looked at only after
 //! something that can change them: a utility statement, `set_config`, a new name, or a setting of an extension that is not as it was.
@@ -7,25 +7,25 @@ use std::ffi::CStr;
 use std::sync::OnceLock;
 use std::time::{Instant, SystemTime};
 
-use pg_session::{Change, Identity, Tie, Topic};
+use pg_session::{Change, Identity, PinReason, Topic};
 use pgrx::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 
 use super::caches::{self, Exposure};
 use super::settings::APPLICATION;
-use super::{connected, libraries, loan, own_transaction, placeholders, random, sequences, settings, ties};
-use crate::{builtin_functions, log_position};
+use super::{attachment, connected, libraries, pins, placeholders, random, sequences, settings};
+use crate::server::{builtin_functions, log_position, own_transaction, process};
 
 static STOCK_SET_CONFIG: OnceLock<PGFunction> = OnceLock::new();
 
 pub(super) fn install() {
     STOCK_SET_CONFIG.get_or_init(|| builtin_functions::replace([(c"set_config_by_name", set_config)])[0]);
-    ties::install();
+    pins::install();
     sequences::install();
 }
 
 /// An error of PostgreSQL's function passes over this frame as it was raised.
 unsafe extern "C-unwind" fn set_config(call: FunctionCallInfo) -> Datum {
-    loan::with(|loan| loan.may_have_changed = true);
+    attachment::with(|attachment| attachment.may_have_changed = true);
     let stock = STOCK_SET_CONFIG.get().copied().flatten().expect("it was replaced");
     // SAFETY: PostgreSQL's own function, with its own arguments.
     unsafe { stock(call) }
@@ -34,7 +34,7 @@ unsafe extern "C-unwind" fn set_config(call: FunctionCallInfo) -> Datum {
 /// The role and the database that the client was let in to.
 pub(super) fn identity() -> Identity {
     // SAFETY: both are set before a backend greets its client.
-    let both = unsafe { [pg_sys::GetAuthenticatedUserId(), pg_sys::MyDatabaseId] };
+    let both = unsafe { [pg_sys::GetAuthenticatedUserId(), process::database()] };
     let [role, database] = both.map(pg_sys::Oid::to_u32);
     Identity { role, database }
 }
@@ -42,9 +42,10 @@ pub(super) fn identity() -> Identity {
 /// Of a new client, which has given this name.
 pub(super) fn note_identity(application: &CStr) {
     let (identity, application) = (identity(), application.to_bytes_with_nul());
-    loan::with(|loan| {
-        loan.slate.note_identity(identity);
-        loan.slate
+    attachment::with(|attachment| {
+        attachment.shared_state.note_identity(identity);
+        attachment
+            .shared_state
             .note(Change::Set(Topic::Identity, APPLICATION.to_bytes(), application));
     });
 }
@@ -63,17 +64,18 @@ pub(super) fn note_ready(is_idle: bool) {
             pg_sys::IdleInTransactionSessionTimeout
         }
     };
-    let noted = loan::with(|loan| {
-        loan.slate
+    let noted = attachment::with(|attachment| {
+        attachment
+            .shared_state
             .start_idle_timeout(idle_timeout_ms.cast_unsigned(), SystemTime::now);
-        loan.slate.note_seen(seen);
-        loan.completion = None;
-        loan.answered_at.get_or_insert_with(Instant::now);
-        loan.transactions_count = loan.transactions_count.saturating_add(is_idle.into());
-        loan.is_doomed &= !is_idle;
-        let has_loaded = std::mem::replace(&mut loan.libraries_bytes, libraries_bytes) != libraries_bytes;
-        let may_have_changed = is_idle && std::mem::take(&mut loan.may_have_changed);
-        (*loan.slate.conversation(), has_loaded, may_have_changed)
+        attachment.shared_state.note_seen(seen);
+        attachment.completion = None;
+        attachment.answered_at.get_or_insert_with(Instant::now);
+        attachment.transactions_count = attachment.transactions_count.saturating_add(is_idle.into());
+        attachment.is_doomed &= !is_idle;
+        let has_loaded = std::mem::replace(&mut attachment.libraries_bytes, libraries_bytes) != libraries_bytes;
+        let may_have_changed = is_idle && std::mem::take(&mut attachment.may_have_changed);
+        (*attachment.shared_state.conversation(), has_loaded, may_have_changed)
     });
     let Some((conversation, has_loaded, may_have_changed)) = noted else {
         return;
@@ -84,13 +86,13 @@ pub(super) fn note_ready(is_idle: bool) {
     }
     if has_loaded {
         let paths = libraries::serialized();
-        loan::with(|loan| loan.slate.note(Change::Set(Topic::Libraries, &[], &paths)));
+        attachment::with(|attachment| attachment.shared_state.note(Change::Set(Topic::Libraries, &[], &paths)));
         settings::find_those_of_extensions();
     }
     note_nontransactional_state();
     if is_idle {
-        let holds_a_lock = ties::holds_a_lock();
-        loan::with(|loan| loan.slate.set_tie(Tie::Lock, holds_a_lock));
+        let holds_a_lock = pins::holds_a_lock();
+        attachment::with(|attachment| attachment.shared_state.set_pin(PinReason::Lock, holds_a_lock));
     }
     if may_have_changed || has_named {
         // Even a setting that is back at its old value may have shaped a plan meanwhile.
@@ -103,41 +105,46 @@ pub(super) fn note_ready(is_idle: bool) {
 fn note_nontransactional_state() {
     libraries::update_pins();
     random::save();
-    let has_replication_state = ties::has_replication_state();
-    loan::with(|loan| loan.slate.set_tie(Tie::Replication, has_replication_state));
-}
-
-fn settle() {
-    let may_listen = loan::with(|loan| loan.slate.conversation().is_tied(Tie::Listen)) == Some(true);
-    let is_listening = may_listen && ties::is_listening();
-    let (made, has_cursor) = (settings::of_session(), ties::has_cursor());
-    let has_temporary =
-        ties::temporary_schema().is_some_and(|schema| own_transaction::run(|| ties::has_objects(schema)));
-    loan::with(|loan| {
-        if made != loan.settings {
-            loan.slate.note(Change::Set(Topic::Settings, &[], &made));
-            loan.settings = made;
-        }
-        loan.slate.set_tie(Tie::Temporary, has_temporary);
-        loan.slate.set_tie(Tie::Cursor, has_cursor);
-        loan.slate.set_tie(Tie::Listen, is_listening);
-        loan.slate.set_tie(Tie::Unsettled, false);
+    let has_replication_state = pins::has_replication_state();
+    attachment::with(|attachment| {
+        attachment
+            .shared_state
+            .set_pin(PinReason::Replication, has_replication_state)
     });
 }
 
-/// Before a commit: if it changes the session, the slate is behind until that is idle.
+fn settle() {
+    let may_listen = attachment::with(|attachment| attachment.shared_state.conversation().is_pinned(PinReason::Listen))
+        == Some(true);
+    let is_listening = may_listen && pins::is_listening();
+    let (made, has_cursor) = (settings::of_session(), pins::has_cursor());
+    let has_temporary =
+        pins::temporary_schema().is_some_and(|schema| own_transaction::run(|| pins::has_objects(schema)));
+    attachment::with(|attachment| {
+        if made != attachment.settings {
+            attachment.shared_state.note(Change::Set(Topic::Settings, &[], &made));
+            attachment.settings = made;
+        }
+        attachment.shared_state.set_pin(PinReason::Temporary, has_temporary);
+        attachment.shared_state.set_pin(PinReason::Cursor, has_cursor);
+        attachment.shared_state.set_pin(PinReason::Listen, is_listening);
+        attachment.shared_state.set_pin(PinReason::Unsettled, false);
+    });
+}
+
+/// Before a commit: if it changes the session, the shared state is behind until that is idle.
 pub(super) fn note_commit() {
-    let Some(may_have_changed) = loan::in_request(|loan| loan.may_have_changed) else {
+    let Some(may_have_changed) = attachment::in_request(|attachment| attachment.may_have_changed) else {
         return;
     };
     note_nontransactional_state();
     let is_changing = settings::is_changing_one_of_an_extension()
         || may_have_changed
-            && (settings::is_changing_any() || ties::has_cursor() || ties::temporary_schema().is_some());
+            && (settings::is_changing_any() || pins::has_cursor() || pins::temporary_schema().is_some());
     if is_changing {
-        loan::with(|loan| {
-            loan.may_have_changed = true;
-            loan.slate.set_tie(Tie::Unsettled, true);
+        attachment::with(|attachment| {
+            attachment.may_have_changed = true;
+            attachment.shared_state.set_pin(PinReason::Unsettled, true);
         });
     }
 }

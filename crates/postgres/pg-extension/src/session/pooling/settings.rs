@@ -1,4 +1,4 @@
-//! The settings that a session has made, as fields on the slate: a name, a value, by which right it was set, and which
+//! The settings that a session has made, as fields in the shared state: a name, a value, by which right it was set, and which
 //! role it names.
 //!
 //! Those of the startup message come again with it. All others are the next server's own.
@@ -14,8 +14,8 @@ use pg_session::fields;
 use pgrx::pg_sys::{self, GucAction, GucContext, GucSource, GucStackState, config_generic, config_type};
 
 use super::{placeholders, socket_options};
-use crate::errors;
-use crate::settings::places;
+use crate::configuration::settings::places;
+use crate::server::{errors, process};
 
 /// The one setting of a login in which the clients of a backend may differ.
 pub(super) const APPLICATION: &CStr = c"application_name";
@@ -114,7 +114,7 @@ pub(super) fn take_defaults_anew() -> bool {
                 ((*setting).source, (*setting).reset_source) = (GucSource::PGC_S_DEFAULT, GucSource::PGC_S_DEFAULT);
             }
         }
-        let (database, role, any) = (pg_sys::MyDatabaseId, pg_sys::GetSessionUserId(), pg_sys::InvalidOid);
+        let (database, role, any) = (process::database(), pg_sys::GetSessionUserId(), pg_sys::InvalidOid);
         let catalog = pg_sys::table_open(DEFAULTS_CATALOG, pg_sys::AccessShareLock as i32);
         let snapshot = pg_sys::RegisterSnapshot(pg_sys::GetCatalogSnapshot(DEFAULTS_CATALOG));
         for (database, role, source) in [

@@ -1,7 +1,7 @@
-//! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that it is lent.
+//! While clients wait, a backend gives its own back between two transactions, and goes on with the next one that is attached to it.
 //!
-//! To PostgreSQL that is one long read of its socket. Only clients of one kin follow each other: they were let in as the same role to
-//! the same database with the same settings, cipher suite and certificate, and have left the same [`Traits`].
+//! To PostgreSQL that is one long read of its socket. Only clients of one fingerprint follow each other: they were let in as the same role
+//! to the same database with the same settings, cipher suite and certificate, and have left the same [`Traits`].
 
 use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,19 +10,22 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use pg_session::{Change, Outlook, Session, Slate, Tie, Topic};
+use pg_session::{Change, Outlook, PinReason, Session, SharedState, Topic};
 use pgrx::pg_sys;
 use rustix::rand::{GetRandomFlags, getrandom};
 use wire_format::handover::{TimeSlice, cancel_key};
 
-use super::board::SharedBoard;
-use super::{caches, libraries, loan, login, random, reply, resumption, sequences, session, settings, ties, watch};
-use crate::{client_socket, encryption, errors, timeouts};
+use super::channel::SharedChannel;
+use super::{
+    attachment, caches, libraries, login, pins, random, reply, resumption, sequences, session, settings, watch,
+};
+use crate::server::{errors, process, timeouts};
+use crate::session::{client_socket, encryption};
 
 /// A change of clients costs as much as a short transaction. So a client that goes on at once keeps its backend for so many,
-const TURN_TRANSACTIONS_MAX: u32 = 16;
+const TIME_SLICE_TRANSACTIONS_MAX: u32 = 16;
 /// or so long after the first.
-const TURN: Duration = Duration::from_millis(40);
+const TIME_SLICE: Duration = Duration::from_millis(40);
 
 /// What the backend was started with.
 static LOGIN: OnceLock<u64> = OnceLock::new();
@@ -40,7 +43,7 @@ struct Traits {
 }
 
 thread_local! {
-    /// As they were when the backend last told its kin.
+    /// As they were when the backend last told its fingerprint.
     static TOLD_TRAITS: Cell<Traits> = Cell::default();
 }
 
@@ -55,7 +58,7 @@ pub(super) fn note_login() {
 fn login_hash() -> u64 {
     let mut hasher = DefaultHasher::new();
     // A backend stays able to change its session's user for as long as it lives.
-    let is_superuser = loan::IS_SUPERUSER.get();
+    let is_superuser = attachment::IS_SUPERUSER.get();
     // SAFETY: a plain variable of this process. A default may name a role, and the name may pass to another one.
     let role = unsafe { pg_sys::GetOuterUserId() }.to_u32();
     (session::identity(), is_superuser, role, settings::of_login()).hash(&mut hasher);
@@ -65,7 +68,7 @@ fn login_hash() -> u64 {
 }
 
 /// The pool key.
-fn kin(session: &Session<'_>) -> u64 {
+fn fingerprint(session: &Session<'_>) -> u64 {
     let paths = session.get(Topic::Libraries, &[]).unwrap_or_default();
     let mut libraries: Vec<_> = paths.split(|byte| *byte == 0).collect();
     libraries.sort_unstable();
@@ -81,28 +84,30 @@ fn traits() -> Traits {
             libraries_bytes: pg_sys::EstimateLibraryStateSpace(),
             temp_buffers: pg_sys::num_temp_buffers,
             has_used_temp_buffers: pg_sys::NLocBuffer != 0,
-            has_temporary_schema: ties::temporary_schema().is_some(),
+            has_temporary_schema: pins::temporary_schema().is_some(),
         }
     }
 }
 
-/// Whether the backend is still of the kin that it has last told.
-pub(super) fn keeps_kin() -> bool {
+/// Whether the backend is still of the fingerprint that it has last told.
+pub(super) fn keeps_fingerprint() -> bool {
     TOLD_TRAITS.get() == traits()
 }
 
-/// Between two transactions of a client that is recalled, and can move: whether it has had its turn.
-pub(super) fn is_turn_over(turn: TimeSlice) -> bool {
-    let transactions_max = match turn {
-        TimeSlice::Usual => TURN_TRANSACTIONS_MAX,
+/// Between two transactions of a client that is recalled, and can move: whether it has had its time slice.
+pub(super) fn is_time_slice_over(time_slice: TimeSlice) -> bool {
+    let transactions_max = match time_slice {
+        TimeSlice::Usual => TIME_SLICE_TRANSACTIONS_MAX,
         TimeSlice::Shortest => 1,
     };
-    let is_over = loan::with(|loan| {
-        let outlook = loan.slate.conversation().outlook();
-        let is_long = loan
+    let is_over = attachment::with(|attachment| {
+        let outlook = attachment.shared_state.conversation().outlook();
+        let is_long = attachment
             .answered_at
-            .is_some_and(|answered_at| TURN <= answered_at.elapsed());
-        transactions_max <= loan.transactions_count || is_long || (outlook == Outlook::Idle && reply::is_silent(loan))
+            .is_some_and(|answered_at| TIME_SLICE <= answered_at.elapsed());
+        transactions_max <= attachment.transactions_count
+            || is_long
+            || (outlook == Outlook::Idle && reply::is_silent(attachment))
     });
     is_over == Some(true)
 }
@@ -111,24 +116,23 @@ pub(super) fn is_turn_over(turn: TimeSlice) -> bool {
 pub(super) fn change_client() -> bool {
     let Some(journal) = settle() else { return false };
     let previous = Session::read(&journal).expect("a session has written it");
-    if !watch::give_back(kin(&previous)) {
-        loan::with(|loan| loan.slate.note(Change::Clear(Topic::Sequences)));
+    if !watch::give_back(fingerprint(&previous)) {
+        attachment::with(|attachment| attachment.shared_state.note(Change::Clear(Topic::Sequences)));
         return false;
     }
     TOLD_TRAITS.set(traits());
-    change(&previous, |board| {
+    change(&previous, |channel| {
         let mut key = None;
         let offer_login = || {
             let secret = cancel_secret().ok()?;
-            // SAFETY: a plain variable of this process.
-            let offered = cancel_key(unsafe { pg_sys::MyProcPid }, secret);
+            let offered = cancel_key(process::pid(), secret);
             key = login::is_repeatable(&previous, || LOGIN.get() == Some(&login_hash())).then_some(offered);
             key
         };
         client_socket::let_go()?;
-        let (client, slate) = (watch::next_client(offer_login), board.place().clone());
-        take_up(board, client.as_fd(), key.is_some())?;
-        watch::gather(client, slate);
+        let (client, shared_state) = (watch::next_client(offer_login), channel.place().clone());
+        take_up(channel, client.as_fd(), key.is_some())?;
+        watch::gather(client, shared_state);
         if let Some(key) = key {
             login::begin(&previous, key);
         }
@@ -137,35 +141,38 @@ pub(super) fn change_client() -> bool {
     true
 }
 
-/// Leaves all of the session on its slate, and gives its journal. `None`: it does not fit there.
+/// Leaves all of the session in its shared state, and gives its journal. `None`: it does not fit there.
 pub(super) fn settle() -> Option<Vec<u8>> {
     sequences::take_from_backend();
-    loan::with(|loan| {
-        let sequences = loan.sequences.encode();
+    attachment::with(|attachment| {
+        let sequences = attachment.sequences.encode();
         if !sequences.is_empty() {
-            loan.slate.note(Change::Set(Topic::Sequences, &[], &sequences));
+            attachment
+                .shared_state
+                .note(Change::Set(Topic::Sequences, &[], &sequences));
         }
-        loan.slate.settle();
-        let fits = !loan.slate.conversation().is_tied(Tie::Size);
-        fits.then(|| loan.slate.journal().to_vec())
+        attachment.shared_state.settle();
+        let fits = !attachment.shared_state.conversation().is_pinned(PinReason::Size);
+        fits.then(|| attachment.shared_state.journal().to_vec())
     })?
 }
 
-/// Goes from a session that has settled to the one that `take_next` takes up, which gets the last one's slate. Gives whether settings,
-/// statements or caches have to be rebuilt.
-pub(super) fn change(previous: &Session<'_>, take_next: impl FnOnce(SharedBoard) -> io::Result<()>) -> bool {
-    let board = loan::take().expect("it has settled").slate.into_board();
+/// Goes from a session that has settled to the one that `take_next` takes up, which gets the last one's shared state. Gives whether
+/// settings, statements or caches have to be rebuilt.
+pub(super) fn change(previous: &Session<'_>, take_next: impl FnOnce(SharedChannel) -> io::Result<()>) -> bool {
+    let channel = attachment::take().expect("it has settled").shared_state.into_channel();
     // SAFETY: a plain variable of this process. PostgreSQL is amid a read, so no error could be survived.
     unsafe { pg_sys::ExitOnAnyError = true };
     stop_idle_timer();
     random::leave_session();
     let mut is_costly = caches::leave_session();
-    if let Err(error) = take_next(board) {
-        errors::die(format!("cannot go on with another client: {error}"), "");
+    if let Err(error) = take_next(channel) {
+        errors::die(format!("cannot attach another client to this backend: {error}"), "");
     }
     is_costly |= resumption::restore(previous);
     let last_settings = previous.get(Topic::Settings, &[]).unwrap_or_default();
-    is_costly |= caches::enter_session(loan::with(|loan| loan.settings == last_settings) == Some(true));
+    is_costly |=
+        caches::enter_session(attachment::with(|attachment| attachment.settings == last_settings) == Some(true));
     // SAFETY: as above.
     unsafe { pg_sys::ExitOnAnyError = false };
     is_costly
@@ -182,15 +189,15 @@ fn stop_idle_timer() {
     }
 }
 
-/// The client of this slate and socket is the backend's from now on.
-pub(super) fn take_up(board: SharedBoard, client: BorrowedFd<'_>, is_new: bool) -> io::Result<()> {
-    board.expect_input();
-    let left = board.left();
+/// The client of this shared state and socket is the backend's from now on.
+pub(super) fn take_up(channel: SharedChannel, client: BorrowedFd<'_>, is_new: bool) -> io::Result<()> {
+    channel.expect_input();
+    let left = channel.left();
     if left.has_begun() == is_new {
         return Err(io::Error::other("it is not the one that was announced"));
     }
     client_socket::take_next(client)?;
-    loan::begin(Slate::take_up(board, left), true);
+    attachment::begin(SharedState::take_up(channel, left), true);
     Ok(())
 }
 

@@ -12,7 +12,8 @@ use std::os::fd::AsRawFd;
 use pgrx::pg_sys;
 use rustix::net::{AddressFamily, SocketType};
 
-use crate::{client_socket, errors};
+use crate::server::errors;
+use crate::session::client_socket;
 
 /// Runs before the setting of this name, which ends with a zero, is restored.
 pub(super) fn before_restoring(name: &[u8]) {

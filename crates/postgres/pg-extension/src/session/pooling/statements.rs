@@ -1,53 +1,41 @@
-//! What a lent client's statements and commits leave on the slate.
+//! What an attached client's statements and commits leave in the shared state.
 //!
 //! Source: postgres.c (`exec_simple_query`, `exec_execute_message`), pquery.c (`ProcessQuery`, `PortalRun`) of PostgreSQL 15.
 
-use std::ffi::{CStr, c_char, c_void};
+use std::ffi::{CStr, c_char};
 
-use pg_session::{Change, Completion, Rest, Tie, Topic};
+use pg_session::{Change, Completion, PinReason, Rest, Topic};
+use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{
     self, CmdType, CommandTag, DiscardMode, NodeTag, PlannedStmt, QueryDesc, TransactionStmtKind as Kind, XactEvent,
 };
-use pgrx::{PgSqlErrorCode, pg_guard};
 
-use super::{loan, own_transaction, prepared, session};
-use crate::errors;
+use super::{attachment, prepared, session};
+use crate::server::{errors, own_transaction};
 
-static mut PREVIOUS_END: pg_sys::ExecutorEnd_hook_type = None;
-
-// Without the guard of the binding: an error of the statement passes over our frames as PostgreSQL raised it.
-unsafe extern "C-unwind" {
-    fn standard_ExecutorEnd(query: *mut QueryDesc);
-}
-
-pub(super) fn install() {
-    // SAFETY: hooks are plain variables, and this is the postmaster with its one thread; the library is never unloaded.
-    unsafe {
-        PREVIOUS_END = pg_sys::ExecutorEnd_hook;
-        pg_sys::ExecutorEnd_hook = Some(end_executor);
-        pg_sys::RegisterXactCallback(Some(on_transaction_event), std::ptr::null_mut());
-    }
-}
-
-/// The client gets the slate's own words for it.
+/// The client gets the shared state's own words for it.
 fn refuse_doomed() -> ! {
-    let text = "the transaction began on a server that has ended".to_owned();
+    let text = "the transaction began on a server that has stopped".to_owned();
     errors::raise(PgSqlErrorCode::ERRCODE_T_R_SERIALIZATION_FAILURE, text, "")
 }
 
 /// Before a statement does anything.
 pub fn before_execution() {
-    let is_doomed = loan::in_request(|loan| {
-        loan.slate.note_execution();
-        loan.is_doomed
+    let is_doomed = attachment::in_request(|attachment| {
+        attachment.shared_state.note_execution();
+        attachment.is_doomed
     });
     if is_doomed == Some(true) {
         refuse_doomed();
     }
 }
 
-unsafe extern "C-unwind" fn end_executor(query: *mut QueryDesc) {
-    // SAFETY: called from PostgreSQL; `PREVIOUS_END` was set in `install`. The query has its plan and its state until the call below.
+/// Remembers the command tag and row count of the last statement of a request.
+///
+/// # Safety
+/// The query must be PostgreSQL's, with its plan and its executor state.
+pub unsafe fn note_completion(query: *mut QueryDesc) {
+    // SAFETY: see above.
     unsafe {
         let tag = match (*query).operation {
             CmdType::CMD_INSERT => CommandTag::CMDTAG_INSERT,
@@ -59,9 +47,8 @@ unsafe extern "C-unwind" fn end_executor(query: *mut QueryDesc) {
         let (planned, text) = ((*query).plannedstmt, (*query).sourceText);
         if text == pg_sys::debug_query_string && (*planned).canSetTag && is_last(planned, text) {
             let rows = (*(*query).estate).es_processed;
-            loan::in_request(|loan| loan.completion = Some(Completion { tag, rows }));
+            attachment::in_request(|attachment| attachment.completion = Some(Completion { tag, rows }));
         }
-        PREVIOUS_END.unwrap_or(standard_ExecutorEnd)(query);
     }
 }
 
@@ -99,12 +86,12 @@ enum Effect {
 }
 
 impl Utility {
-    /// Before PostgreSQL executes it; `None` if the client is not lent.
+    /// Before PostgreSQL executes it; `None` if the client is not attached.
     ///
     /// # Safety
     /// The arguments must be those of PostgreSQL's call, and the result must not outlive that.
     pub unsafe fn begin(planned: *const PlannedStmt, text: *const c_char, is_at_top: bool) -> Option<Utility> {
-        loan::in_request(|_| ())?;
+        attachment::in_request(|_| ())?;
         // SAFETY: see above; each cast follows the node's tag.
         unsafe {
             let statement = (*planned).utilityStmt;
@@ -112,7 +99,7 @@ impl Utility {
                 before_transaction_statement(*statement.cast());
             } else {
                 before_execution();
-                loan::with(|loan| loan.may_have_changed = true);
+                attachment::with(|attachment| attachment.may_have_changed = true);
             }
             let name = |name: *mut c_char| (!name.is_null()).then(|| CStr::from_ptr(name).to_bytes());
             let effect = match (*statement).type_ {
@@ -139,7 +126,9 @@ impl Utility {
             Effect::None => {}
             Effect::Prepare(name) => prepared::note(name),
             Effect::Deallocate(name) => deallocate(name),
-            Effect::Listen => drop(loan::with(|loan| loan.slate.set_tie(Tie::Listen, true))),
+            Effect::Listen => drop(attachment::with(|attachment| {
+                attachment.shared_state.set_pin(PinReason::Listen, true)
+            })),
             Effect::DiscardSequences => discard_sequences(),
             Effect::DiscardAll => {
                 discard_sequences();
@@ -152,7 +141,7 @@ impl Utility {
                 if is_said { completion.commandTag } else { own_tag },
                 completion.nprocessed,
             );
-            loan::with(|loan| loan.completion = Some(Completion { tag, rows }));
+            attachment::with(|attachment| attachment.completion = Some(Completion { tag, rows }));
         }
     }
 }
@@ -160,41 +149,47 @@ impl Utility {
 fn before_transaction_statement(statement: pg_sys::TransactionStmt) {
     match statement.kind {
         // Another backend may do these two again.
-        Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START => drop(loan::with(|loan| loan.slate.note_block(true))),
-        Kind::TRANS_STMT_ROLLBACK => drop(loan::with(|loan| {
-            loan.slate.note_block(statement.chain);
+        Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START => {
+            attachment::with(|attachment| attachment.shared_state.note_block(true));
+        }
+        Kind::TRANS_STMT_ROLLBACK => drop(attachment::with(|attachment| {
+            attachment.shared_state.note_block(statement.chain);
             // A chained transaction would lack the modes of the lost one.
-            loan.is_doomed &= statement.chain;
+            attachment.is_doomed &= statement.chain;
         })),
         Kind::TRANS_STMT_COMMIT | Kind::TRANS_STMT_PREPARE => {
-            if loan::with(|loan| loan.is_doomed) == Some(true) {
+            if attachment::with(|attachment| attachment.is_doomed) == Some(true) {
                 // SAFETY: in a transaction block. The error that follows then ends it, as that of any commit does.
                 unsafe { pg_sys::UserAbortTransactionBlock(false) };
             }
-            loan::with(|loan| loan.slate.note_block(statement.chain && !loan.is_doomed));
+            attachment::with(|attachment| {
+                attachment
+                    .shared_state
+                    .note_block(statement.chain && !attachment.is_doomed)
+            });
             before_execution();
         }
         Kind::TRANS_STMT_COMMIT_PREPARED | Kind::TRANS_STMT_ROLLBACK_PREPARED => {
             before_execution();
-            loan::with(|loan| loan.slate.note_lasting());
+            attachment::with(|attachment| attachment.shared_state.note_lasting());
         }
         _ => before_execution(),
     }
 }
 
 fn deallocate(name: Option<&[u8]>) {
-    loan::with(|loan| match name {
-        Some(name) => loan.slate.forget_statement(name),
-        None => loan.slate.note(Change::Clear(Topic::Statement)),
+    attachment::with(|attachment| match name {
+        Some(name) => attachment.shared_state.forget_statement(name),
+        None => attachment.shared_state.note(Change::Clear(Topic::Statement)),
     });
 }
 
 fn discard_sequences() {
-    loan::with(|loan| std::mem::take(&mut loan.sequences));
+    attachment::with(|attachment| std::mem::take(&mut attachment.sequences));
 }
 
-#[pg_guard]
-unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argument: *mut c_void) {
+/// Records a commit in the shared state before it happens.
+pub fn on_transaction_event(event: XactEvent::Type) {
     let is_commit = matches!(
         event,
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
@@ -205,7 +200,9 @@ unsafe extern "C-unwind" fn on_transaction_event(event: XactEvent::Type, _argume
 }
 
 fn before_commit(event: XactEvent::Type) {
-    let Some((is_doomed, completion)) = loan::in_request(|loan| (loan.is_doomed, loan.completion.take())) else {
+    let Some((is_doomed, completion)) =
+        attachment::in_request(|attachment| (attachment.is_doomed, attachment.completion.take()))
+    else {
         return;
     };
     if is_doomed {
@@ -216,16 +213,20 @@ fn before_commit(event: XactEvent::Type) {
     let transaction = unsafe { pg_sys::GetTopFullTransactionIdIfAny() }.value;
     let has_written = transaction != 0;
     let reign = has_written
-        .then(loan::reign)
+        .then(attachment::reign)
         .flatten()
         .filter(|_| event == XactEvent::XACT_EVENT_PRE_COMMIT);
-    loan::with(|loan| match reign {
+    attachment::with(|attachment| match reign {
         Some(reign) => {
             let rest = completion.map_or(Rest::Unknown, Rest::Completion);
-            let rest = if loan.slate.is_at_sync() { Rest::Nothing } else { rest };
-            loan.slate.note_commit(reign.epoch, transaction, rest);
+            let rest = if attachment.shared_state.is_at_sync() {
+                Rest::Nothing
+            } else {
+                rest
+            };
+            attachment.shared_state.note_commit(reign.epoch, transaction, rest);
         }
-        None if has_written || event == XactEvent::XACT_EVENT_PRE_PREPARE => loan.slate.note_lasting(),
+        None if has_written || event == XactEvent::XACT_EVENT_PRE_PREPARE => attachment.shared_state.note_lasting(),
         None => {}
     });
 }

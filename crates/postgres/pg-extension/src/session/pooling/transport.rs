@@ -1,4 +1,4 @@
-//! PostgreSQL's way to a client that was lent: through the slate.
+//! PostgreSQL's way to a client that was attached: through the shared state.
 //!
 //! What it sends goes through a table of functions, which is replaced. What it reads has none, so the server's addresses of `recv`
 //! and `SSL_read` are.
@@ -14,11 +14,12 @@ use pg_session::{Answer, Loss, Topic, message};
 use pgrx::pg_sys;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 
-use super::{loan, login, party, prepared, random, resumption, session, sharing, turns, watch};
-use crate::client_socket::FeBeWaitSet;
-use crate::encryption::{Opaque, SSL_get_error, SSL_read};
-use crate::last_words::{self, METHODS, Methods};
-use crate::{drain, introduction, self_check};
+use super::{attachment, login, multiplexing, prepared, random, resumption, scheduling, session, sharing, watch};
+use crate::server::self_check;
+use crate::session::client_socket::FeBeWaitSet;
+use crate::session::encryption::{Opaque, SSL_get_error, SSL_read};
+use crate::session::send_guard::{self, METHODS, Methods};
+use crate::session::{drain, introduction};
 
 /// What the functions answer when the client is gone.
 const EOF: c_int = -1;
@@ -40,7 +41,7 @@ unsafe extern "C" {
 /// The client's; no file has this number in other processes.
 static SOCKET: AtomicI32 = AtomicI32::new(-1);
 
-/// Only a walsender sends without waiting, and no walsender's client is lent.
+/// Only a walsender sends without waiting, and no walsender's client is attached.
 static OURS: Methods = Methods {
     comm_reset,
     flush,
@@ -81,7 +82,7 @@ unsafe extern "C-unwind" fn recv(socket: c_int, into: *mut c_void, bytes: usize,
             return libc::recv(socket, into, bytes, flags);
         }
         let into = std::slice::from_raw_parts_mut(into.cast(), bytes);
-        // The slate's own error is for a record of TLS that the client has not made.
+        // The shared state's own error is for a record of TLS that the client has not made.
         match guarded(|| read(into).map_err(|error| error.raw_os_error())) {
             Ok(count) => count as isize,
             Err(number) => {
@@ -123,33 +124,34 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
         return read;
     }
     loop {
-        match loan::with(|loan| Some(loan.prologue.as_mut()?.input.read(into))).flatten() {
+        match attachment::with(|attachment| Some(attachment.prologue.as_mut()?.input.read(into))).flatten() {
             // PostgreSQL's answer to this ends the greeting.
             Some(Ok(0)) if end_prologue() == Client::New => return message::SYNC.as_slice().read(into),
             Some(Ok(0)) | None => {}
             Some(read) => return read,
         }
         watch::look();
-        if loan::is_between_transactions() {
+        if attachment::is_between_transactions() {
             drain::hold_before_read();
         }
-        let can_move = || loan::with(|loan| loan.slate.conversation().can_detach()) == Some(true);
-        if party::with(|_| ()).is_some() && can_move() {
-            match turns::read(into) {
+        let can_move =
+            || attachment::with(|attachment| attachment.shared_state.conversation().can_detach()) == Some(true);
+        if multiplexing::with(|_| ()).is_some() && can_move() {
+            match scheduling::read(into) {
                 Some(read) => return read,
                 None => continue,
             }
         }
         let recall = watch::recall().filter(|_| can_move());
-        if !recall.is_some_and(sharing::is_turn_over) {
-            let read = loan::with(|loan| loan.slate.read(into)).unwrap_or(Ok(0));
+        if !recall.is_some_and(sharing::is_time_slice_over) {
+            let read = attachment::with(|attachment| attachment.shared_state.read(into)).unwrap_or(Ok(0));
             // PostgreSQL would end with a client that leaves, while others wait.
-            if recall.is_none() || !loan::has_left() {
+            if recall.is_none() || !attachment::has_left() {
                 return read;
             }
-            loan::close();
+            attachment::close();
         }
-        if !sharing::change_client() && loan::has_left() {
+        if !sharing::change_client() && attachment::has_left() {
             return Ok(0);
         }
     }
@@ -179,8 +181,8 @@ fn end_prologue() -> Client {
         }
     }
     if !parameters.is_empty() {
-        loan::with(|loan| {
-            let session = loan.slate.session();
+        attachment::with(|attachment| {
+            let session = attachment.shared_state.session();
             parameters.retain(|name, body| session.get(Topic::Parameter, name) != Some(body));
         });
     }
@@ -191,7 +193,7 @@ fn end_prologue() -> Client {
         write(message::KEY, &key.to_be_bytes());
         return Client::New;
     }
-    if loan::with(|loan| loan.slate.has_unsent()) == Some(true) {
+    if attachment::with(|attachment| attachment.shared_state.has_unsent()) == Some(true) {
         send();
     }
     Client::Returning
@@ -200,19 +202,19 @@ fn end_prologue() -> Client {
 unsafe extern "C-unwind" fn comm_reset() {}
 
 unsafe extern "C-unwind" fn is_send_pending() -> bool {
-    loan::with(|loan| loan.slate.has_unsent()) == Some(true)
+    attachment::with(|attachment| attachment.shared_state.has_unsent()) == Some(true)
 }
 
 unsafe extern "C-unwind" fn flush() -> c_int {
     end_if_told();
     // SAFETY: called from PostgreSQL.
     unsafe {
-        guarded(
-            || match loan::with(|loan| loan.prologue.is_none() && loan.slate.has_unsent()) {
+        guarded(|| {
+            match attachment::with(|attachment| attachment.prologue.is_none() && attachment.shared_state.has_unsent()) {
                 Some(true) => send(),
                 _ => 0,
-            },
-        )
+            }
+        })
     }
 }
 
@@ -235,7 +237,9 @@ unsafe extern "C-unwind" fn putmessage_noblock(kind: c_char, body: *const c_char
 }
 
 fn put(kind: u8, body: &[u8]) -> c_int {
-    let Some((in_prologue, is_doomed)) = loan::with(|loan| (loan.prologue.is_some(), loan.is_doomed)) else {
+    let Some((in_prologue, is_doomed)) =
+        attachment::with(|attachment| (attachment.prologue.is_some(), attachment.is_doomed))
+    else {
         return 0;
     };
     if kind == message::KEY {
@@ -244,9 +248,11 @@ fn put(kind: u8, body: &[u8]) -> c_int {
     match kind {
         message::ERROR if message::is_fatal(body) => {
             // The endpoint has just learnt how much room there is, and tries again.
-            let may_retry = || loan::with(|loan| loan.slate.conversation().has_attempts_left()) == Some(true);
-            if loan::outlives_server() || (in_prologue && message::is_about_too_many(body) && may_retry()) {
-                loan::leave();
+            let may_retry = || {
+                attachment::with(|attachment| attachment.shared_state.conversation().has_attempts_left()) == Some(true)
+            };
+            if attachment::outlives_server() || (in_prologue && message::is_about_too_many(body) && may_retry()) {
+                attachment::leave();
             } else if in_prologue {
                 resumption::give_up();
             }
@@ -257,7 +263,7 @@ fn put(kind: u8, body: &[u8]) -> c_int {
         }
         // Whatever the statement lacks here, the reason is the same.
         message::ERROR if is_doomed => return write(kind, &Loss::Transaction.error()),
-        message::COMPLETE => drop(loan::with(|loan| loan.completion = None)),
+        message::COMPLETE => drop(attachment::with(|attachment| attachment.completion = None)),
         message::READY => session::note_ready(body == b"I"),
         message::PARSED if !prepared::note_parsed() => return 0,
         _ => {}
@@ -267,7 +273,7 @@ fn put(kind: u8, body: &[u8]) -> c_int {
 
 fn write(kind: u8, body: &[u8]) -> c_int {
     let mut at = 0;
-    while loan::with(|loan| loan.slate.put(kind, body, &mut at)) == Some(false) {
+    while attachment::with(|attachment| attachment.shared_state.put(kind, body, &mut at)) == Some(false) {
         if send() == EOF {
             return EOF;
         }
@@ -277,9 +283,9 @@ fn write(kind: u8, body: &[u8]) -> c_int {
 
 /// Returns when the client's socket has taken all that was put.
 fn send() -> c_int {
-    last_words::look();
-    loan::with(|loan| loan.slate.release());
-    while let Some(Err(error)) = loan::with(|loan| loan.slate.send()) {
+    send_guard::look();
+    attachment::with(|attachment| attachment.shared_state.release());
+    while let Some(Err(error)) = attachment::with(|attachment| attachment.shared_state.send()) {
         if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) {
             lose_client(&error);
             return EOF;
@@ -301,7 +307,7 @@ fn wait_for_room() {
         );
         pg_sys::WaitEventSetWait(FeBeWaitSet, -1, &raw mut event, 1, CLIENT_WRITE);
         if event.events & pg_sys::WL_POSTMASTER_DEATH != 0 {
-            last_words::look();
+            send_guard::look();
         }
         if event.events & pg_sys::WL_LATCH_SET != 0 {
             pg_sys::ResetLatch(pg_sys::MyLatch);
@@ -312,8 +318,8 @@ fn wait_for_room() {
 
 /// The next check for interrupts ends the backend.
 fn lose_client(error: &io::Error) {
-    loan::with(|loan| loan.slate.give_up());
-    loan::leave();
+    attachment::with(|attachment| attachment.shared_state.give_up());
+    attachment::leave();
     // SAFETY: plain variables of this process.
     unsafe { (pg_sys::ClientConnectionLost, pg_sys::InterruptPending) = (1, 1) };
     pgrx::log!("could not send data to client: {error}");

@@ -1,7 +1,7 @@
 //! The backend's connection to the endpoint, of whose words and whose end a signal tells.
 //!
 //! A client outlives its backend only while an endpoint has its socket, too. When the endpoint ends, the backend gives the next one
-//! socket and slate, as soon as it waits for its client.
+//! socket and shared state, as soon as it waits for its client.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
@@ -17,12 +17,13 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use wire_format::handover::{Call, CancelKey, OFFERS_LOGIN, PoolRequest, RETURNED, TimeSlice};
 
-use super::board::Place;
-use super::loan::{self, IS_WATCHED};
-use super::party::{self, Party};
-use super::wait_set::WaitSet;
-use crate::endpoint;
-use crate::timeouts::{self, RegisterTimeout, enable_timeout_after, get_timeout_active};
+use super::attachment::{self, IS_WATCHED};
+use super::channel::Place;
+use super::multiplexing::{self, MultiplexedGroup};
+use crate::server::process;
+use crate::server::timeouts::{self, RegisterTimeout, enable_timeout_after, get_timeout_active};
+use crate::server::wait_set::WaitSet;
+use crate::session::endpoint;
 
 /// Between two calls to an endpoint that is away.
 const CALL_PAUSE_MS: c_int = 200;
@@ -62,8 +63,8 @@ fn keep(endpoint: UnixStream) {
 
 /// A backend without a client waits on the connection itself, which is cheaper.
 fn ask_for_signals(is_wanted: bool) {
-    // SAFETY: a plain variable of this process; the call takes any number for a socket.
-    unsafe { libc::fcntl(socket(), libc::F_SETOWN, if is_wanted { pg_sys::MyProcPid } else { 0 }) };
+    // SAFETY: the call takes any number for a socket.
+    unsafe { libc::fcntl(socket(), libc::F_SETOWN, if is_wanted { process::pid() } else { 0 }) };
     // Something may have happened before the kernel was asked to tell.
     IS_DUE.store(true, Ordering::Relaxed);
 }
@@ -90,20 +91,20 @@ fn hear() -> Result<(u8, Vec<OwnedFd>), Errno> {
     ENDPOINT.with_borrow(|endpoint| endpoint::hear(endpoint.as_ref().ok_or(Errno::NOTCONN)?))
 }
 
-/// After which turn the endpoint wants the client back, if it does.
+/// After which time slice the endpoint wants the client back, if it does.
 pub(super) fn recall() -> Option<TimeSlice> {
     match PoolRequest::decode(ORDER.load(Ordering::Relaxed))? {
-        PoolRequest::Recall(turn) => Some(turn),
-        PoolRequest::Next(turn) => turn,
+        PoolRequest::Recall(time_slice) => Some(time_slice),
+        PoolRequest::Next(time_slice) => time_slice,
         PoolRequest::Login | PoolRequest::Gather | PoolRequest::Join => None,
     }
 }
 
 /// Tells the endpoint that it has the client back. `false`: it has ended, and the client stays.
-pub(super) fn give_back(kin: u64) -> bool {
+pub(super) fn give_back(fingerprint: u64) -> bool {
     ORDER.store(0, Ordering::Relaxed);
     ask_for_signals(false);
-    let is_told = tell(RETURNED, kin);
+    let is_told = tell(RETURNED, fingerprint);
     if !is_told {
         ask_for_signals(true);
     }
@@ -134,7 +135,7 @@ pub(super) fn next_client(mut offer_login: impl FnMut() -> Option<CancelKey>) ->
             }
             Ok((word, _))
                 if word == PoolRequest::Login.encode() && offer_login().is_some_and(|key| tell(OFFERS_LOGIN, key)) => {}
-            // It was on its way when a party ended.
+            // It was on its way when a multiplexed group ended.
             Ok((word, _)) if word == PoolRequest::Join.encode() => {}
             Err(Errno::AGAIN) => {}
             // SAFETY: as PostgreSQL ends without a client.
@@ -155,10 +156,10 @@ fn wait() {
     WAIT_SET.set(Some(set));
 }
 
-/// Begins a party, if the client that has just come with this socket and slate is its first guest.
-pub(super) fn gather(client: OwnedFd, slate: Place) {
+/// Begins a multiplexed group, if the client that has just come with this socket and shared state is its first member.
+pub(super) fn gather(client: OwnedFd, shared_state: Place) {
     if ORDER.load(Ordering::Relaxed) == PoolRequest::Gather.encode() {
-        party::begin(client, slate, socket());
+        multiplexing::begin(client, shared_state, socket());
     }
 }
 
@@ -178,13 +179,13 @@ pub(super) fn look() {
     while let Ok((word, files)) = &mut heard
         && *word == PoolRequest::Join.encode()
     {
-        party::with(|party| party.add(files.pop()));
+        multiplexing::with(|group| group.add(files.pop()));
         heard = hear();
     }
     if matches!(heard, Err(Errno::AGAIN)) {
         return;
     }
-    party::with(Party::end);
+    multiplexing::with(MultiplexedGroup::end);
     match heard {
         Ok((word, _)) if matches!(PoolRequest::decode(word), Some(PoolRequest::Recall(_))) => {
             ORDER.store(word, Ordering::Relaxed);
@@ -205,12 +206,12 @@ pub(super) fn look() {
         enable_timeout_after(timeout, CALL_PAUSE_MS);
     }
     // An endpoint that cannot take the client yet closes the connection, so no answer is waited for.
-    let called: Option<io::Result<_>> = loan::with(|loan| {
-        let board = loan.slate.board();
-        endpoint::call(Call::Rejoin(board.place().number), &board.files())
+    let called: Option<io::Result<_>> = attachment::with(|attachment| {
+        let channel = attachment.shared_state.channel();
+        endpoint::call(Call::Rejoin(channel.place().number), &channel.files())
     });
     match called.transpose().map(Option::flatten) {
         Ok(endpoint) => endpoint.into_iter().for_each(keep),
-        Err(error) => pgrx::debug1!("borealis: no endpoint watches this client: {error}"),
+        Err(error) => pgrx::debug1!("borealis: could not register this client with the proxy: {error}"),
     }
 }

@@ -9,15 +9,18 @@ use pgrx::pg_sys::{self, SMgrRelation};
 use units::{ForkKey, Lsn, PageKey, RelationKey, fork};
 
 use super::relation_key;
-use crate::broker_client::Soon;
-use crate::counters::count;
-use crate::overlay_partition::Keep;
-use crate::page::{self, PageBytes};
-use crate::readahead::Readahead;
-use crate::storage_manager::known;
-use crate::{
-    broker_client, cache, errors, final_pages, free_space, judge, last_written, log_position, logged_later, overlay,
-    persistence, settings, shared_memory, sizes,
+use crate::configuration::settings;
+use crate::memory::counters::count;
+use crate::memory::shared_memory;
+use crate::server::{errors, log_position, process};
+use crate::storage::broker_client::Soon;
+use crate::storage::overlay_partition::Keep;
+use crate::storage::page::{self, PageBytes};
+use crate::storage::readahead::Readahead;
+use crate::storage::storage_manager::known;
+use crate::storage::{
+    broker_client, cache, final_pages, free_space, last_written, logged_later, overlay, overlay_retention, persistence,
+    sizes,
 };
 
 thread_local! {
@@ -74,20 +77,20 @@ pub(crate) fn keep(key: &PageKey, bytes: *const c_char, extends: bool) {
     cache::keep_written(*key, &page, inserted, written);
     if log_position::replayed().is_some() {
         // Redo has made the page, and the volume makes the same once the record is over.
-        return overlay::store(*key, &page, judge::until(written.raw()));
+        return overlay::store(*key, &page, overlay_retention::until(written.raw()));
     }
     // A backend that extends a map with more than a blank page copies it, and has logged the copy.
     let logged = match extends {
         true => free_space::blank(key, &page),
         false => free_space::log(key, &page),
     };
-    let keep: Keep = logged.unwrap_or_else(|| judge::keep_for(key, &page, written));
+    let keep: Keep = logged.unwrap_or_else(|| overlay_retention::keep_for(key, &page, written));
     if logged_later::is_unlogged(&keep) && !persistence::is_shared(bytes) {
         logged_later::note(key);
     }
     // SAFETY: plain variables of this process.
     let is_shutdown = unsafe {
-        pg_sys::MyBackendType == pg_sys::BackendType::B_CHECKPOINTER
+        process::backend_type() == pg_sys::BackendType::B_CHECKPOINTER
             && (&raw const pg_sys::ShutdownRequestPending).read_volatile() != 0
     };
     // The postmaster ends the checkpointer when no backend is left that could read: the log has nearly everything that stays.
@@ -113,8 +116,8 @@ pub(crate) fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut
         && maps_forgotten.load(Ordering::Acquire) != 0
         && last_written::is_noted(needed)
     {
-        // Bits are cleared before the record that says so is inserted (see `judge`). A map that nobody has written since the server
-        // started needs none of that log, which may never become durable.
+        // Bits are cleared before the record that says so is inserted (see `overlay_retention`). A map that nobody has written since the
+        // server started needs none of that log, which may never become durable.
         needed = needed.max(log_position::inserted());
     }
     if key.fork.fork == fork::FREE_SPACE {

@@ -1,0 +1,15 @@
+//! One dispatcher for each of PostgreSQL's hooks.
+//!
+//! A dispatcher is the only code that installs its hook. It calls the previous hook, which another library may have installed, and the
+//! handlers of the other modules in an explicit order. `docs/internals/engine-hooks.md` lists all hooks and patches.
+
+pub mod client_authentication;
+pub mod executor_end;
+pub mod executor_start;
+pub mod needs_fmgr;
+pub mod object_access;
+pub mod process_utility;
+pub mod shmem_request;
+pub mod shmem_startup;
+pub mod tls_init;
+pub mod transaction;

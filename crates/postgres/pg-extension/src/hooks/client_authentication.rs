@@ -1,0 +1,44 @@
+//! `ClientAuthentication_hook`: PostgreSQL has authenticated a client, or is about to reject it.
+
+use std::ffi::c_int;
+
+use pgrx::{pg_guard, pg_sys};
+
+use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::session::{builtin_hba, handover, pooling, send_guard, shipper_login};
+use crate::sql::physical_backups;
+
+static mut PREVIOUS: AuthenticationHook = None;
+
+/// Installs the hook. Runs in the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and the postmaster has one thread.
+    unsafe {
+        PREVIOUS = CLIENT_AUTHENTICATION_HOOK;
+        CLIENT_AUTHENTICATION_HOOK = Some(dispatch);
+    }
+    pooling::note_own_authentication_hook();
+}
+
+/// The order matters. `builtin_hba` restores PostgreSQL's output methods before `send_guard` wraps them, and the handover comes last,
+/// so that the proxy keeps a client that another handler refuses.
+#[pg_guard]
+unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
+    let is_authenticated = status == pg_sys::STATUS_OK as c_int;
+    // SAFETY: `PREVIOUS` was set in `install`. The port is this process's, and PostgreSQL calls the hook in the transaction in which it
+    // looks up the role next.
+    unsafe {
+        if let Some(previous) = PREVIOUS {
+            pg_sys::ffi::pg_guard_ffi_boundary(|| previous(port, status));
+        }
+        builtin_hba::stop_watching();
+        if is_authenticated {
+            shipper_login::admit(port.cast());
+            physical_backups::refuse_foreign_replication();
+        }
+        send_guard::begin();
+        if is_authenticated && handover::is_enabled() {
+            handover::take_client(port.cast());
+        }
+    }
+}

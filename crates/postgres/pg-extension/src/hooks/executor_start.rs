@@ -1,0 +1,36 @@
+//! `ExecutorStart_hook`: a planned statement begins.
+
+use std::ffi::c_int;
+
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{self, QueryDesc};
+
+use crate::session::{drain, pooling};
+
+static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
+
+// Declared without the binding's error guard.
+unsafe extern "C-unwind" {
+    fn standard_ExecutorStart(query: *mut QueryDesc, flags: c_int);
+}
+
+/// Installs the hook. Runs in the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and the postmaster has one thread.
+    unsafe {
+        PREVIOUS = pg_sys::ExecutorStart_hook;
+        pg_sys::ExecutorStart_hook = Some(dispatch);
+    }
+}
+
+/// This frame has no guard and no destructor, so that the statement's error keeps all its fields (see `process_utility`).
+unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
+    // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
+    unsafe {
+        guarded(|| {
+            pooling::before_execution();
+            drain::hold_if_late();
+        });
+        PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
+    }
+}

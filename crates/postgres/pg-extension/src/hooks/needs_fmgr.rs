@@ -1,0 +1,28 @@
+//! `needs_fmgr_hook`: PostgreSQL looks up a function, and asks whether calls must go through the function manager.
+
+use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
+use pgrx::pg_sys::{self, Oid};
+
+use crate::server::builtin_functions;
+use crate::session::pooling;
+
+static mut PREVIOUS: pg_sys::needs_fmgr_hook_type = None;
+
+/// Installs the hook. Runs in the postmaster.
+pub fn install() {
+    // SAFETY: hooks are plain variables, and the postmaster has one thread.
+    unsafe {
+        PREVIOUS = pg_sys::needs_fmgr_hook;
+        pg_sys::needs_fmgr_hook = Some(dispatch);
+    }
+}
+
+/// This frame has no destructor, so an error of the previous hook passes over it as it was raised.
+unsafe extern "C-unwind" fn dispatch(function: Oid) -> bool {
+    // SAFETY: the argument is PostgreSQL's own, and `PREVIOUS` was set in `install`.
+    let is_hooked = unsafe {
+        guarded(|| pooling::note_function_use(function));
+        PREVIOUS.is_some_and(|previous| previous(function))
+    };
+    is_hooked || builtin_functions::is_replaced(function)
+}

@@ -1,0 +1,30 @@
+//! The transaction callback (`RegisterXactCallback`): a transaction is about to commit, or has committed or aborted.
+//!
+//! PostgreSQL keeps a list of these callbacks, so there is no previous hook to call.
+
+use std::ffi::c_void;
+
+use pgrx::pg_guard;
+use pgrx::pg_sys::{self, XactEvent};
+
+use crate::session::{commit_guard, pooling};
+use crate::sql::subscriptions;
+use crate::storage::{databases, file_numbers, free_space, logged_later};
+
+/// Registers the callback. Runs in the postmaster, so that every process inherits it.
+pub fn install() {
+    // SAFETY: the callback lives as long as the library, which is never unloaded.
+    unsafe { pg_sys::RegisterXactCallback(Some(dispatch), std::ptr::null_mut()) };
+}
+
+/// An error in a handler before the commit aborts the transaction, and the later handlers see only the abort.
+#[pg_guard]
+unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_void) {
+    subscriptions::on_transaction_event(event);
+    pooling::on_transaction_event(event);
+    logged_later::on_transaction_event(event);
+    free_space::on_transaction_event(event);
+    databases::on_transaction_event(event);
+    commit_guard::on_transaction_event(event);
+    file_numbers::on_transaction_event(event);
+}

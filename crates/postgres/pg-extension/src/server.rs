@@ -1,0 +1,16 @@
+//! Access to the PostgreSQL server that hosts the library: its errors, catalogs, memory and process state, and the means to patch it.
+
+pub mod builtin_functions;
+pub mod c_string;
+pub mod catalog;
+pub mod contexts;
+pub mod errors;
+pub mod log_position;
+pub mod memory_access;
+pub mod own_transaction;
+pub mod parent_death;
+pub mod process;
+pub mod self_check;
+pub mod shared_catalogs;
+pub mod timeouts;
+pub mod wait_set;

@@ -1,0 +1,29 @@
+//! PostgreSQL's global variables that describe this process.
+//!
+//! PostgreSQL writes them on the main thread while the process starts, so reading them later is safe.
+
+use pgrx::pg_sys::{self, BackendType, Oid};
+
+/// `MyProcPid`.
+pub fn pid() -> i32 {
+    // SAFETY: see the module.
+    unsafe { pg_sys::MyProcPid }
+}
+
+/// `MyBackendType`: whether this is a client backend, the checkpointer, and so on.
+pub fn backend_type() -> BackendType::Type {
+    // SAFETY: see the module.
+    unsafe { pg_sys::MyBackendType }
+}
+
+/// `MyDatabaseId`, which is invalid in a process without a database.
+pub fn database() -> Oid {
+    // SAFETY: see the module.
+    unsafe { pg_sys::MyDatabaseId }
+}
+
+/// `am_walsender`: whether the client has a replication connection.
+pub fn is_walsender() -> bool {
+    // SAFETY: see the module.
+    unsafe { pg_sys::am_walsender }
+}

@@ -1,0 +1,16 @@
+//! Client sessions: authentication, the handover from the proxy, connection pooling, and what a client may learn of a commit.
+
+pub mod builtin_hba;
+pub mod client_address;
+pub mod client_places;
+pub mod client_socket;
+pub mod commit_guard;
+pub mod direct_clients;
+pub mod drain;
+pub mod encryption;
+pub mod endpoint;
+pub mod handover;
+pub mod introduction;
+pub mod pooling;
+pub mod send_guard;
+pub mod shipper_login;

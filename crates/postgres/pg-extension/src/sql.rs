@@ -1,0 +1,10 @@
+//! What differs in SQL: the library's functions, replaced built-in functions, and statements that are changed or refused.
+
+pub mod cluster_functions;
+pub mod functions;
+pub mod initial_privileges;
+pub mod physical_backups;
+pub mod relation_bytes;
+pub mod resource_managers;
+pub mod subscriptions;
+pub mod utility_statements;
