@@ -213,7 +213,7 @@ fn maps_of_many_tables_leave_room_for_rows() -> Result<()> {
         "more than there is room for"
     );
     let name = cluster.writer()?["name"].as_str().context("name")?.to_owned();
-    ensure!(!cluster.log(&name)?.contains("ERROR"), "{}", cluster.log(&name)?);
+    ensure!(!cluster.log(&name)?.contains("ERROR:"), "{}", cluster.log(&name)?);
     Ok(())
 }
 

@@ -13,7 +13,7 @@
 //! | `changes`, `questions`, `pages` | the library's connections, and the pages that it asks for |
 //! | `comparison` | redo against the pages that InnoDB would write |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
-//! | `process` | `mariadbd`, and what it says |
+//! | `process`, `server_log` | `mariadbd`, and what it says |
 
 mod changes;
 mod comparison;
@@ -32,6 +32,7 @@ mod questions;
 mod repair;
 mod reserve;
 mod server;
+mod server_log;
 pub mod settings;
 mod unsettled;
 

@@ -1,21 +1,20 @@
 //! `mariadbd`, and what it says: its log goes where this process's log goes, and it tells its state as it would tell systemd.
 
 use std::ffi::OsString;
-use std::io::{self, BufReader, Read};
+use std::io;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use compute::server_log::read_lines;
 use rustix::process::{Pid, Signal, kill_process};
 use supervision::{kill_until_gone, working_in};
 use tokio::net::UnixDatagram;
 
+use crate::server_log::forward;
+
 /// In an instance's folder.
 const STATE_SOCKET: &str = "sockets/state";
-/// Errors that are remembered, for a server that does not start.
-const ERRORS_MAX: usize = 5;
 /// How long a server that was left behind may take to be gone.
 const KILL_LIMIT: Duration = Duration::from_secs(30);
 
@@ -95,21 +94,4 @@ impl Mariadbd {
     pub(crate) fn errors(&mut self) -> Vec<String> {
         self.log.take().and_then(|log| log.join().ok()).unwrap_or_default()
     }
-}
-
-/// Reads to the end, whatever comes: a server whose standard error nobody reads stands still.
-fn forward(log: impl Read) -> Vec<String> {
-    let mut errors = Vec::new();
-    let read = read_lines(BufReader::new(log), |bytes| {
-        let line = String::from_utf8_lossy(bytes).trim_end().replace(char::is_control, " ");
-        tracing::info!(target: "mariadb", "{line}");
-        let error = line.split_once("[ERROR] ").or(line.split_once("ERROR: "));
-        if let Some((_, error)) = error.filter(|_| errors.len() < ERRORS_MAX) {
-            errors.push(error.to_owned());
-        }
-    });
-    if let Err(error) = read {
-        tracing::error!(%error, "mariadb.log: what MariaDB writes from now on is lost");
-    }
-    errors
 }

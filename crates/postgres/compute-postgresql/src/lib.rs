@@ -12,9 +12,9 @@
 //! | [`import`], `first_contents` | what a new volume begins with |
 //! | [`state`], `log_end`, `last_page` | PostgreSQL's state as of the volume's end |
 //! | `chain`, [`log_export`] | records onto WAL pages again, and the log as WAL files |
-//! | `data_directory`, `inheritance` | the skeleton on disk, and what one data directory leaves to the next |
+//! | `data_directory`, `inheritance` | the bootstrap data directory on disk, and what one data directory leaves to the next |
 //! | `cache`, `memory` | the page cache's memory, which outlives PostgreSQL, and how much there is |
-//! | `postgresql`, `postgresql_log`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
+//! | `postgresql`, `postgresql_log`, `log_severity`, `redaction`, `shared_memory` | the process tree, what it writes, and what it leaves behind |
 //! | [`maintenance`] | reloads, pending restarts and password resets, in a session that needs no account |
 //! | `replication` | the connection to the walsender |
 //! | `first_flush`, `flush`, `catalog` | from WAL to flushes, and what it does to the catalog |
@@ -36,6 +36,7 @@ mod last_page;
 mod launched;
 mod log_end;
 pub mod log_export;
+mod log_severity;
 pub mod maintenance;
 mod memory;
 mod postgresql;

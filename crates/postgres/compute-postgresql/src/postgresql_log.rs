@@ -1,4 +1,4 @@
-//! PostgreSQL's log goes where this process's log goes, without the passwords in it.
+//! PostgreSQL's log goes where this process's log goes, with its severity and without the passwords in it.
 //!
 //! Invariant: whatever PostgreSQL writes, the thread that reads it goes on until PostgreSQL is gone: a server whose standard
 //! error nobody reads stands still, and one whose standard error is closed tells nobody why it died.
@@ -10,7 +10,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use compute::server_log::read_lines;
+use tracing::Level;
 
+use crate::log_severity::{level_of, without_timestamp};
 use crate::redaction::Redaction;
 
 /// What is remembered of a start, at most.
@@ -32,8 +34,12 @@ impl PostgresqlLog {
         let first_words = Arc::new(Mutex::new(Some(VecDeque::new())));
         let remembered = first_words.clone();
         let thread = std::thread::spawn(move || {
-            let forwarded = forward_lines(BufReader::new(log), |line| {
-                tracing::info!(target: "postgresql", "{line}");
+            let forwarded = forward_lines(BufReader::new(log), |level, line| {
+                match level {
+                    Level::ERROR => tracing::error!(target: "postgresql", "{line}"),
+                    Level::WARN => tracing::warn!(target: "postgresql", "{line}"),
+                    _ => tracing::info!(target: "postgresql", "{line}"),
+                }
                 if let Some(words) = locked(&remembered).as_mut() {
                     if words.len() == FIRST_WORDS_MAX {
                         words.pop_front();
@@ -68,18 +74,25 @@ fn locked<T>(words: &Mutex<T>) -> MutexGuard<'_, T> {
     words.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Takes the log apart: lines of a bounded length, without passwords.
-fn forward_lines(log: impl BufRead, mut line: impl FnMut(&str)) -> io::Result<()> {
+/// Splits the log into lines of a bounded length, without passwords and timestamps. Each has the level of its message.
+fn forward_lines(log: impl BufRead, mut line: impl FnMut(Level, &str)) -> io::Result<()> {
     let mut redaction = Redaction::default();
+    let mut level = Level::INFO;
     let mut is_within_line = false;
     read_lines(log, |bytes| {
-        if !is_within_line && !bytes.starts_with(b"\t") {
+        let is_continuation = is_within_line || bytes.starts_with(b"\t");
+        is_within_line = !bytes.ends_with(b"\n");
+        if !is_continuation {
             redaction.begin();
         }
-        is_within_line = !bytes.ends_with(b"\n");
         let shown = redaction.show(bytes);
-        let text = shown.strip_suffix(b"\n").unwrap_or(&shown);
-        line(&String::from_utf8_lossy(text));
+        let text = String::from_utf8_lossy(shown.strip_suffix(b"\n").unwrap_or(&shown));
+        if is_continuation {
+            line(level, &text);
+        } else {
+            level = level_of(&text, level);
+            line(level, without_timestamp(&text));
+        }
     })
 }
 
@@ -91,7 +104,7 @@ mod tests {
 
     fn lines(log: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
-        forward_lines(log, |line| lines.push(line.to_owned())).expect("memory can be read");
+        forward_lines(log, |_, line| lines.push(line.to_owned())).expect("memory can be read");
         lines
     }
 
@@ -120,6 +133,26 @@ mod tests {
                 "\t'***",
                 "' LOGIN",
                 "ERROR:  syntax error at or near 'x'"
+            ]
+        );
+    }
+
+    #[test]
+    fn every_line_of_a_message_has_its_level_and_no_timestamp() {
+        let log = "2026-12-20 10:07:13.707 UTC [7] ERROR:  division by zero\n\
+                   2026-12-20 10:07:13.707 UTC [7] STATEMENT:  SELECT 1 / 0,\n\t'LOG:  x'\n\
+                   2026-12-20 10:07:14.000 UTC [8] WARNING:  no transaction\n\
+                   2026-12-20 10:07:15.000 UTC [9] LOG:  checkpoint starting\n";
+        let mut lines = Vec::new();
+        forward_lines(log.as_bytes(), |level, line| lines.push(format!("{level} {line}"))).expect("memory can be read");
+        assert_eq!(
+            lines,
+            [
+                "ERROR [7] ERROR:  division by zero",
+                "ERROR [7] STATEMENT:  SELECT 1 / 0,",
+                "ERROR \t'LOG:  x'",
+                "WARN [8] WARNING:  no transaction",
+                "INFO [9] LOG:  checkpoint starting"
             ]
         );
     }
