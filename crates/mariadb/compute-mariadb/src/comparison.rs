@@ -6,7 +6,7 @@ use innodb_log::PageId;
 use innodb_log::page::{self, Page};
 use innodb_redo::{KINDS, VolumeRecord, kinds};
 
-/// Of one reign. Counts are of records, by their places in [`KINDS`].
+/// Of one writer epoch. Counts are of records, by their places in [`KINDS`].
 #[derive(Default)]
 pub(crate) struct Comparison {
     /// What has changed each page since it was compared.

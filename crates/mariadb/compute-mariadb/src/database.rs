@@ -1,4 +1,4 @@
-//! MariaDB on this host: its settings, and the data directory that each reign begins with.
+//! MariaDB on this host: its settings, and the data directory that each writer epoch begins with.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
@@ -60,7 +60,7 @@ pub(crate) struct Restored {
     directory: Rc<RefCell<Directory>>,
     local: Local,
     log: LogFile,
-    /// Of the reign's first flush.
+    /// Of the writer epoch's first flush.
     end: Lsn,
     settings: Settings,
     reset: ReplicationReset,
@@ -195,7 +195,7 @@ impl Database for MariaDb {
 
     async fn restore(&self, end: VolumeEnd<'_>) -> Result<(Restored, FlushParts), Ended> {
         let (folder, opened) = (self.config.folder(), end.opened);
-        let settings = self.settings.take().expect("a reign checks its settings first");
+        let settings = self.settings.take().expect("a writer epoch checks its settings first");
         let log = decode_marks(&opened.marks).and_then(|lsn| LogFile::new(lsn, settings.log_file_bytes));
         let log = log.ok_or_else(|| Ended::Unusable("the volume does not say where InnoDB's log ends".to_owned()))?;
         let directory = directory_of(end.catalog)?;

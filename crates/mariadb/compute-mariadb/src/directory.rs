@@ -99,7 +99,7 @@ pub(crate) struct Directory {
     pub(crate) refused: BTreeSet<u32>,
     /// Where the search for a plain file's number goes on,
     next_number: u32,
-    /// and those that the reign began with. It gives none of them again: MariaDB may have a file open that it has removed.
+    /// and those that the writer epoch began with. It gives none of them again: MariaDB may have a file open that it has removed.
     inherited: BTreeSet<FileId>,
     /// Entries of which the catalog has an older value, or has one though they are gone.
     changed: BTreeSet<FileId>,
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_gets_the_number_of_one_that_the_reign_began_with() {
+    fn no_file_gets_the_number_of_one_that_the_epoch_began_with() {
         let (before, catalog) = (&mut Directory::default(), &mut BTreeMap::new());
         let first = before.made(b"first", false);
         stored(before, catalog);

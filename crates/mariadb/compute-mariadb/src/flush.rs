@@ -107,7 +107,7 @@ pub(crate) struct FlushBuilder {
     directory: Rc<RefCell<Directory>>,
     /// The files that MariaDB has open for writing, or had last under each number.
     handles: BTreeMap<u32, FileId>,
-    /// Tablespaces that this reign has deleted: a mini-transaction on one may end later.
+    /// Tablespaces that this writer epoch has deleted: a mini-transaction on one may end later.
     deleted: BTreeSet<u32>,
     cutter: Cutter,
     records: Records,

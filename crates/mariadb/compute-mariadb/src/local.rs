@@ -1,4 +1,4 @@
-//! The data directory on the local disk. A reign begins with its folders; a file appears when MariaDB first asks for its
+//! The data directory on the local disk. A writer epoch begins with its folders; a file appears when MariaDB first asks for its
 //! name, and gets its bytes when MariaDB opens it. So a start makes no file for a table that nobody uses.
 //!
 //! Invariant: a tablespace's file has its length and no bytes.
@@ -30,7 +30,7 @@ use crate::{pages, unsettled};
 pub(crate) const TEMPORARY: &str = "temporary";
 /// and the sockets.
 pub(crate) const SOCKETS: &str = "sockets";
-/// All that a reign makes there.
+/// All that a writer epoch makes there.
 const FOLDERS: [&str; 3] = [DATA, TEMPORARY, SOCKETS];
 
 /// Makes an empty file that only its user reads.
@@ -43,7 +43,7 @@ pub(crate) fn make_file(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Removes what reigns have made in an instance's folder.
+/// Removes what writer epochs have made in an instance's folder.
 pub(crate) fn remove_all(folder: &Path) -> io::Result<()> {
     FOLDERS.iter().try_for_each(|name| files::remove(&folder.join(name)))?;
     Ok(Discarded::remove_now(folder)?)
@@ -62,7 +62,7 @@ struct Lack {
 pub(crate) struct Local {
     data: PathBuf,
     directory: Rc<RefCell<Directory>>,
-    /// Of the files that the reign began with. Nothing changes one before it is whole.
+    /// Of the files that the writer epoch began with. Nothing changes one before it is whole.
     lacking: RefCell<BTreeMap<FileId, Lack>>,
     log: LogFile,
     /// Set once the log file has its bytes.
@@ -70,7 +70,7 @@ pub(crate) struct Local {
 }
 
 impl Local {
-    /// Puts what an earlier reign has left in the instance's `folder` out of the way, and makes what MariaDB starts on.
+    /// Puts what an earlier writer epoch has left in the instance's `folder` out of the way, and makes what MariaDB starts on.
     pub(crate) fn begin(folder: &Path, directory: Rc<RefCell<Directory>>, log: LogFile) -> io::Result<Local> {
         files::make(folder)?;
         let mut discarded = Discarded::of(folder)?;

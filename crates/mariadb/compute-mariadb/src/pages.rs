@@ -12,7 +12,7 @@ pub(crate) async fn read(source: &PageSource, first: PageKey, count: u32) -> Res
             Err(error @ ReadPagesError::Unreachable { .. }) => {
                 tracing::warn!(%error, "pages.read: MariaDB is still waiting")
             }
-            // The shipper hears the same, and ends the reign.
+            // The shipper hears the same, and ends the writer epoch.
             Err(ReadPagesError::Fenced { .. }) => std::future::pending().await,
             read => return read.inspect_err(|error| tracing::error!(%error, "pages.read")),
         }

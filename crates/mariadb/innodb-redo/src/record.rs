@@ -47,7 +47,7 @@ impl FileId {
 /// One record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VolumeRecord<'a> {
-    /// It only takes an LSN: for a change of the catalog, or the start of a reign.
+    /// It only takes an LSN: for a change of the catalog, or the start of a writer epoch.
     Nothing,
     /// What one mini-transaction does to one page.
     Redo {

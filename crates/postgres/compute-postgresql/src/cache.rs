@@ -1,4 +1,4 @@
-//! The page cache's memory: this process keeps it from reign to reign, so that it outlives PostgreSQL, and notes in it what the log
+//! The page cache's memory: this process keeps it across writer epochs, so that it outlives PostgreSQL, and notes in it what the log
 //! changes.
 
 use std::fs::File;
@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// The memory, and what is to be noted in it.
 pub(crate) struct Cache {
     history: Option<History<File>>,
-    /// Something could not be noted: no reign goes on with that memory, whichever process kept it.
+    /// Something could not be noted: no writer epoch goes on with that memory, whichever process kept it.
     is_spoilt: bool,
     /// Pages that the flush at hand changes, each with the end of a record that does.
     changed: Vec<(PageKey, Lsn)>,
@@ -58,7 +58,7 @@ impl Cache {
         cache
     }
 
-    /// A promoted reader's reign begins behind `base` with the `writers` memory, as soon as the last writer's processes are gone.
+    /// A promoted reader's writer epoch begins behind `base` with the `writers` memory, as soon as the last writer's processes are gone.
     pub(crate) async fn adopt(writers: File, volume: VolumeId, epoch: Epoch, base: Position) -> io::Result<Cache> {
         let memory = tokio::task::spawn_blocking(|| lock_alone(writers, 4 * ATTEMPTS_MAX)).await??;
         let mut history = history_in(memory)?;
@@ -77,7 +77,7 @@ impl Cache {
         Ok(fallocate(memory, flags, 0, memory.metadata()?.len())?)
     }
 
-    /// A reign begins behind `base`, with the memory of the one before it, or else with what the agent kept. Without any PostgreSQL
+    /// A writer epoch begins behind `base`, with the memory of the one before it, or else with what the agent kept. Without any PostgreSQL
     /// takes some of its own.
     pub(crate) fn begin(&mut self, kept: Option<&Path>, volume: VolumeId, epoch: Epoch, base: Position) {
         self.changed.clear();

@@ -54,19 +54,19 @@ pub(crate) fn write_for_reader<'a>(
     )
 }
 
-/// Tells the library of the reign that begins where the volume was opened, with these marks.
-pub(crate) fn write_reign(
+/// Tells the library of the writer epoch that begins where the volume was opened, with these marks.
+pub(crate) fn write_writer_epoch(
     config: &InstanceConfig,
     opened: &RecoveredVolume,
     marks: &Marks,
 ) -> Result<(), DirectoryError> {
-    let reign = WriterEpoch {
+    let writer_epoch = WriterEpoch {
         epoch: opened.path.epoch().raw(),
         previous_epoch: opened.last.epoch.raw(),
         first_transaction: marks.state.next_transaction,
     };
     let path = config.data_directory().join(WRITER_EPOCH_FILE);
-    fs::write(&path, reign.to_text()).map_err(at(&path))
+    fs::write(&path, writer_epoch.to_text()).map_err(at(&path))
 }
 
 /// `unlogged_lsn` is known if the files of unlogged relations have stayed.

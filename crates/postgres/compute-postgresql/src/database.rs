@@ -1,4 +1,4 @@
-//! PostgreSQL on this host: its settings, and the data directory that each reign makes for it.
+//! PostgreSQL on this host: its settings, and the data directory that each writer epoch makes for it.
 
 use std::cell::RefCell;
 use std::os::unix::fs::MetadataExt;
@@ -104,7 +104,7 @@ impl Database for PostgreSql {
         let begun = Position::new(epoch, bootstrap.last.end);
         data_directory::write(config, &bootstrap, tablespaces(end.catalog), (volume, opened.last))
             .and_then(|()| inheritance::expect(config, volume, opened.last, begun))
-            .and_then(|()| data_directory::write_reign(config, opened, &marks))
+            .and_then(|()| data_directory::write_writer_epoch(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
         let data = config.data_directory();

@@ -1,4 +1,5 @@
-//! What every reign begins with: a shutdown checkpoint behind the end of the log. To a reader it says that no transaction runs any more.
+//! What every writer epoch begins with: a shutdown checkpoint behind the end of the log. To a reader it says that no transaction runs any
+//! more.
 
 use compute::system::now_us;
 use compute::{Ended, broken};

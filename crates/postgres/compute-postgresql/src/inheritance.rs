@@ -2,11 +2,11 @@
 //!
 //! A data directory is thrown away with its writer, but for what only it has (`pg_datadir::fate`). Files that PostgreSQL does not know
 //! stay in any case. Unlogged relations and statistics stay if PostgreSQL ended in an orderly way and nobody wrote since: the
-//! directory has a note that says where in the volume's history it stands, and the next reign compares that with the end that it
+//! directory has a note that says where in the volume's history it stands, and the next writer epoch compares that with the end that it
 //! opened, whichever instance's directory it is.
 //!
 //! Invariants:
-//! - All of it stays, or none. It never moves: the next data directory is made around it. The note holds until the next reign's
+//! - All of it stays, or none. It never moves: the next data directory is made around it. The note holds until the next writer epoch's
 //!   PostgreSQL is about to start, and never again: a start that breaks off before costs nothing, wherever that is.
 //! - Nobody works in a directory whose note holds: the history would have gone on.
 
@@ -30,7 +30,7 @@ const NOTE: &str = "borealis_reign.json";
 /// Another one each time the machine starts.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
-/// How long a killed writer may take to be gone before its directory is left to a later reign.
+/// How long a killed writer may take to be gone before its directory is left to a later writer epoch.
 const LEAVING_LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -52,7 +52,7 @@ struct End {
     unlogged_lsn: u64,
     /// The files are not synced: they are whole only as long as the machine runs.
     boot: Option<String>,
-    /// Epoch and end of the first record of a reign that may have broken off before its PostgreSQL started.
+    /// Epoch and end of the first record of a writer epoch that may have broken off before its PostgreSQL started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<(u64, u64)>,
 }
@@ -182,18 +182,18 @@ pub(crate) fn expect(
     note.write(&data)
 }
 
-/// Notes whose the directory is from now on. Whatever was noted before cannot hold any more: the reign's first record is durable. So
+/// Notes whose the directory is from now on. Whatever was noted before cannot hold any more: the writer epoch's first record is durable. So
 /// nobody needs the directories of other instances, which may be large.
 pub(crate) fn begin(config: &InstanceConfig, volume: VolumeId, epoch: Epoch) -> Result<(), DirectoryError> {
     let others = others(config)?;
     if !others.is_empty() {
         std::thread::spawn(|| remove_when_left(others));
     }
-    note_reign(config, volume, epoch)
+    note_writer_epoch(config, volume, epoch)
 }
 
 /// Notes whose the directory is from now on.
-pub(crate) fn note_reign(config: &InstanceConfig, volume: VolumeId, epoch: Epoch) -> Result<(), DirectoryError> {
+pub(crate) fn note_writer_epoch(config: &InstanceConfig, volume: VolumeId, epoch: Epoch) -> Result<(), DirectoryError> {
     let note = Note {
         volume: volume.to_string(),
         epoch: epoch.raw(),
@@ -202,7 +202,7 @@ pub(crate) fn note_reign(config: &InstanceConfig, volume: VolumeId, epoch: Epoch
     note.write(&config.data_directory())
 }
 
-/// Notes that the reign's PostgreSQL ended in an orderly way, and that the volume has all of its log, up to `last`.
+/// Notes that the writer epoch's PostgreSQL ended in an orderly way, and that the volume has all of its log, up to `last`.
 pub(crate) fn end(
     config: &InstanceConfig,
     last: Position,
@@ -247,7 +247,7 @@ fn others(config: &InstanceConfig) -> Result<Vec<PathBuf>, DirectoryError> {
     Ok(found)
 }
 
-/// Removes data directories in which nobody works any more. Those of a writer that is paused are left to a later reign.
+/// Removes data directories in which nobody works any more. Those of a writer that is paused are left to a later writer epoch.
 fn remove_when_left(mut directories: Vec<PathBuf>) {
     let deadline = Instant::now() + LEAVING_LIMIT;
     while !directories.is_empty() && Instant::now() < deadline {

@@ -151,7 +151,7 @@ async fn bounds(log: &mut LogReader, path: &Path) -> Result<(Lsn, Lsn), ExportEr
     }
     let floor = known.iter().map(|one| path.reach(one.floor).lsn).max();
     let end = known.iter().map(|one| path.reach(one.durable).lsn).max();
-    // A reign that has just begun has announced nothing: what it goes on from is durable.
+    // A writer epoch that has just begun has announced nothing: what it goes on from is durable.
     let end = end.unwrap_or(Lsn::ZERO).max(path.start().lsn);
     Ok((floor.unwrap_or(Lsn::ZERO), end))
 }

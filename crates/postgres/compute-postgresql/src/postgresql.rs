@@ -1,4 +1,4 @@
-//! The PostgreSQL that belongs to a reign: started from the main thread, watched, and killed to the last process.
+//! The PostgreSQL that belongs to a writer epoch: started from the main thread, watched, and killed to the last process.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub struct Postmaster {
     child: Child,
 }
 
-/// Makes this process the one that orphaned backends fall to, so that none of them can outlive a reign unseen.
+/// Makes this process the one that orphaned backends fall to, so that none of them can outlive a writer epoch unseen.
 pub fn become_reaper() -> io::Result<()> {
     set_child_subreaper(Some(rustix::process::getpid())).map_err(io::Error::from)
 }

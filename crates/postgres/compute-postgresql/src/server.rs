@@ -37,7 +37,7 @@ use crate::replication::{Replication, knock};
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::{inheritance, starting_point};
 
-/// A reign that begins at `cut` needs the log above this: it makes the last page again.
+/// A writer epoch that begins at `cut` needs the log above this: it makes the last page again.
 pub fn log_needed_from(cut: Lsn) -> Lsn {
     Lsn::from_raw(cut.raw() - cut.raw() % WAL_PAGE_BYTES)
 }
@@ -224,7 +224,7 @@ impl Server for Running {
         Box::pin(knock(self.launched.walsender.clone(), Some(step)))
     }
 
-    /// The next reign makes the log's last page again, wherever this one stops.
+    /// The next writer epoch makes the log's last page again, wherever this one stops.
     fn log_needed_from(&self, durable: Lsn) -> Lsn {
         log_needed_from(durable)
     }

@@ -16,7 +16,7 @@ use crate::config::InstanceConfig;
 pub struct StartFacts<'a> {
     /// Another one after each backtrack.
     pub volume: VolumeId,
-    /// Where PostgreSQL's log of this reign begins: the end of the shutdown checkpoint that it starts from.
+    /// Where PostgreSQL's log of this writer epoch begins: the end of the shutdown checkpoint that it starts from.
     pub start: Lsn,
     /// Name of the one synchronous standby, made at each start.
     pub synchronous_name: &'a str,

@@ -1,4 +1,4 @@
-//! Settings that PostgreSQL does not start with are found before a reign begins, and told with their file and line.
+//! Settings that PostgreSQL does not start with are found before a writer epoch begins, and told with their file and line.
 //!
 //! PostgreSQL itself is asked, by a start that ends before it would touch anything: with the settings alone, then also with the
 //! libraries that they load.

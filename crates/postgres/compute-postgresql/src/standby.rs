@@ -58,7 +58,7 @@ struct Seam {
     in_bootstrap: Lsn,
 }
 
-/// The reign that a reader begins.
+/// The writer epoch that a reader begins.
 pub(crate) struct Promotion {
     volume: VolumeId,
     epoch: Epoch,
@@ -286,8 +286,8 @@ impl Standby for HotStandby {
         let flush = checkpoint_flush(&checkpoint, &mut marks)?;
         let (volume, epoch) = (opened.descriptor.volume, opened.path.epoch());
         let config = &self.launched.borrow().config;
-        inheritance::note_reign(config, volume, epoch)
-            .and_then(|()| data_directory::write_reign(config, opened, &marks))
+        inheritance::note_writer_epoch(config, volume, epoch)
+            .and_then(|()| data_directory::write_writer_epoch(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let base = Position::new(opened.last.epoch, opened.branch);
         Ok((

@@ -24,7 +24,7 @@ pub(crate) enum Word {
     /// The volume, in two halves.
     VolumeHigh,
     VolumeLow,
-    /// The reign that the cache follows.
+    /// The writer epoch that the cache follows.
     Epoch,
     /// Which PostgreSQL may use it, counted from one.
     Life,

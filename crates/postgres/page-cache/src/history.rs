@@ -3,7 +3,7 @@
 //! A table indexed by a hash of the name: names that share a slot only make each other's pages look stale. What the log cuts or drops
 //! needs no note: such blocks are behind their fork's end, and the backend that makes a fork longer removes what is here of the new part.
 //!
-//! Invariant: within a reign no slot goes back.
+//! Invariant: within a writer epoch no slot goes back.
 
 use std::cmp::Reverse;
 use std::io;
@@ -48,8 +48,8 @@ impl<M: Memory> History<M> {
         Ok(std::array::from_fn(|at| u64::from_le_bytes(words[at])))
     }
 
-    /// A reign begins behind `base`, before anything of its own log exists. Says whether it may take pages over: only if they
-    /// are those of the very reign whose log it goes on with.
+    /// A writer epoch begins behind `base`, before anything of its own log exists. Says whether it may take pages over: only if they
+    /// are those of the very writer epoch whose log it goes on with.
     pub fn begin(&mut self, volume: VolumeId, epoch: Epoch, base: Position) -> io::Result<bool> {
         let mut words = self.words()?;
         let volume = u128::from_be_bytes(volume.bytes());
@@ -61,7 +61,7 @@ impl<M: Memory> History<M> {
         let word = |word: Word| words[word as usize];
         let is_its_own =
             whose.iter().all(|(name, value)| word(*name) == *value) && word(Word::Epoch) == base.epoch.raw();
-        // Otherwise nobody used the cache since the last reign began: what was said of the life before is still to be heeded, and
+        // Otherwise nobody used the cache since the last writer epoch began: what was said of the life before is still to be heeded, and
         // the log since then, which no PostgreSQL wrote, is noted like any other.
         let has_run = word(Word::Started) == word(Word::Life);
         let takes_over = is_its_own && (has_run || word(Word::TakesOver) == 1);
@@ -98,7 +98,7 @@ impl<M: Memory> History<M> {
         Ok(())
     }
 
-    /// Something that the log changes could not be noted: the next reign takes nothing over from this memory.
+    /// Something that the log changes could not be noted: the next writer epoch takes nothing over from this memory.
     pub fn disown(&mut self) -> io::Result<()> {
         self.memory.write_at(Word::Magic as u64 * 8, &[0; 8])
     }

@@ -56,9 +56,9 @@ pub enum Rest {
 /// A commit whose answer the client does not have yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Commit {
-    /// The reign in which it began.
+    /// The writer epoch in which it began.
     pub epoch: u64,
-    /// Its transaction, which is unique in that reign only.
+    /// Its transaction, which is unique in that writer epoch only.
     pub transaction: u64,
     /// Whether a later backend has found it in the volume. Its own cannot tell: a wait for the quorum also ends with the server.
     pub has_come_through: bool,

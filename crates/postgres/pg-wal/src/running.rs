@@ -1,7 +1,7 @@
 //! The transactions that run at a place in the log, and the relations that they lock exclusively.
 //!
 //! A standby learns them from a checkpoint, and waits for a later one while a transaction has many subtransactions. The writer's
-//! instance sees all log of its reign, so it can tell them at any record, in full.
+//! instance sees all log of its writer epoch, so it can tell them at any record, in full.
 //!
 //! Invariant: every transaction below the next one counts as running until a record ends it, also if no record has named it yet.
 //!

@@ -234,7 +234,7 @@ impl Endpoint {
     }
 
     /// Returns when this instance is the writer no more. A reader's clients stay, also when it becomes the writer; then they go with its
-    /// reign.
+    /// writer epoch.
     fn replaced<I: Borrow<Instance>>(&self, instance: I) -> impl Future<Output = ()> + use<I> {
         let (mut writer, mut was_writer) = (self.writer.clone(), self.spread.is_none());
         let is_replaced = move |now: &Option<Instance>| {

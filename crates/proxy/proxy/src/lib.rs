@@ -27,7 +27,7 @@ mod startup;
 
 pub use access::{Access, ListenError};
 pub use client::Protocol;
-pub use sessions::{LentClient, Selection, Termination};
+pub use sessions::{ClientSession, Selection, Termination};
 pub use spread::Members;
 
 use std::collections::HashMap;
@@ -225,7 +225,7 @@ async fn serve(
 fn count_pins(pooled_sessions: &Sessions, scrape: &mut Scrape) {
     let clients = pooled_sessions.list(true);
     for name in PinReason::NAMES {
-        let pinned = clients.iter().filter(|client| client.tie.as_deref() == Some(name));
+        let pinned = clients.iter().filter(|client| client.pin.as_deref() == Some(name));
         scrape.set(&PINNED, &[name], pinned.count() as u64);
     }
 }

@@ -11,7 +11,7 @@ use pg_session::{DetachedSession, fields};
 use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 
-use crate::sessions::{Entry, Interrupt, LentClient, Sessions, Stay, port_of};
+use crate::sessions::{ClientSession, Entry, Interrupt, Sessions, Stay, port_of};
 use crate::shared_state_file::SharedStateFile;
 use crate::slots::PoolKey;
 use crate::startup::Startup;
@@ -86,7 +86,7 @@ impl PooledSession {
         sessions: &Arc<Sessions>,
     ) -> PooledSession {
         let pool_key = notes.startup.pool_key();
-        let client = LentClient {
+        let client = ClientSession {
             id: 0,
             address,
             role: pool_key.role.to_string(),
@@ -98,7 +98,7 @@ impl PooledSession {
                 .into_owned(),
             instance: notes.instance.name.clone(),
             pid: None,
-            tie: None,
+            pin: None,
         };
         let wakeup = sessions.insert(notes.key, client, (!follows_writer).then(|| port_of(&notes.instance)));
         PooledSession {

@@ -24,7 +24,7 @@ const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client as `borealis clients` shows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LentClient {
+pub struct ClientSession {
     /// Names the session until the proxy restarts, and never another one.
     #[serde(default)]
     pub id: u64,
@@ -41,7 +41,8 @@ pub struct LentClient {
     /// Of its backend, if it has one just now.
     pub pid: Option<i32>,
     /// What pins it to that, if anything does.
-    pub tie: Option<String>,
+    #[serde(rename = "tie")]
+    pub pin: Option<String>,
 }
 
 /// The sessions that match all of the given conditions.
@@ -57,7 +58,7 @@ pub struct Selection {
 
 impl Selection {
     /// Whether a session is among them.
-    pub fn matches(&self, client: &LentClient) -> bool {
+    pub fn matches(&self, client: &ClientSession) -> bool {
         (self.ids.is_empty() || self.ids.contains(&client.id))
             && self.role.as_ref().is_none_or(|role| *role == client.role)
             && self
@@ -71,9 +72,9 @@ impl Selection {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Termination {
     /// These have ended.
-    pub terminated: Vec<LentClient>,
+    pub terminated: Vec<ClientSession>,
     /// These end as soon as their backends react.
-    pub pending: Vec<LentClient>,
+    pub pending: Vec<ClientSession>,
 }
 
 /// How a backend has a client.
@@ -95,7 +96,7 @@ pub(crate) type Receipt = watch::Sender<()>;
 
 /// A row of the table.
 pub(crate) struct Entry {
-    pub(crate) client: LentClient,
+    pub(crate) client: ClientSession,
     stay: Option<Stay>,
     /// Known once the session was detached. Before that only its shared state has it.
     pub(crate) identity: Option<Identity>,
@@ -122,7 +123,7 @@ impl Entry {
 
     fn terminate(&mut self) -> watch::Receiver<()> {
         if self.termination.is_none() {
-            let LentClient { id, role, database, .. } = &self.client;
+            let ClientSession { id, role, database, .. } = &self.client;
             tracing::info!(id, ?role, ?database, "proxy.terminate");
             TERMINATED.increment();
         }
@@ -171,12 +172,12 @@ pub(crate) struct Sessions(Mutex<Table>);
 
 impl Sessions {
     /// Adds a session and gives it an id. Returns what tells its task of an [`Interrupt`].
-    pub(crate) fn insert(&self, key: CancelKey, client: LentClient, port: Option<u16>) -> Arc<Notify> {
+    pub(crate) fn insert(&self, key: CancelKey, client: ClientSession, port: Option<u16>) -> Arc<Notify> {
         let (mut table, wakeup) = (locked(&self.0), Arc::<Notify>::default());
         // Ids follow the clock, so that the next proxy does not repeat them.
         let now_us = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
         table.last_id = now_us.max(table.last_id + 1);
-        let client = LentClient {
+        let client = ClientSession {
             id: table.last_id,
             ..client
         };
@@ -264,21 +265,21 @@ impl Sessions {
     }
 
     /// How many of an instance's sessions meet a condition.
-    pub(crate) fn count(&self, server: Server, condition: impl Fn(&LentClient) -> bool) -> usize {
+    pub(crate) fn count(&self, server: Server, condition: impl Fn(&ClientSession) -> bool) -> usize {
         let counts = |entry: &&Entry| entry.belongs_to(server) && condition(&entry.client);
         locked(&self.0).entries.values().filter(counts).count()
     }
 
     /// All of them, or those that have a backend of their own: only these can be pinned.
-    pub(crate) fn list(&self, alone_only: bool) -> Vec<LentClient> {
+    pub(crate) fn list(&self, alone_only: bool) -> Vec<ClientSession> {
         let table = locked(&self.0);
         let shared_states = table.entries.values().map(|entry| match &entry.stay {
             Some(Stay::Alone(shared_state)) => (&entry.client, Some(shared_state)),
             Some(Stay::MultiplexedClient(_)) | None => (&entry.client, None),
         });
         let wanted = shared_states.filter(|(_, shared_state)| shared_state.is_some() || !alone_only);
-        let listed = wanted.map(|(client, shared_state)| LentClient {
-            tie: shared_state
+        let listed = wanted.map(|(client, shared_state)| ClientSession {
+            pin: shared_state
                 .and_then(|shared_state| shared_state.heads().ok()?.pin_reason())
                 .map(str::to_owned),
             ..client.clone()

@@ -49,7 +49,7 @@ impl Volume {
         self.ship(&[Change::Log { start, log: &log }])
     }
 
-    /// What the next reign would find in a file.
+    /// What the next writer epoch would find in a file.
     fn read(&self, path: &[u8]) -> Option<Vec<u8>> {
         let directory = Directory::of(self.flushes.records.catalog.borrow().blobs()).unwrap();
         let file = directory.find(path)?;

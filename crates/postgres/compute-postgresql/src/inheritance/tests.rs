@@ -27,8 +27,8 @@ impl Cluster {
         .expect("a configuration")
     }
 
-    /// A reign of this instance's, with some files.
-    fn reign(&self, instance: &str, epoch: u64) {
+    /// A writer epoch of this instance's, with some files.
+    fn writer_epoch(&self, instance: &str, epoch: u64) {
         let data = self.config(instance).data_directory();
         for file in FILES {
             make(data.join(file).parent().expect("a folder")).expect("a folder");
@@ -73,7 +73,7 @@ fn found(relation: Option<&str>, beside: Option<&str>) -> Vec<Option<String>> {
 #[test]
 fn an_orderly_end_counts_where_it_was_and_as_often_as_nobody_wrote() {
     let cluster = Cluster::new("orderly");
-    cluster.reign("instance-1", 3);
+    cluster.writer_epoch("instance-1", 3);
     cluster.end("instance-1", position(3, 500));
     for _ in 0..2 {
         let there = cluster.take("instance-1", position(3, 500));
@@ -99,14 +99,14 @@ fn a_start_that_breaks_off_costs_nothing_whether_or_not_its_first_record_is_dura
     let cluster = Cluster::new("broken-off");
     let config = cluster.config("instance-1");
     let expect = |last, next| expect(&config, VOLUME, last, next).expect("a note");
-    cluster.reign("instance-1", 3);
+    cluster.writer_epoch("instance-1", 3);
     expect(position(3, 500), position(4, 600));
     assert!(
         !cluster.take("instance-1", position(4, 600)).1,
         "there was no orderly end"
     );
 
-    cluster.reign("instance-1", 3);
+    cluster.writer_epoch("instance-1", 3);
     cluster.end("instance-1", position(3, 500));
     expect(position(3, 500), position(4, 600));
     assert!(cluster.take("instance-1", position(3, 500)).1);
@@ -120,7 +120,7 @@ fn a_start_that_breaks_off_costs_nothing_whether_or_not_its_first_record_is_dura
 #[test]
 fn after_a_crash_only_what_postgresql_does_not_know_stays() {
     let cluster = Cluster::new("crash");
-    cluster.reign("instance-1", 3);
+    cluster.writer_epoch("instance-1", 3);
     assert_eq!(
         cluster.take("instance-1", position(3, 500)),
         (found(None, Some("3")), false)
@@ -130,16 +130,16 @@ fn after_a_crash_only_what_postgresql_does_not_know_stays() {
 #[test]
 fn it_does_not_matter_whose_directory_it_is() {
     let cluster = Cluster::new("failover");
-    cluster.reign("instance-1", 3);
-    cluster.reign("instance-2", 2);
+    cluster.writer_epoch("instance-1", 3);
+    cluster.writer_epoch("instance-2", 2);
     cluster.end("instance-1", position(3, 500));
     assert_eq!(
         cluster.take("instance-2", position(3, 500)),
         (found(Some("3"), Some("3")), true)
     );
-    cluster.reign("instance-2", 4);
+    cluster.writer_epoch("instance-2", 4);
     // Killed; the next one finds both directories.
-    cluster.reign("instance-1", 1);
+    cluster.writer_epoch("instance-1", 1);
     assert_eq!(
         cluster.take("instance-3", position(4, 600)),
         (found(None, Some("4")), false)
@@ -147,10 +147,10 @@ fn it_does_not_matter_whose_directory_it_is() {
 }
 
 #[test]
-fn a_reign_removes_what_other_instances_left() {
+fn a_new_writer_removes_what_other_instances_left() {
     let cluster = Cluster::new("left");
-    cluster.reign("instance-1", 3);
-    cluster.reign("instance-2", 4);
+    cluster.writer_epoch("instance-1", 3);
+    cluster.writer_epoch("instance-2", 4);
     begin(&cluster.config("instance-2"), VOLUME, Epoch::from_raw(5)).expect("a note");
     let deadline = Instant::now() + LEAVING_LIMIT;
     while cluster.config("instance-1").data_directory().exists() {
@@ -178,7 +178,7 @@ fn files_that_were_not_synced_count_until_the_machine_starts_again() {
         };
         note.write(&data).expect("a note");
     };
-    cluster.reign("instance-1", 3);
+    cluster.writer_epoch("instance-1", 3);
     write(boot());
     assert!(cluster.take("instance-1", position(3, 500)).1);
     write(Some("another".to_owned()));

@@ -1,5 +1,5 @@
 //! Seeded histories of PostgreSQL over its cache: whatever is read must be the page as the log and its writers left it, through
-//! crashes that take the log's end away, reigns of others, and kills in the middle of a change.
+//! crashes that take the log's end away, writer epochs of others, and kills in the middle of a change.
 
 mod steps;
 
@@ -213,7 +213,7 @@ struct Server<'a> {
     given: u64,
     hits: u64,
     taken_over: u64,
-    /// The reign stopped noting what changes.
+    /// The writer epoch stopped noting what changes.
     is_disowned: bool,
 }
 

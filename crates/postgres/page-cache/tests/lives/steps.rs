@@ -145,7 +145,7 @@ impl Server<'_> {
         self.redo = end;
         self.ahead.clear();
         if self.next(4) == 0 {
-            // A reign of ours that never came to start PostgreSQL, but has log.
+            // A writer epoch of ours that never came to start PostgreSQL, but has log.
             self.epoch = self.begin_at(self.epoch.next(), self.epoch);
             let key = self.key();
             let at = self.insert(Record::Change { key, silent: false });
@@ -153,7 +153,7 @@ impl Server<'_> {
             self.flushed = at;
         }
         if self.next(5) == 0 {
-            // Another instance's reign, of whose log nothing is noted here.
+            // Another instance's writer epoch, of whose log nothing is noted here.
             self.epoch = self.epoch.next();
             for _ in 0..20 {
                 let key = self.key();

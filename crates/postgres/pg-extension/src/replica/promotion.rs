@@ -92,7 +92,7 @@ unsafe extern "C-unwind" fn end_replay() {
             "",
         );
     };
-    // By this question the broker learns that replay is over, and answers for the new reign from now on.
+    // By this question the broker learns that replay is over, and answers for the new writer epoch from now on.
     broker_client::fork_blocks(RelationKey::TRANSACTION_STATUS.fork(fork::MAIN), end);
     if order.ends_with(WITH_CACHE)
         && let Err(error) = cache_memory::adopt_writers(end)

@@ -141,10 +141,10 @@ pub(super) fn volume() -> [u8; 16] {
 }
 
 /// That of this server, if it is a writer.
-pub(super) fn reign() -> Option<WriterEpoch> {
-    static REIGN: OnceLock<WriterEpoch> = OnceLock::new();
-    REIGN.get().copied().or_else(|| {
+pub(super) fn writer_epoch() -> Option<WriterEpoch> {
+    static WRITER_EPOCH: OnceLock<WriterEpoch> = OnceLock::new();
+    WRITER_EPOCH.get().copied().or_else(|| {
         let read = WriterEpoch::parse(&std::fs::read_to_string(WRITER_EPOCH_FILE).ok()?)?;
-        Some(*REIGN.get_or_init(|| read))
+        Some(*WRITER_EPOCH.get_or_init(|| read))
     })
 }

@@ -147,13 +147,13 @@ fn enter_volume() -> Conversation {
     entered.expect("there is a prologue")
 }
 
-/// Only the reign that follows the commit's knows where that one's transaction ids ended.
+/// Only the writer epoch that follows the commit's knows where that one's transaction ids ended.
 fn verdict_on(commit: Commit) -> Verdict {
-    match attachment::reign() {
-        Some(reign) if reign.previous_epoch == commit.epoch && log_position::replayed().is_none() => {
+    match attachment::writer_epoch() {
+        Some(writer_epoch) if writer_epoch.previous_epoch == commit.epoch && log_position::replayed().is_none() => {
             // SAFETY: a recent id below the next one has its status.
             let has_committed = || unsafe { pg_sys::TransactionIdDidCommit((commit.transaction as u32).into()) };
-            match commit.transaction < reign.first_transaction && has_committed() {
+            match commit.transaction < writer_epoch.first_transaction && has_committed() {
                 true => Verdict::Committed,
                 false => Verdict::Lost,
             }

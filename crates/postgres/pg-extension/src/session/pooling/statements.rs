@@ -212,19 +212,21 @@ fn before_commit(event: XactEvent::Type) {
     // SAFETY: looks at this process's own state.
     let transaction = unsafe { pg_sys::GetTopFullTransactionIdIfAny() }.value;
     let has_written = transaction != 0;
-    let reign = has_written
-        .then(attachment::reign)
+    let writer_epoch = has_written
+        .then(attachment::writer_epoch)
         .flatten()
         .filter(|_| event == XactEvent::XACT_EVENT_PRE_COMMIT);
-    attachment::with(|attachment| match reign {
-        Some(reign) => {
+    attachment::with(|attachment| match writer_epoch {
+        Some(writer_epoch) => {
             let rest = completion.map_or(Rest::Unknown, Rest::Completion);
             let rest = if attachment.shared_state.is_at_sync() {
                 Rest::Nothing
             } else {
                 rest
             };
-            attachment.shared_state.note_commit(reign.epoch, transaction, rest);
+            attachment
+                .shared_state
+                .note_commit(writer_epoch.epoch, transaction, rest);
         }
         None if has_written || event == XactEvent::XACT_EVENT_PRE_PREPARE => attachment.shared_state.note_lasting(),
         None => {}
