@@ -39,6 +39,11 @@ impl Changes {
         self.recent.lock().expect("no thread panics with the lock")
     }
 
+    /// The revision of the last published commit.
+    pub(crate) fn revision(&self) -> u64 {
+        self.recent().revision
+    }
+
     /// Records a commit and wakes the waiting threads. Commits must be published in the order of their revisions.
     pub(crate) fn publish(&self, revision: u64, deleted: Vec<String>) {
         let mut recent = self.recent();
@@ -62,7 +67,7 @@ impl Changes {
     ) -> Result<bool, StoreError> {
         let began = std::time::Instant::now();
         loop {
-            let seen = self.recent().revision;
+            let seen = self.revision();
             if read()?.entries.iter().any(|entry| after < entry.revision) {
                 return Ok(true);
             }

@@ -1,6 +1,7 @@
 //! Asking the control process.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -10,6 +11,7 @@ use crate::message::{
     Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
     Histories, Instance, Roster, StoredVolume,
 };
+use crate::parts::Parts;
 
 /// How long one answer may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -40,8 +42,18 @@ pub enum ControlError {
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
-    /// The key of the further cluster that it asks for.
+    /// The key of its cluster; `None` means the main cluster.
     cluster: Option<String>,
+    /// Shared by clones, because one takes the epoch and another one changes the descriptor.
+    held: Arc<Mutex<Option<HeldDescriptor>>>,
+}
+
+/// The descriptor as the holder of an epoch last saw it, which lets a compare-and-swap send only the difference.
+#[derive(Debug)]
+struct HeldDescriptor {
+    epoch: u64,
+    revision: u64,
+    parts: Parts,
 }
 
 fn other_answer(answer: &ControlAnswer) -> ControlError {
@@ -54,12 +66,30 @@ impl Client {
         Client {
             socket: socket.to_owned(),
             cluster: None,
+            held: Arc::default(),
         }
     }
 
-    /// The same for the further cluster of this key; for the first cluster without one.
+    /// A client for the cluster with this key. Without a key it is for the main cluster, and its requests about storage
+    /// nodes, discarded volumes and skipped epochs work even after that cluster was removed.
     pub fn of_cluster(self, cluster: Option<String>) -> Client {
-        Client { cluster, ..self }
+        Client {
+            socket: self.socket,
+            cluster,
+            held: Arc::default(),
+        }
+    }
+
+    fn held(&self) -> MutexGuard<'_, Option<HeldDescriptor>> {
+        self.held.lock().expect("no thread panics with the lock")
+    }
+
+    fn hold(&self, volume: &StoredVolume, parts: Option<Parts>) {
+        *self.held() = parts.map(|parts| HeldDescriptor {
+            epoch: volume.epoch,
+            revision: volume.revision,
+            parts,
+        });
     }
 
     async fn ask(&self, request: &ControlRequest) -> Result<ControlAnswer, ControlError> {
@@ -104,6 +134,19 @@ impl Client {
         }
     }
 
+    async fn summary(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {
+        match self.ask(request).await? {
+            ControlAnswer::Summary(summary) => Ok(summary),
+            other => Err(other_answer(&other)),
+        }
+    }
+
+    async fn take(&self, request: &ControlRequest) -> Result<StoredVolume, ControlError> {
+        let volume = self.volume(request).await?;
+        self.hold(&volume, volume.descriptor.as_deref().map(Parts::split));
+        Ok(volume)
+    }
+
     /// The volume as it stands.
     pub async fn read(&self) -> Result<StoredVolume, ControlError> {
         self.volume(&ControlRequest::Read).await
@@ -118,19 +161,26 @@ impl Client {
     /// Makes the volume; [`ControlError::Refused`] if there is one, or if a later epoch was taken. An unreachable process may
     /// have done it.
     pub async fn create(&self, epoch: u64, descriptor: String) -> Result<StoredVolume, ControlError> {
-        self.volume(&ControlRequest::Create { epoch, descriptor }).await
+        let request = ControlRequest::Create {
+            epoch,
+            descriptor: descriptor.clone(),
+        };
+        Ok(StoredVolume {
+            descriptor: Some(descriptor),
+            ..self.summary(&request).await?
+        })
     }
 
     /// Takes the next epoch for a cluster that is being created; [`ControlError::OtherWriter`] once it has a writer.
     pub async fn take_epoch(&self) -> Result<StoredVolume, ControlError> {
-        self.volume(&ControlRequest::TakeEpoch).await
+        self.take(&ControlRequest::TakeEpoch).await
     }
 
     /// Takes the next epoch for this instance; [`ControlError::OtherWriter`] if it has been replaced, and [`ControlError::Refused`] if
     /// another request came in between.
     pub async fn take_epoch_as(&self, writer: &str) -> Result<StoredVolume, ControlError> {
-        let (writer, after) = (writer.to_owned(), self.read().await?.epoch);
-        self.volume(&ControlRequest::TakeEpochAs { writer, after }).await
+        let (writer, after) = (writer.to_owned(), self.summary(&ControlRequest::Summary).await?.epoch);
+        self.take(&ControlRequest::TakeEpochAs { writer, after }).await
     }
 
     /// Replaces the descriptor. An unreachable process may have done it: read before the next step.
@@ -140,12 +190,25 @@ impl Client {
         revision: u64,
         descriptor: String,
     ) -> Result<StoredVolume, ControlError> {
-        self.volume(&ControlRequest::CompareAndSwap {
-            epoch,
-            revision,
-            descriptor,
+        let parts = Parts::split(&descriptor);
+        let request = match &*self.held() {
+            Some(held) if (held.epoch, held.revision) == (epoch, revision) => ControlRequest::CompareAndPatch {
+                epoch,
+                revision,
+                patch: held.parts.patch_to(&parts),
+            },
+            _ => ControlRequest::CompareAndSwap {
+                epoch,
+                revision,
+                descriptor: descriptor.clone(),
+            },
+        };
+        let summary = self.summary(&request).await?;
+        self.hold(&summary, Some(parts));
+        Ok(StoredVolume {
+            descriptor: Some(descriptor),
+            ..summary
         })
-        .await
     }
 
     /// The designated writer.
@@ -184,14 +247,17 @@ impl Client {
         self.ask(&ControlRequest::SetRetention { seconds }).await.map(|_| ())
     }
 
-    /// Wants the writer's floor to wait for the backup, or no longer.
+    /// Wants the writer's GC horizon to wait for the backup, or no longer.
     pub async fn set_backup_hold(&self, hold: Option<BackupHold>) -> Result<(), ControlError> {
         self.ask(&ControlRequest::SetBackupHold(hold)).await.map(drop)
     }
 
-    /// Wants something of a storage node.
-    pub async fn wish(&self, name: String, wish: DesiredNodeState) -> Result<(), ControlError> {
-        self.ask(&ControlRequest::Wish { name, wish }).await.map(|_| ())
+    /// Sets the desired state of a storage node. Draining applies to all clusters, and only a client without a cluster key
+    /// ends it. A list of segments to replace belongs to this client's cluster.
+    pub async fn wish(&self, name: String, state: DesiredNodeState) -> Result<(), ControlError> {
+        self.ask(&ControlRequest::SetDesiredNodeState { name, state })
+            .await
+            .map(drop)
     }
 
     /// Forgets a storage node that is no more.
@@ -253,10 +319,10 @@ impl Client {
         }
     }
 
-    /// Replaces the descriptor of a volume that the cluster has left; [`ControlError::Refused`] if that is not `before` any more, and
+    /// Replaces the descriptor of an abandoned volume; [`ControlError::Refused`] if that is not `before` any more, and
     /// while a backtrack waits.
     pub async fn change_left(&self, number: u64, before: String, descriptor: String) -> Result<(), ControlError> {
-        self.ask(&ControlRequest::ChangeLeft {
+        self.ask(&ControlRequest::ChangeAbandoned {
             number,
             before,
             descriptor,
@@ -265,9 +331,9 @@ impl Client {
         .map(drop)
     }
 
-    /// Discards a volume that the cluster has left; [`ControlError::Refused`] while a backtrack waits.
+    /// Discards an abandoned volume; [`ControlError::Refused`] while a backtrack waits.
     pub async fn discard_left(&self, number: u64) -> Result<(), ControlError> {
-        self.ask(&ControlRequest::DiscardLeft { number }).await.map(drop)
+        self.ask(&ControlRequest::DiscardAbandoned { number }).await.map(drop)
     }
 
     /// The discarded volumes of all clusters.

@@ -1,377 +1,418 @@
-//! One cluster's entries in the store: its volume, its writer, and the volumes that backtracks have left.
+//! One cluster in the store: its epoch, its writer and its volumes.
 //!
 //! Invariants:
-//! - Epochs come from one counter for all clusters: no position means two things in a layer that two volumes share.
-//! - A volume is the cluster's, planned, left or discarded, and moves from one to the next in one change. Only the segments of
-//!   discarded ones are ever removed: what the store has never heard of may be somebody's only copy.
+//! - All clusters take epochs from one counter, so no position is ambiguous in a layer that two volumes share.
+//! - A volume is current, planned, abandoned or discarded, and one commit moves it from one state to the next. Only the
+//!   segments of discarded volumes are ever removed, because a volume that the store does not know may be the only copy.
+//! - A cluster that does not exist gets no keys, whatever a late request asks for.
 
-use crate::message::{
-    AbandonedVolume, Abandonment, Backtrack, BackupHold, DesiredNodeState, Discarded, Histories, Instance, StoredVolume,
-};
-use crate::store::{Change, Store, StoreError, json, parsed};
+use std::collections::BTreeMap;
 
-/// Volumes that a cluster keeps after it has left them; beyond it the oldest is discarded.
+use crate::error::StoreError;
+use crate::header::Header;
+use crate::keys::{self, MAIN_CLUSTER};
+use crate::kv::Store;
+use crate::message::{AbandonedVolume, Abandonment, Backtrack, BackupHold, Histories, Instance, StoredVolume};
+use crate::parts::Patch;
+use crate::records::{AbandonedRecord, ClusterRecord, replacement_entries, replacement_node};
+use crate::update::{Update, decode, update};
+use crate::{descriptors, discarded};
+
+/// How many abandoned volumes a cluster keeps. Beyond that, the oldest is discarded.
 pub const ABANDONED_VOLUMES_MAX: usize = 32;
 
-// Of all clusters.
-const EPOCHS_GIVEN: &str = "epochs_given";
-const NUMBERS_GIVEN: &str = "numbers_given";
-const DISCARDED: &str = "discarded/";
-// Of each. Those of the first cluster have no prefix.
-const EXISTS: &str = "exists";
-const REVISION: &str = "revision";
-const EPOCH: &str = "epoch";
-const DESCRIPTOR: &str = "record";
-const PLAN: &str = "plan";
-const FORK: &str = "fork";
-const BACKTRACK: &str = "backtrack";
-const REFUSAL: &str = "refusal";
-const LEFT: &str = "left/";
-const WISH: &str = "wish/";
-const WRITER_NAME: &str = "writer_name";
-const WRITER_ADDRESS: &str = "writer_address";
-const BACKUP_HOLD: &str = "backup_hold";
-const RETENTION_SECONDS: &str = "retention_seconds";
-
-/// The store as one cluster sees it. Where a change answers `false`, it came too late and nothing was done.
-pub(crate) struct Cluster<'a> {
-    store: &'a Store,
-    prefix: String,
-}
-
-/// The outcome of a request for an epoch or for the writer's role.
-#[derive(Debug)]
-pub(crate) enum Claim {
-    Granted,
-    /// Another epoch was taken since the request was made.
-    Outdated,
+/// Why a request changed nothing, or has an unknown outcome.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error("there is no cluster {0:?}")]
+    NoCluster(String),
+    /// Another epoch was taken, or the cluster is not in the state that the request assumes.
+    #[error("the cluster has changed")]
+    Conflict,
+    #[error("{0} is the writer")]
     OtherWriter(String),
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
-/// A name that sorts by its number.
-fn numbered(prefix: &str, number: u64) -> String {
-    format!("{prefix}{number:020}")
+fn require(condition: bool) -> Result<(), Rejection> {
+    condition.then_some(()).ok_or(Rejection::Conflict)
 }
 
-fn discard(change: &mut Change<'_>, descriptor: Option<String>) -> Result<(), StoreError> {
-    let Some(descriptor) = descriptor else { return Ok(()) };
-    let number = change.count(NUMBERS_GIVEN)?;
-    let discarded = json(&Discarded { number, descriptor });
-    change.replace_text(&numbered(DISCARDED, number), &discarded).map(drop)
+/// The next descriptor, in full or as a difference to the stored one.
+#[derive(Clone, Copy)]
+pub(crate) enum NextDescriptor<'a> {
+    Text(&'a str),
+    Patch(&'a Patch),
 }
 
-impl Store {
-    /// The cluster that the directory was made for.
-    pub(crate) fn first_cluster(&self) -> Cluster<'_> {
-        let prefix = String::new();
-        Cluster { store: self, prefix }
-    }
-
-    /// A further one, whether it exists or not.
-    pub(crate) fn cluster(&self, key: &str) -> Cluster<'_> {
-        let prefix = format!("cluster/{key}/");
-        Cluster { store: self, prefix }
-    }
-
-    /// The volumes whose segments are to be removed.
-    pub(crate) fn discarded(&self) -> Result<Vec<Discarded>, StoreError> {
-        let entries = self.texts_under(DISCARDED)?;
-        entries.iter().map(|text| parsed(DISCARDED, text)).collect()
-    }
-
-    pub(crate) fn forget_discarded(&self, number: u64) -> Result<(), StoreError> {
-        self.change(|change| change.take_text(&numbered(DISCARDED, number)).map(drop))
-    }
-
-    /// No epoch up to this one is given any more.
-    pub(crate) fn skip_epochs(&self, through: u64) -> Result<(), StoreError> {
-        self.change(|change| change.set_number(EPOCHS_GIVEN, through.max(change.number(EPOCHS_GIVEN)?)))
-    }
+/// A cluster, whether it exists or not.
+pub(crate) struct Cluster<'a> {
+    store: &'a dyn Store,
+    key: &'a str,
 }
 
-impl Cluster<'_> {
-    fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
+/// Makes sure that no epoch up to `through` is assigned from now on.
+pub(crate) fn skip_epochs(store: &dyn Store, through: u64) -> Result<(), StoreError> {
+    update(store, |update| {
+        if update.get::<u64>(keys::EPOCH_COUNTER)?.unwrap_or(0) < through {
+            update.put(keys::EPOCH_COUNTER.to_owned(), &through);
+        }
+        Ok(())
+    })
+}
+
+impl<'a> Cluster<'a> {
+    /// A key consists of letters and digits.
+    pub(crate) fn new(store: &'a dyn Store, key: &'a str) -> Result<Cluster<'a>, Rejection> {
+        match !key.is_empty() && key.bytes().all(|letter| letter.is_ascii_alphanumeric()) {
+            true => Ok(Cluster { store, key }),
+            false => Err(Rejection::NoCluster(key.to_owned())),
+        }
     }
 
-    pub(crate) fn is_first(&self) -> bool {
-        self.prefix.is_empty()
+    /// The cluster in the top directory.
+    pub(crate) fn main(store: &'a dyn Store) -> Cluster<'a> {
+        let key = MAIN_CLUSTER;
+        Cluster { store, key }
     }
 
-    pub(crate) fn exists(&self) -> Result<bool, StoreError> {
-        Ok(self.is_first() || self.store.number(&self.key(EXISTS))?.is_some())
+    fn find(&self, update: &mut Update<'_>) -> Result<Option<ClusterRecord>, StoreError> {
+        match update.get(&keys::cluster_state(self.key))? {
+            None if self.key == MAIN_CLUSTER => {
+                let is_removed = update.get(keys::MAIN_REMOVED)?.unwrap_or(false);
+                Ok((!is_removed).then(ClusterRecord::default))
+            }
+            record => Ok(record),
+        }
     }
 
+    /// Runs an update on the cluster's record, and writes the record if the update changed it or any other key.
+    fn with_record<T>(
+        &self,
+        mut act: impl FnMut(&mut Update<'_>, &mut ClusterRecord) -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        update(self.store, |update| {
+            let before = self.find(update)?;
+            let before = before.ok_or_else(|| Rejection::NoCluster(self.key.to_owned()))?;
+            let mut record = before.clone();
+            let result = act(update, &mut record)?;
+            if record != before || update.has_changes() {
+                update.put(keys::cluster_state(self.key), &record);
+            }
+            Ok(result)
+        })
+    }
+
+    /// Creates the cluster without a volume, unless it exists.
     pub(crate) fn add(&self) -> Result<(), StoreError> {
-        self.store.change(|change| change.set_number(&self.key(EXISTS), 1))
+        update(self.store, |update| {
+            if self.find(update)?.is_none() {
+                update.put(keys::cluster_state(self.key), &ClusterRecord::default());
+            }
+            Ok(())
+        })
     }
 
-    /// Discards all its volumes. Never those of the first cluster.
-    pub(crate) fn remove(&self) -> Result<bool, StoreError> {
-        if self.is_first() {
+    /// Removes the cluster, if it exists, and discards all its volumes.
+    pub(crate) fn remove(&self) -> Result<(), StoreError> {
+        // The replacement lists of many nodes may not fit into one transaction, so each goes in its own.
+        while !update(self.store, |update| self.remove_some(update))? {}
+        Ok(())
+    }
+
+    /// Deletes one node's replacement list, or else the cluster. `true` means that the cluster is gone.
+    fn remove_some(&self, update: &mut Update<'_>) -> Result<bool, StoreError> {
+        let Some(record) = self.find(update)? else {
+            return Ok(true);
+        };
+        if let Some(node) = self.read_replacements(update)?.keys().next() {
+            self.delete_replacements(update, node)?;
+            update.put(keys::cluster_state(self.key), &record);
             return Ok(false);
         }
-        let left = self.left()?;
-        self.store.change(|change| {
-            for name in [DESCRIPTOR, PLAN, FORK] {
-                let descriptor = change.take_text(&self.key(name))?;
-                discard(change, descriptor)?;
-            }
-            for volume in left {
-                discard(change, Some(volume.descriptor))?;
-            }
-            change.remove_under(&self.prefix).map(|()| true)
+        let volumes = [record.volume, record.plan, record.fork].into_iter().flatten();
+        for volume in volumes.chain(record.abandoned.iter().map(|abandoned| abandoned.volume)) {
+            discarded::add(update, volume)?;
+        }
+        update.delete(keys::cluster_state(self.key));
+        if self.key == MAIN_CLUSTER {
+            update.put(keys::MAIN_REMOVED.to_owned(), &true);
+        }
+        Ok(true)
+    }
+
+    /// The record, which refers to descriptors without containing them.
+    pub(crate) fn record(&self) -> Result<ClusterRecord, Rejection> {
+        self.with_record(|_, record| Ok(record.clone()))
+    }
+
+    pub(crate) fn read(&self) -> Result<StoredVolume, Rejection> {
+        self.with_record(|update, record| stored_volume(update, record))
+    }
+
+    pub(crate) fn histories(&self) -> Result<Histories, Rejection> {
+        self.with_record(|update, record| {
+            let load = |abandoned: &AbandonedRecord| {
+                descriptors::load(update, abandoned.volume).map(|descriptor| AbandonedVolume {
+                    number: abandoned.number,
+                    descriptor,
+                    leaving: abandoned.abandonment,
+                })
+            };
+            Ok(Histories {
+                left: record.abandoned.iter().map(load).collect::<Result<_, _>>()?,
+                present: stored_volume(update, record)?,
+                refusal: record.refusal.clone(),
+            })
         })
     }
 
-    pub(crate) fn read(&self) -> Result<StoredVolume, StoreError> {
-        Ok(StoredVolume {
-            revision: self.store.number(&self.key(REVISION))?.unwrap_or(0),
-            epoch: self.store.number(&self.key(EPOCH))?.unwrap_or(0),
-            descriptor: self.store.text(&self.key(DESCRIPTOR))?,
-            plan: self.store.text(&self.key(PLAN))?,
-            backtrack: self.backtrack()?,
+    /// Stores the plan of the first volume, unless there is a plan already. It conflicts with an existing volume.
+    pub(crate) fn plan(&self, plan: &str) -> Result<StoredVolume, Rejection> {
+        self.with_record(|update, record| {
+            require(record.volume.is_none())?;
+            if record.plan.is_none() {
+                record.plan = Some(descriptors::write(update, None, plan)?);
+            }
+            stored_volume(update, record)
         })
     }
 
-    /// `false`: there is a volume already. A plan that is there stays.
-    pub(crate) fn plan(&self, plan: &str) -> Result<bool, StoreError> {
-        self.store.change(|change| {
-            if change.has_text(&self.key(DESCRIPTOR))? {
-                return Ok(false);
-            }
-            if !change.has_text(&self.key(PLAN))? {
-                change.replace_text(&self.key(PLAN), plan)?;
-            }
-            Ok(true)
+    /// Turns the plan into the first volume.
+    pub(crate) fn create(&self, epoch: u64, descriptor: &str) -> Result<ClusterRecord, Rejection> {
+        self.with_record(|update, record| {
+            require(record.epoch == epoch && record.volume.is_none())?;
+            record.volume = Some(descriptors::write(update, record.plan.take(), descriptor)?);
+            record.revision += 1;
+            Ok(record.clone())
         })
     }
 
-    /// `false`: there is a volume already, or another epoch is taken.
-    pub(crate) fn create(&self, epoch: u64, descriptor: &str) -> Result<bool, StoreError> {
-        self.change_as_holder(epoch, |change| {
-            if change.has_text(&self.key(DESCRIPTOR))? {
-                return Ok(false);
+    /// Takes the next epoch, unless an instance other than `writer` is named or the last epoch is not `after`.
+    pub(crate) fn take_epoch(&self, writer: Option<&str>, after: Option<u64>) -> Result<StoredVolume, Rejection> {
+        self.with_record(|update, record| {
+            if let Some(named) = record.writer.as_ref().filter(|named| writer != Some(&named.name)) {
+                return Err(Rejection::OtherWriter(named.name.clone()));
             }
-            change.take_text(&self.key(PLAN))?;
-            self.set_descriptor(change, descriptor).map(|_| true)
+            require(after.is_none_or(|after| after == record.epoch))?;
+            let header: Header = update.get(keys::HEADER)?.unwrap_or_default();
+            let last = update.get(keys::EPOCH_COUNTER)?.unwrap_or(0);
+            let next = header.epoch_share.next_after(last);
+            record.epoch = next.ok_or_else(|| StoreError::entry(keys::HEADER, "its share has no further epoch"))?;
+            record.revision += 1;
+            update.put(keys::EPOCH_COUNTER.to_owned(), &record.epoch);
+            stored_volume(update, record)
         })
     }
 
-    fn change_as_holder(
+    /// Replaces the descriptor, if the cluster is still at this epoch and revision.
+    pub(crate) fn compare_and_swap(
         &self,
         epoch: u64,
-        act: impl FnOnce(&mut Change<'_>) -> Result<bool, StoreError>,
-    ) -> Result<bool, StoreError> {
-        self.store
-            .change(|change| Ok(change.number(&self.key(EPOCH))? == epoch && act(change)?))
-    }
-
-    /// Answers with the descriptor before it.
-    fn set_descriptor(&self, change: &mut Change<'_>, descriptor: &str) -> Result<Option<String>, StoreError> {
-        change.count(&self.key(REVISION))?;
-        change.replace_text(&self.key(DESCRIPTOR), descriptor)
-    }
-
-    /// Takes the epoch that follows `after`, unless an instance other than `writer` is named.
-    pub(crate) fn take_epoch(&self, writer: Option<&str>, after: u64) -> Result<Claim, StoreError> {
-        self.store.change(|change| {
-            if let Some(named) = change.text(&self.key(WRITER_NAME))?
-                && writer != Some(&named)
-            {
-                return Ok(Claim::OtherWriter(named));
-            }
-            if change.number(&self.key(EPOCH))? != after {
-                return Ok(Claim::Outdated);
-            }
-            // Earlier builds counted in the first cluster's entry.
-            let epoch = change.number(EPOCHS_GIVEN)?.max(change.number(EPOCH)?) + 1;
-            change.set_number(EPOCHS_GIVEN, epoch)?;
-            change.set_number(&self.key(EPOCH), epoch)?;
-            change.count(&self.key(REVISION)).map(|_| Claim::Granted)
+        revision: u64,
+        next: NextDescriptor<'_>,
+    ) -> Result<ClusterRecord, Rejection> {
+        self.with_record(|update, record| {
+            require((record.epoch, record.revision) == (epoch, revision))?;
+            let volume = record.volume.ok_or(Rejection::Conflict)?;
+            record.volume = Some(match next {
+                NextDescriptor::Text(text) => descriptors::write(update, Some(volume), text)?,
+                NextDescriptor::Patch(patch) => descriptors::change(update, volume, patch)?,
+            });
+            record.revision += 1;
+            Ok(record.clone())
         })
     }
 
-    /// `false`: it is not at this revision any more, or another epoch is taken.
-    pub(crate) fn compare_and_swap(&self, epoch: u64, revision: u64, descriptor: &str) -> Result<bool, StoreError> {
-        self.change_as_holder(epoch, |change| {
-            if change.number(&self.key(REVISION))? != revision {
-                return Ok(false);
+    /// Stores the plan of a fork, and discards another one that an earlier attempt has left.
+    pub(crate) fn plan_fork(&self, epoch: u64, plan: &str) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.epoch == epoch)?;
+            if let Some(earlier) = record.fork {
+                if descriptors::load(update, earlier)? == plan {
+                    return Ok(());
+                }
+                discarded::add(update, earlier)?;
             }
-            self.set_descriptor(change, descriptor).map(|_| true)
+            record.fork = Some(descriptors::write(update, None, plan)?);
+            Ok(())
         })
     }
 
-    /// A fork that an earlier attempt has planned is discarded.
-    pub(crate) fn plan_fork(&self, epoch: u64, plan: &str) -> Result<bool, StoreError> {
-        self.change_as_holder(epoch, |change| {
-            let earlier = change.replace_text(&self.key(FORK), plan)?;
-            discard(change, earlier.filter(|earlier| earlier != plan)).map(|()| true)
-        })
-    }
-
-    /// The planned fork becomes the cluster's volume, and fulfils the order for a backtrack. `leaving` tells of the volume before it.
+    /// Makes the planned fork the cluster's volume, which completes a pending backtrack. `abandonment` describes the
+    /// previous volume, and must be present exactly if there is one.
     pub(crate) fn adopt_fork(
         &self,
         epoch: u64,
         descriptor: &str,
-        leaving: Option<Abandonment>,
-    ) -> Result<bool, StoreError> {
-        let left = self.left()?;
-        self.change_as_holder(epoch, |change| {
-            let is_told = change.has_text(&self.key(DESCRIPTOR))? == leaving.is_some();
-            if !is_told || change.take_text(&self.key(FORK))?.is_none() {
-                return Ok(false);
+        abandonment: Option<Abandonment>,
+    ) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.epoch == epoch && record.fork.is_some())?;
+            require(record.volume.is_some() == abandonment.is_some())?;
+            let fork = descriptors::write(update, record.fork.take(), descriptor)?;
+            if let Some((volume, abandonment)) = record.volume.replace(fork).zip(abandonment) {
+                record.abandoned.push(AbandonedRecord {
+                    number: update.increment(keys::NUMBER_COUNTER)?,
+                    volume,
+                    abandonment,
+                });
             }
-            change.take_text(&self.key(BACKTRACK))?;
-            if let Some((descriptor, leaving)) = self.set_descriptor(change, descriptor)?.zip(leaving) {
-                let number = change.count(NUMBERS_GIVEN)?;
-                let volume = AbandonedVolume {
-                    number,
-                    descriptor,
-                    leaving,
-                };
-                change.replace_text(&numbered(&self.key(LEFT), number), &json(&volume))?;
-                for oldest in left.iter().rev().skip(ABANDONED_VOLUMES_MAX - 1) {
-                    self.discard_left_within(change, oldest.number)?;
-                }
+            if ABANDONED_VOLUMES_MAX < record.abandoned.len() {
+                discarded::add(update, record.abandoned.remove(0).volume)?;
             }
-            Ok(true)
+            record.backtrack = None;
+            record.revision += 1;
+            Ok(())
         })
     }
 
-    /// The planned fork is discarded, and the order for a backtrack refused.
-    pub(crate) fn abandon_fork(&self, epoch: u64, why: &str) -> Result<bool, StoreError> {
-        self.change_as_holder(epoch, |change| {
-            let plan = change.take_text(&self.key(FORK))?;
-            discard(change, plan)?;
-            if change.take_text(&self.key(BACKTRACK))?.is_some() {
-                change.replace_text(&self.key(REFUSAL), why)?;
+    /// Discards the planned fork and refuses a pending backtrack.
+    pub(crate) fn abandon_fork(&self, epoch: u64, why: &str) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.epoch == epoch)?;
+            if let Some(fork) = record.fork.take() {
+                discarded::add(update, fork)?;
             }
-            Ok(true)
-        })
-    }
-
-    /// `false`: another order is still to be carried out.
-    pub(crate) fn order_backtrack(&self, order: Backtrack) -> Result<bool, StoreError> {
-        self.store.change(|change| {
-            if change.has_text(&self.key(BACKTRACK))? {
-                return Ok(false);
+            if record.backtrack.take().is_some() {
+                record.refusal = Some(why.to_owned());
             }
-            let number = change.count(NUMBERS_GIVEN)?;
-            change.take_text(&self.key(REFUSAL))?;
-            change.replace_text(&self.key(BACKTRACK), &json(&Backtrack { number, ..order }))?;
-            Ok(true)
+            Ok(())
         })
     }
 
-    pub(crate) fn backtrack(&self) -> Result<Option<Backtrack>, StoreError> {
-        let text = self.store.text(&self.key(BACKTRACK))?;
-        text.map(|text| parsed(BACKTRACK, &text)).transpose()
-    }
-
-    fn left(&self) -> Result<Vec<AbandonedVolume>, StoreError> {
-        let entries = self.store.texts_under(&self.key(LEFT))?;
-        entries.iter().map(|text| parsed(LEFT, text)).collect()
-    }
-
-    pub(crate) fn histories(&self) -> Result<Histories, StoreError> {
-        Ok(Histories {
-            present: self.read()?,
-            left: self.left()?,
-            refusal: self.store.text(&self.key(REFUSAL))?,
+    /// Stores a request for a backtrack. It conflicts with a pending one.
+    pub(crate) fn request_backtrack(&self, request: &Backtrack) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.backtrack.is_none())?;
+            record.refusal = None;
+            record.backtrack = Some(Backtrack {
+                number: update.increment(keys::NUMBER_COUNTER)?,
+                ..request.clone()
+            });
+            Ok(())
         })
     }
 
-    /// `false`: it is discarded or not as `before`, or a backtrack is under way, which may need the copies that it has read of.
-    pub(crate) fn change_left(&self, number: u64, before: &str, descriptor: String) -> Result<bool, StoreError> {
-        let is_meant = |left: &AbandonedVolume| left.number == number && left.descriptor == before;
-        let Some(left) = self.left()?.into_iter().find(is_meant) else {
-            return Ok(false);
-        };
-        let (name, changed) = (
-            numbered(&self.key(LEFT), number),
-            json(&AbandonedVolume { descriptor, ..left }),
-        );
-        self.store
-            .change(|change| match change.has_text(&self.key(BACKTRACK))? {
-                true => Ok(false),
-                false => change.replace_text(&name, &changed).map(|_| true),
-            })
+    /// Replaces the descriptor of an abandoned volume if it is still `before`. It conflicts with a pending backtrack,
+    /// which may need the segments that it has read of.
+    pub(crate) fn change_abandoned(&self, number: u64, before: &str, descriptor: &str) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.backtrack.is_none())?;
+            let abandoned = record.abandoned.iter_mut().find(|abandoned| abandoned.number == number);
+            let abandoned = abandoned.ok_or(Rejection::Conflict)?;
+            require(descriptors::load(update, abandoned.volume)? == before)?;
+            abandoned.volume = descriptors::write(update, Some(abandoned.volume), descriptor)?;
+            Ok(())
+        })
     }
 
-    /// `false`: a backtrack is under way, which may need it.
-    pub(crate) fn discard_left(&self, number: u64) -> Result<bool, StoreError> {
-        self.store
-            .change(|change| match change.has_text(&self.key(BACKTRACK))? {
-                true => Ok(false),
-                false => self.discard_left_within(change, number).map(|()| true),
-            })
+    /// Discards an abandoned volume. It conflicts with a pending backtrack, which may need the volume.
+    pub(crate) fn discard_abandoned(&self, number: u64) -> Result<(), Rejection> {
+        self.with_record(|update, record| {
+            require(record.backtrack.is_none())?;
+            if let Some(index) = record.abandoned.iter().position(|abandoned| abandoned.number == number) {
+                discarded::add(update, record.abandoned.remove(index).volume)?;
+            }
+            Ok(())
+        })
     }
 
-    fn discard_left_within(&self, change: &mut Change<'_>, number: u64) -> Result<(), StoreError> {
-        let text = change.take_text(&numbered(&self.key(LEFT), number))?;
-        let left: Option<AbandonedVolume> = text.map(|text| parsed(LEFT, &text)).transpose()?;
-        discard(change, left.map(|left| left.descriptor))
+    /// Names the writer, unless an instance other than itself and the one that it `replaces` is named. Every start of a
+    /// writer repeats its claim, which writes nothing.
+    pub(crate) fn set_writer(&self, writer: &Instance, replaces: Option<&str>) -> Result<(), Rejection> {
+        self.with_record(|_, record| match record.writer.replace(writer.clone()) {
+            Some(named) if named.name != writer.name && replaces != Some(&named.name) => {
+                Err(Rejection::OtherWriter(named.name))
+            }
+            _ => Ok(()),
+        })
     }
 
-    pub(crate) fn writer(&self) -> Result<Option<Instance>, StoreError> {
-        let name = self.store.text(&self.key(WRITER_NAME))?;
-        let address = self.store.text(&self.key(WRITER_ADDRESS))?;
-        Ok(name.zip(address).map(|(name, address)| Instance { name, address }))
+    /// Gives the writer its address in `addresses`. Returns the writer if its address has changed.
+    pub(crate) fn correct_writer(&self, addresses: &BTreeMap<String, String>) -> Result<Option<Instance>, StoreError> {
+        update(self.store, |update| {
+            let mut record = self.find(update)?.unwrap_or_default();
+            let Some(writer) = &mut record.writer else {
+                return Ok(None);
+            };
+            match addresses.get(&writer.name) {
+                Some(address) if *address != writer.address => writer.address.clone_from(address),
+                _ => return Ok(None),
+            }
+            update.put(keys::cluster_state(self.key), &record);
+            Ok(record.writer)
+        })
     }
 
-    /// Names the writer, unless an instance other than itself and the one that it `replaces` is named.
-    pub(crate) fn set_writer(&self, name: &str, address: &str, replaces: Option<&str>) -> Result<Claim, StoreError> {
-        // Every start of a writer repeats its claim, which needs no sync.
-        if self
-            .writer()?
-            .is_some_and(|named| named.name == name && named.address == address)
-        {
-            return Ok(Claim::Granted);
+    pub(crate) fn set_retention_seconds(&self, seconds: u64) -> Result<(), Rejection> {
+        self.with_record(|_, record| {
+            record.retention_seconds = Some(seconds);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn set_backup_hold(&self, hold: Option<BackupHold>) -> Result<(), Rejection> {
+        self.with_record(|_, record| {
+            record.backup_hold = hold;
+            Ok(())
+        })
+    }
+
+    /// The record, and the segments that are to be replaced on each node.
+    pub(crate) fn desired_state(&self) -> Result<(ClusterRecord, BTreeMap<String, Vec<String>>), Rejection> {
+        self.with_record(|update, record| Ok((record.clone(), self.read_replacements(update)?)))
+    }
+
+    /// Sets or clears the list of the cluster's segments that are to be replaced on a node.
+    pub(crate) fn set_replacements(&self, node: &str, segments: Option<&[String]>) -> Result<(), Rejection> {
+        self.with_record(|update, _| {
+            self.delete_replacements(update, node)?;
+            for (key, value) in segments.map_or(Vec::new(), |segments| replacement_entries(self.key, node, segments)) {
+                update.put_text(key, value);
+            }
+            Ok(())
+        })
+    }
+
+    fn read_replacements(&self, update: &Update<'_>) -> Result<BTreeMap<String, Vec<String>>, StoreError> {
+        let mut by_node: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for entry in update.store.read(&keys::replacements(self.key))?.entries {
+            let node = replacement_node(&entry.key).ok_or_else(|| StoreError::entry(&entry.key, "it names no node"))?;
+            let chunk: Vec<String> = decode(&entry.key, &entry.value)?;
+            by_node.entry(node.to_owned()).or_default().extend(chunk);
         }
-        self.store.change(|change| {
-            if let Some(named) = change.text(&self.key(WRITER_NAME))?
-                && named != name
-                && replaces != Some(&named)
-            {
-                return Ok(Claim::OtherWriter(named));
+        Ok(by_node)
+    }
+
+    fn delete_replacements(&self, update: &mut Update<'_>, node: &str) -> Result<(), StoreError> {
+        for entry in update.store.read(&keys::replacements(self.key))?.entries {
+            if replacement_node(&entry.key) == Some(node) {
+                update.delete(entry.key);
             }
-            change.replace_text(&self.key(WRITER_NAME), name)?;
-            change
-                .replace_text(&self.key(WRITER_ADDRESS), address)
-                .map(|_| Claim::Granted)
-        })
+        }
+        Ok(())
     }
+}
 
-    /// For how long an operator wants old versions to be kept.
-    pub(crate) fn retention_seconds(&self) -> Result<Option<u64>, StoreError> {
-        self.store.number(&self.key(RETENTION_SECONDS))
+/// Clears a node's replacement lists in all clusters.
+pub(crate) fn forget_replacements(store: &dyn Store, node: &str) -> Result<(), Rejection> {
+    let entries = store.read(keys::CLUSTERS)?.entries;
+    let of_node = entries
+        .iter()
+        .filter(|entry| replacement_node(&entry.key) == Some(node));
+    for key in of_node.filter_map(|entry| entry.key.split('/').nth(1)) {
+        Cluster::new(store, key)?.set_replacements(node, None)?;
     }
+    Ok(())
+}
 
-    pub(crate) fn set_retention_seconds(&self, seconds: u64) -> Result<(), StoreError> {
-        self.store
-            .change(|change| change.set_number(&self.key(RETENTION_SECONDS), seconds))
-    }
-
-    pub(crate) fn backup_hold(&self) -> Result<Option<BackupHold>, StoreError> {
-        let text = self.store.text(&self.key(BACKUP_HOLD))?;
-        text.map_or(Ok(None), |text| parsed(BACKUP_HOLD, &text))
-    }
-
-    pub(crate) fn set_backup_hold(&self, hold: Option<BackupHold>) -> Result<(), StoreError> {
-        self.store
-            .change(|change| change.replace_text(&self.key(BACKUP_HOLD), &json(&hold)).map(drop))
-    }
-
-    /// What an operator wants of a further cluster's copies on a node. The registry has the first cluster's wishes.
-    pub(crate) fn wish(&self, node: &str) -> Result<DesiredNodeState, StoreError> {
-        let text = self.store.text(&(self.key(WISH) + node))?;
-        text.map_or(Ok(DesiredNodeState::Keep), |text| parsed(WISH, &text))
-    }
-
-    pub(crate) fn set_wish(&self, node: &str, wish: &DesiredNodeState) -> Result<(), StoreError> {
-        self.store
-            .change(|change| change.replace_text(&(self.key(WISH) + node), &json(wish)).map(drop))
-    }
+fn stored_volume(update: &Update<'_>, record: &ClusterRecord) -> Result<StoredVolume, Rejection> {
+    let load = |id: Option<_>| id.map(|id| descriptors::load(update, id)).transpose();
+    Ok(StoredVolume {
+        descriptor: load(record.volume)?,
+        plan: load(record.plan)?,
+        ..record.summary()
+    })
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 /// The version of the store's format, which `docs/internals/formats/metadata.md` describes.
-pub const FORMAT_VERSION: u64 = 1;
+pub const FORMAT_VERSION: u64 = 2;
 
 /// Why the store cannot be used. If a commit fails with one of these, its outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -36,12 +36,15 @@ pub enum StoreError {
     /// The file has another format version.
     #[error("the metadata store has format version {0}, but this build uses version {FORMAT_VERSION}")]
     Version(u64),
+    /// The store's header requires features of a later release.
+    #[error("the metadata store requires features that this build does not have: {}", .0.join(", "))]
+    Features(Vec<String>),
     /// The transaction breaks a rule of [`crate::Transaction`]. Nothing was changed.
     #[error("metadata store: invalid transaction: {0}")]
     InvalidTransaction(String),
     /// Concurrent changes kept invalidating an update. Nothing was changed.
-    #[error("metadata store: too many concurrent changes under {0}")]
-    Contended(String),
+    #[error("metadata store: too many concurrent changes")]
+    Contended,
     /// A value is missing or cannot be decoded.
     #[error("metadata store: the entry {name} is invalid: {error}")]
     Entry {
@@ -53,11 +56,18 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    pub(crate) fn entry(key: &str, error: impl std::fmt::Display) -> StoreError {
+        StoreError::Entry {
+            name: key.to_owned(),
+            error: error.to_string(),
+        }
+    }
+
     /// Whether the store is temporarily out of reach, so that a later attempt may succeed.
     pub fn is_unavailable(&self) -> bool {
         matches!(
             self,
-            StoreError::Locked(_) | StoreError::Unreachable { .. } | StoreError::Contended(_)
+            StoreError::Locked(_) | StoreError::Unreachable { .. } | StoreError::Contended
         )
     }
 }

@@ -4,6 +4,7 @@
 //! - The file exists completely or not at all, and only its owner can read it.
 //! - Only one process at a time has the file open for writing.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -18,16 +19,23 @@ use redb::{
 
 use crate::changes::Changes;
 use crate::error::{FORMAT_VERSION, StoreError};
+use crate::header::Header;
+use crate::keys;
 use crate::kv::{Entry, Outcome, Snapshot, Store, Transaction};
 use crate::metrics::SYNC_SECONDS;
+use crate::migration::{self, Format1};
+use crate::update::decode;
 
-/// The header fields. Format 1 has its version in the same place, so that every release can reject a newer file.
-const HEADER: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
+/// The file's own fields. Format 1 has its version in the same place, so that every release can reject a newer file.
+const NUMBERS: TableDefinition<'_, &str, u64> = TableDefinition::new("numbers");
 const VERSION: &str = "format_version";
 const REVISION: &str = "store_revision";
 const LAST_DELETION: &str = "last_deletion";
 /// Each key with its revision and its value.
 const ENTRIES: TableDefinition<'_, &str, (u64, &str)> = TableDefinition::new("entries");
+/// The other tables of format 1.
+const TEXTS: TableDefinition<'_, &str, &str> = TableDefinition::new("texts");
+const STORAGE: TableDefinition<'_, &str, &str> = TableDefinition::new("storage");
 
 const OWNER_ONLY: u32 = 0o600;
 /// How long [`RedbStore::open`] waits for the file's lock, which a [`crate::Connection`] may hold for one call.
@@ -40,7 +48,7 @@ const CACHE_BYTES: usize = 64 << 20;
 /// A store in a file, which stays locked until the store is dropped.
 #[derive(Debug)]
 pub struct RedbStore {
-    pub(crate) database: Database,
+    database: Database,
     /// Held during a commit, so that commits are published in order. Locked before `changes`.
     committing: Mutex<()>,
     changes: Changes,
@@ -64,6 +72,7 @@ impl RedbStore {
             }
         };
         std::fs::set_permissions(file, Permissions::from_mode(OWNER_ONLY)).map_err(io(file))?;
+        migrate(&database)?;
         RedbStore::of(database)
     }
 
@@ -83,11 +92,16 @@ impl RedbStore {
         Ok(read_prefix(&transaction, prefix)?)
     }
 
+    /// A number that changes with every commit of this process.
+    pub(crate) fn last_commit(&self) -> u64 {
+        self.changes.revision()
+    }
+
     fn of(database: Database) -> Result<RedbStore, StoreError> {
         let transaction = begin_read(&database)?;
         require_current_format(&transaction)?;
         Ok(RedbStore {
-            changes: Changes::after_deletion(header_field(&transaction, LAST_DELETION)?),
+            changes: Changes::after_deletion(number(&transaction, LAST_DELETION)?),
             committing: Mutex::default(),
             database,
         })
@@ -96,7 +110,7 @@ impl RedbStore {
     fn apply(&self, transaction: &Transaction) -> Result<Outcome, redb::Error> {
         let _committing = self.committing.lock().expect("no thread panics with the lock");
         let write = begin_write(&self.database)?;
-        let (mut header, mut entries) = (write.open_table(HEADER)?, write.open_table(ENTRIES)?);
+        let (mut numbers, mut entries) = (write.open_table(NUMBERS)?, write.open_table(ENTRIES)?);
         for (key, expected) in &transaction.expect {
             if entries.get(key.as_str())?.map_or(0, |entry| entry.value().0) != *expected {
                 return Ok(Outcome::Refused);
@@ -108,7 +122,7 @@ impl RedbStore {
                 deleted.push(key.clone());
             }
         }
-        let before = header.get(REVISION)?.map_or(0, |field| field.value());
+        let before = numbers.get(REVISION)?.map_or(0, |field| field.value());
         if deleted.is_empty() && transaction.put.is_empty() {
             return Ok(Outcome::Committed { revision: before });
         }
@@ -116,11 +130,11 @@ impl RedbStore {
         for (key, value) in &transaction.put {
             entries.insert(key.as_str(), (revision, value.as_str()))?;
         }
-        header.insert(REVISION, revision)?;
+        numbers.insert(REVISION, revision)?;
         if !deleted.is_empty() {
-            header.insert(LAST_DELETION, revision)?;
+            numbers.insert(LAST_DELETION, revision)?;
         }
-        drop((header, entries));
+        drop((numbers, entries));
         let began = Instant::now();
         write.commit()?;
         SYNC_SECONDS.observe_duration(began.elapsed());
@@ -189,8 +203,63 @@ fn create(file: &Path) -> Result<(), StoreError> {
 
 fn initialize(database: &Database) -> Result<(), redb::Error> {
     let write = begin_write(database)?;
-    write.open_table(HEADER)?.insert(VERSION, FORMAT_VERSION)?;
+    write.open_table(NUMBERS)?.insert(VERSION, FORMAT_VERSION)?;
     write.open_table(ENTRIES)?;
+    Ok(write.commit()?)
+}
+
+/// Converts a file of format 1. One transaction replaces all tables and the version, so a crash leaves either format whole.
+pub(crate) fn migrate(database: &Database) -> Result<(), StoreError> {
+    let transaction = begin_read(database)?;
+    if number(&transaction, VERSION)? != 1 {
+        return Ok(());
+    }
+    let entries = migration::convert(read_format_1(&transaction)?)?;
+    drop(transaction);
+    replace_format_1(database, &entries)?;
+    tracing::info!(from = 1, to = FORMAT_VERSION, keys = entries.len(), "metadata.migrate");
+    Ok(())
+}
+
+fn read_format_1(transaction: &ReadTransaction) -> Result<Format1, redb::Error> {
+    let texts = |table| -> Result<BTreeMap<String, String>, redb::Error> {
+        let mut texts = BTreeMap::new();
+        let table: redb::ReadOnlyTable<&str, &str> = match transaction.open_table(table) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(texts),
+            table => table?,
+        };
+        for found in table.iter()? {
+            let (name, text) = found?;
+            texts.insert(name.value().to_owned(), text.value().to_owned());
+        }
+        Ok(texts)
+    };
+    let mut numbers = BTreeMap::new();
+    for found in transaction.open_table(NUMBERS)?.iter()? {
+        let (name, number) = found?;
+        numbers.insert(name.value().to_owned(), number.value());
+    }
+    numbers.remove(VERSION);
+    Ok(Format1 {
+        numbers,
+        texts: texts(TEXTS)?,
+        storage: texts(STORAGE)?,
+    })
+}
+
+fn replace_format_1(database: &Database, converted: &BTreeMap<String, String>) -> Result<(), redb::Error> {
+    const FIRST_REVISION: u64 = 1;
+    let write = begin_write(database)?;
+    write.delete_table(TEXTS)?;
+    write.delete_table(STORAGE)?;
+    let (mut numbers, mut entries) = (write.open_table(NUMBERS)?, write.open_table(ENTRIES)?);
+    numbers.retain(|_, _| false)?;
+    numbers.insert(VERSION, FORMAT_VERSION)?;
+    numbers.insert(REVISION, FIRST_REVISION)?;
+    for (key, value) in converted {
+        entries.insert(key.as_str(), (FIRST_REVISION, value.as_str()))?;
+    }
+    drop((numbers, entries));
     Ok(write.commit()?)
 }
 
@@ -214,18 +283,22 @@ fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
     Ok(write)
 }
 
-/// A field of the header; 0 if it is absent.
-fn header_field(transaction: &ReadTransaction, name: &str) -> Result<u64, redb::Error> {
-    match transaction.open_table(HEADER) {
+/// One of the file's own fields; 0 if it is absent.
+fn number(transaction: &ReadTransaction, name: &str) -> Result<u64, redb::Error> {
+    match transaction.open_table(NUMBERS) {
         Err(TableError::TableDoesNotExist(_)) => Ok(0),
-        header => Ok(header?.get(name)?.map_or(0, |field| field.value())),
+        numbers => Ok(numbers?.get(name)?.map_or(0, |field| field.value())),
     }
 }
 
 fn require_current_format(transaction: &ReadTransaction) -> Result<(), StoreError> {
-    match header_field(transaction, VERSION)? {
-        FORMAT_VERSION => Ok(()),
-        other => Err(StoreError::Version(other)),
+    match number(transaction, VERSION)? {
+        FORMAT_VERSION => {}
+        other => return Err(StoreError::Version(other)),
+    }
+    match read_prefix(transaction, keys::HEADER)?.get(keys::HEADER) {
+        Some(entry) => decode::<Header>(&entry.key, &entry.value)?.require_supported(),
+        None => Ok(()),
     }
 }
 
@@ -243,6 +316,6 @@ fn read_prefix(transaction: &ReadTransaction, prefix: &str) -> Result<Snapshot, 
             revision,
         });
     }
-    let revision = header_field(transaction, REVISION)?;
+    let revision = number(transaction, REVISION)?;
     Ok(Snapshot { revision, entries })
 }

@@ -1,34 +1,43 @@
-//! The metadata store: the volume's descriptor under compare-and-swap, epochs, who is the writer, and which storage nodes there are.
+//! The metadata store: a small transactional key-value store, and the clusters, volumes and storage nodes that it records.
 //!
-//! Small and rarely asked: data flows without it. Everything it answers to have done is synced. The descriptor is text that
-//! only the volume's crates understand.
+//! Commits, reads and logins of the databases never need it. Every change is durable before it is acknowledged.
+//! `docs/internals/formats/metadata.md` describes the keys and the file.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`config`] | its configuration |
-//! | `store` | the one file, `metadata.redb` |
-//! | `cluster` | one cluster's entries in it |
-//! | `registry` | the storage nodes: who there is, who is silent, what is wanted of them |
-//! | [`message`] | what is asked and answered, one line of JSON each |
-//! | `server` | the socket |
-//! | [`metrics`] | what it tells in numbers |
-//! | [`client`] | for everybody else |
+//! | [`kv`], `error` | the [`Store`] interface |
+//! | `memory`, `file`, `connection`, `changes` | its implementations: in memory, in `metadata.redb`, and through the socket |
+//! | `update` | read-modify-write on that interface |
+//! | `keys`, `header`, `records`, `migration` | the format, and the conversion of format 1 |
+//! | `parts`, `descriptors` | volume descriptors, split into keys of bounded size |
+//! | `cluster`, `discarded`, `registry` | the rules for epochs, writers, volumes and storage nodes |
+//! | [`message`], `requests`, `server`, [`config`] | the control process, which serves one line of JSON for each request |
+//! | [`metrics`], `sampling` | its metrics |
+//! | [`client`] | the asynchronous client for clusters and storage nodes |
 
 mod changes;
 pub mod client;
 mod cluster;
 pub mod config;
 mod connection;
+mod descriptors;
+mod discarded;
 mod error;
 mod file;
+mod header;
+mod keys;
 pub mod kv;
 mod memory;
 pub mod message;
 pub mod metrics;
+mod migration;
+mod parts;
+mod records;
 mod registry;
+mod requests;
 mod sampling;
 mod server;
-mod store;
+mod update;
 
 pub use client::{Client, ControlError};
 pub use cluster::ABANDONED_VOLUMES_MAX;
@@ -36,6 +45,7 @@ pub use config::ControlConfig;
 pub use connection::Connection;
 pub use error::{FORMAT_VERSION, StoreError};
 pub use file::RedbStore;
+pub use keys::MAIN_CLUSTER;
 pub use kv::{Entry, Outcome, Snapshot, Store, Transaction};
 pub use memory::MemoryStore;
 pub use server::{CONNECTIONS_MAX, SILENCE_MAX, run};

@@ -1,4 +1,4 @@
-//! A store in memory, for tests, simulations and the migration.
+//! A store in memory, for tests and simulations.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

@@ -1,20 +1,23 @@
-//! What the control process is asked, and what it answers: one line of JSON each.
+//! The requests and answers of the control process: one line of JSON each.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::kv::{Outcome, Snapshot, Transaction};
+pub use crate::parts::Patch;
 
 /// The longest that one [`ControlRequest::Wait`] occupies a connection.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// A question or an order.
+/// A request to the control process.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ControlRequest {
     /// The volume as it stands.
     Read,
+    /// The same without the texts of the descriptor and the plan.
+    Summary,
     /// Keep the plan of a volume that is to be made, unless there is a plan, or the volume. The instance that makes it, in however many
     /// attempts, goes by the one plan, so that no attempt leaves anything behind that the next one does not find.
     Plan {
@@ -23,7 +26,7 @@ pub enum ControlRequest {
     },
     /// Make the volume, unless there is one: its first content is there. Only the holder of the taken epoch may.
     Create {
-        /// The reign that made it.
+        /// The writer epoch that made it.
         epoch: u64,
         /// Its record.
         #[serde(rename = "record")]
@@ -48,6 +51,15 @@ pub enum ControlRequest {
         #[serde(rename = "record")]
         descriptor: String,
     },
+    /// The same, with only the parts of the descriptor that differ from those at this revision.
+    CompareAndPatch {
+        /// Whose change it is.
+        epoch: u64,
+        /// What the change is based on.
+        revision: u64,
+        /// The difference.
+        patch: Patch,
+    },
     /// Name the instance that is to be the writer, unless a third one is named.
     SetWriter {
         /// Its name.
@@ -68,20 +80,22 @@ pub enum ControlRequest {
         /// The window.
         seconds: u64,
     },
-    /// An operator's order for a storage node. Kept until the next one; the instance that holds the epoch
-    /// does it, since nobody else may change where copies are.
-    Wish {
+    /// Set the desired state of a storage node. The holder of each cluster's epoch carries it out, because no other
+    /// process may move segments.
+    #[serde(rename = "wish")]
+    SetDesiredNodeState {
         /// The node.
         name: String,
-        /// What.
-        wish: DesiredNodeState,
+        /// Its desired state.
+        #[serde(rename = "wish")]
+        state: DesiredNodeState,
     },
     /// A storage node is no more.
     ForgetStorage {
         /// Its name.
         name: String,
     },
-    /// A request of a further cluster. All others are the first cluster's.
+    /// A request for the cluster with this key. All other requests are for the main cluster.
     Of {
         /// The cluster's key: letters and digits, never used again.
         cluster: String,
@@ -124,8 +138,9 @@ pub enum ControlRequest {
     OrderBacktrack(Backtrack),
     /// Which volumes has the cluster?
     Histories,
-    /// Replace the descriptor of a volume that the cluster has left, if it is still as it was read.
-    ChangeLeft {
+    /// Replace the descriptor of an abandoned volume, if it is still as it was read.
+    #[serde(rename = "change_left")]
+    ChangeAbandoned {
         /// [`AbandonedVolume::number`].
         number: u64,
         /// What the change is based on.
@@ -133,8 +148,9 @@ pub enum ControlRequest {
         /// The new one.
         descriptor: String,
     },
-    /// Discard a volume that the cluster has left.
-    DiscardLeft {
+    /// Discard an abandoned volume.
+    #[serde(rename = "discard_left")]
+    DiscardAbandoned {
         /// [`AbandonedVolume::number`].
         number: u64,
     },
@@ -145,7 +161,7 @@ pub enum ControlRequest {
         /// [`Discarded::number`].
         number: u64,
     },
-    /// Where the writer's floor is to wait for the cluster's backup; `None`: nowhere.
+    /// Where the writer's GC horizon is to wait for the cluster's backup; `None`: nowhere.
     SetBackupHold(Option<BackupHold>),
     /// [`crate::Store::read`].
     ReadPrefix {
@@ -183,7 +199,7 @@ pub struct Backtrack {
     pub number: u64,
     /// The identity of the cluster's volume, or of one that it has left.
     pub volume: String,
-    /// The reign that wrote the last flush which is to stay,
+    /// The writer epoch that wrote the last flush which is to stay,
     pub epoch: u64,
     /// and its end.
     pub lsn: u64,
@@ -373,6 +389,8 @@ pub struct Instance {
 pub enum ControlAnswer {
     /// The volume, after the change if one was asked for.
     Volume(StoredVolume),
+    /// The same without the texts of the descriptor and the plan.
+    Summary(StoredVolume),
     /// The descriptor was changed meanwhile, or another epoch was taken: nothing was done.
     Refused(StoredVolume),
     /// Another instance, the one of this name, is the writer: nothing was done.

@@ -34,16 +34,16 @@ telemetry::metrics! {
 /// Counts a request.
 pub(crate) fn count(request: &ControlRequest) {
     let at = match request {
-        ControlRequest::Read => 0,
+        ControlRequest::Read | ControlRequest::Summary => 0,
         ControlRequest::Plan { .. } => 1,
         ControlRequest::Create { .. } => 2,
         ControlRequest::TakeEpoch | ControlRequest::TakeEpochAs { .. } => 3,
-        ControlRequest::CompareAndSwap { .. } => 4,
+        ControlRequest::CompareAndSwap { .. } | ControlRequest::CompareAndPatch { .. } => 4,
         ControlRequest::SetWriter { .. } => 5,
         ControlRequest::Writer => 6,
         ControlRequest::Heartbeat(_) => 7,
         ControlRequest::Storage => 8,
-        ControlRequest::Wish { .. } => 9,
+        ControlRequest::SetDesiredNodeState { .. } => 9,
         ControlRequest::ForgetStorage { .. } => 10,
         ControlRequest::SetRetention { .. } | ControlRequest::SetBackupHold(_) => 11,
         ControlRequest::AddCluster | ControlRequest::RemoveCluster => 12,
@@ -53,8 +53,8 @@ pub(crate) fn count(request: &ControlRequest) {
         | ControlRequest::AbandonFork { .. }
         | ControlRequest::OrderBacktrack(_) => 13,
         ControlRequest::Histories
-        | ControlRequest::ChangeLeft { .. }
-        | ControlRequest::DiscardLeft { .. }
+        | ControlRequest::ChangeAbandoned { .. }
+        | ControlRequest::DiscardAbandoned { .. }
         | ControlRequest::Discarded
         | ControlRequest::ForgetDiscarded { .. } => 14,
         ControlRequest::ReadPrefix { .. } | ControlRequest::Commit(_) | ControlRequest::Wait { .. } => 15,

@@ -1,181 +1,140 @@
-//! The storage nodes: who there is, who was heard of lately, and what an operator wants of them.
+//! The storage nodes: which are registered, which were heard recently, and which are being drained.
 //!
-//! Name, zone, address and wish are kept in the store. How long a node has been silent is counted in time that the control
-//! process itself was awake for: a machine that sleeps for an hour has not lost its nodes.
+//! Zone, address and draining are stored. Heartbeats are only observed, and silence is measured in the time for which the
+//! control process was awake, so a machine that sleeps for an hour has not lost its nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use crate::cluster::Cluster;
 use crate::config::ControlConfig;
+use crate::error::StoreError;
+use crate::keys;
+use crate::kv::Store;
 use crate::message::{DesiredNodeState, Heartbeat, Roster, StorageNode};
-use crate::store::{Store, StoreError, json, parsed};
+use crate::records::NodeRecord;
+use crate::update::{decode, update};
 
-/// A node that was heard of so lately is there. Heartbeats come every second.
+/// A node that was heard within this time is alive. Heartbeats come every second.
 const ALIVE_LIMIT: Duration = Duration::from_secs(4);
-/// Nodes that may register, at most.
+/// The most nodes that one control process accepts heartbeats from.
 const NODES_MAX: usize = 10_000;
-/// Time that passed between two looks counts no further than this: the process was not awake for the rest.
+/// The most time that counts between two ticks. The process was suspended for the rest.
 pub(crate) const PASSED_MAX: Duration = Duration::from_secs(1);
 
-/// What the store keeps of a node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Kept {
-    zone: String,
-    address: String,
-    wish: DesiredNodeState,
-}
-
-struct Node {
-    kept: Kept,
-    /// It was heard of since the start of this process.
-    is_heard: bool,
-    silent: Duration,
-    load: Load,
-}
-
-/// What a node said of its load with its last heartbeat.
-#[derive(Clone, Copy, Default)]
-struct Load {
-    disk_used_bytes: u64,
-    disk_total_bytes: u64,
-    held_bytes: u64,
-    sync_us: Option<u64>,
-}
-
-/// All storage nodes.
+/// What this process has observed of the storage nodes.
 pub(crate) struct Registry {
-    nodes: BTreeMap<String, Node>,
+    /// How long the process has been awake.
+    awake: Duration,
+    /// Each node's last heartbeat, and the value of `awake` when it arrived.
+    heartbeats: BTreeMap<String, (Heartbeat, Duration)>,
     config: ControlConfig,
 }
 
+/// Starts or ends the draining of a node. `false` means that there is no such node.
+pub(crate) fn set_draining(store: &dyn Store, name: &str, is_draining: bool) -> Result<bool, StoreError> {
+    update(store, |update| {
+        let Some(node) = update.get::<NodeRecord>(&keys::node(name))? else {
+            return Ok(false);
+        };
+        if node.is_draining != is_draining {
+            update.put(keys::node(name), &NodeRecord { is_draining, ..node });
+        }
+        Ok(true)
+    })
+}
+
+/// Whether a node of this name is registered.
+pub(crate) fn is_registered(store: &dyn Store, name: &str) -> Result<bool, StoreError> {
+    let key = keys::node(name);
+    Ok(store.read(&key)?.get(&key).is_some())
+}
+
 impl Registry {
-    /// The nodes that the store has. None was heard of yet.
-    pub(crate) fn load(store: &Store, config: ControlConfig) -> Result<Registry, StoreError> {
-        let mut nodes = BTreeMap::new();
-        for (name, text) in store.storage()? {
-            let kept = parsed(&name, &text)?;
-            nodes.insert(name, Node::new(kept));
+    /// Begins without any heartbeat.
+    pub(crate) fn new(config: ControlConfig) -> Registry {
+        Registry {
+            awake: Duration::ZERO,
+            heartbeats: BTreeMap::new(),
+            config,
         }
-        Ok(Registry { nodes, config })
     }
 
-    /// Time passes.
+    /// Advances the clock by the time since the last call.
     pub(crate) fn pass(&mut self, passed: Duration) {
-        for node in self.nodes.values_mut() {
-            node.silent += passed.min(PASSED_MAX);
-        }
+        self.awake += passed.min(PASSED_MAX);
     }
 
-    /// A node says that it is there. One that is new, or has moved, is kept. `false`: there are too many.
-    pub(crate) fn heard(&mut self, store: &Store, heartbeat: Heartbeat) -> Result<bool, StoreError> {
-        if !self.nodes.contains_key(&heartbeat.name) && NODES_MAX <= self.nodes.len() {
+    /// Records a heartbeat, and stores a node that is new or has moved. `false` means that there are too many nodes.
+    pub(crate) fn heard(&mut self, store: &dyn Store, heartbeat: Heartbeat) -> Result<bool, StoreError> {
+        if !self.heartbeats.contains_key(&heartbeat.name) && NODES_MAX <= self.heartbeats.len() {
             return Ok(false);
         }
-        let load = Load {
-            disk_used_bytes: heartbeat.disk_used_bytes,
-            disk_total_bytes: heartbeat.disk_total_bytes,
-            held_bytes: heartbeat.held_bytes,
-            sync_us: heartbeat.sync_us,
-        };
-        let known = self.nodes.get(&heartbeat.name).map(|node| &node.kept);
-        let kept = Kept {
-            zone: heartbeat.zone,
-            address: heartbeat.address,
-            wish: known.map_or(DesiredNodeState::Keep, |known| known.wish.clone()),
-        };
-        if known != Some(&kept) {
-            keep(store, &heartbeat.name, &kept)?;
-        }
-        let node = self
-            .nodes
-            .entry(heartbeat.name)
-            .or_insert_with(|| Node::new(kept.clone()));
-        node.kept = kept;
-        (node.is_heard, node.silent, node.load) = (true, Duration::ZERO, load);
+        let key = keys::node(&heartbeat.name);
+        update(store, |update| {
+            let known: Option<NodeRecord> = update.get(&key)?;
+            let node = NodeRecord {
+                zone: heartbeat.zone.clone(),
+                address: heartbeat.address.clone(),
+                is_draining: known.as_ref().is_some_and(|known| known.is_draining),
+            };
+            if known.as_ref() != Some(&node) {
+                update.put(key.clone(), &node);
+            }
+            Ok::<(), StoreError>(())
+        })?;
+        self.heartbeats.insert(heartbeat.name.clone(), (heartbeat, self.awake));
         Ok(true)
     }
 
-    /// An operator wants something of a node. `false`: there is no such node.
-    pub(crate) fn wish(&mut self, store: &Store, name: &str, wish: DesiredNodeState) -> Result<bool, StoreError> {
-        let Some(node) = self.nodes.get_mut(name) else {
-            return Ok(false);
-        };
-        let kept = Kept {
-            wish,
-            ..node.kept.clone()
-        };
-        if node.kept != kept {
-            keep(store, name, &kept)?;
-            node.kept = kept;
-        }
-        Ok(true)
-    }
-
-    /// A node is no more. It is known again as soon as it says that it is there.
-    pub(crate) fn forget(&mut self, store: &Store, name: &str) -> Result<(), StoreError> {
-        store.forget_storage(name)?;
-        self.nodes.remove(name);
+    /// Removes a node. Its next heartbeat registers it again.
+    pub(crate) fn forget(&mut self, store: &dyn Store, name: &str) -> Result<(), StoreError> {
+        update(store, |update| {
+            update.delete(keys::node(name));
+            Ok::<(), StoreError>(())
+        })?;
+        self.heartbeats.remove(name);
         Ok(())
     }
 
-    /// How all of them are, and what is wanted of one cluster. A node that is drained is so for all clusters.
-    pub(crate) fn roster_of(&self, cluster: &Cluster<'_>) -> Result<Roster, StoreError> {
-        let mut roster = self.fleet();
-        let is_own = |node: &&mut StorageNode| !cluster.is_first() && node.wish != DesiredNodeState::Drain;
-        for node in roster.nodes.iter_mut().filter(is_own) {
-            node.wish = cluster.wish(&node.name)?;
+    /// All nodes, without the desired state of any cluster.
+    pub(crate) fn roster(&self, store: &dyn Store) -> Result<Roster, StoreError> {
+        let mut nodes = Vec::new();
+        for entry in store.read(keys::NODES)?.entries {
+            nodes.push(self.describe(&entry.key[keys::NODES.len()..], decode(&entry.key, &entry.value)?));
         }
         Ok(Roster {
-            retention_seconds: cluster.retention_seconds()?,
-            backtrack: cluster.backtrack()?.map(|order| order.number),
-            backup_hold: cluster.backup_hold()?,
-            ..roster
-        })
-    }
-
-    /// How all of them are.
-    pub(crate) fn fleet(&self) -> Roster {
-        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let replace_after = self.config.replace_after();
-        let one = |(name, node): (&String, &Node)| StorageNode {
-            name: name.clone(),
-            zone: node.kept.zone.clone(),
-            address: node.kept.address.clone(),
-            wish: node.kept.wish.clone(),
-            is_alive: node.is_heard && node.silent < ALIVE_LIMIT,
-            is_overdue: replace_after.is_some_and(|after| after <= node.silent),
-            silent_ms: millis(node.silent),
-            disk_used_bytes: node.load.disk_used_bytes,
-            disk_total_bytes: node.load.disk_total_bytes,
-            held_bytes: node.load.held_bytes,
-            sync_us: node.load.sync_us,
-        };
-        Roster {
-            nodes: self.nodes.iter().map(one).collect(),
-            replace_after_ms: replace_after.map(millis),
+            nodes,
+            replace_after_ms: self.config.replace_after().map(millis),
             heat: self.config.heat.clone(),
             retention_seconds: None,
             backtrack: None,
             backup_hold: None,
+        })
+    }
+
+    fn describe(&self, name: &str, node: NodeRecord) -> StorageNode {
+        let heard = self.heartbeats.get(name);
+        let silent = self.awake.saturating_sub(heard.map_or(Duration::ZERO, |(_, at)| *at));
+        let heartbeat = heard.map(|(heartbeat, _)| heartbeat);
+        StorageNode {
+            name: name.to_owned(),
+            zone: node.zone,
+            address: node.address,
+            wish: match node.is_draining {
+                true => DesiredNodeState::Drain,
+                false => DesiredNodeState::Keep,
+            },
+            is_alive: heard.is_some() && silent < ALIVE_LIMIT,
+            is_overdue: self.config.replace_after().is_some_and(|after| after <= silent),
+            silent_ms: millis(silent),
+            disk_used_bytes: heartbeat.map_or(0, |heartbeat| heartbeat.disk_used_bytes),
+            disk_total_bytes: heartbeat.map_or(0, |heartbeat| heartbeat.disk_total_bytes),
+            held_bytes: heartbeat.map_or(0, |heartbeat| heartbeat.held_bytes),
+            sync_us: heartbeat.and_then(|heartbeat| heartbeat.sync_us),
         }
     }
 }
 
-impl Node {
-    fn new(kept: Kept) -> Node {
-        Node {
-            kept,
-            is_heard: false,
-            silent: Duration::ZERO,
-            load: Load::default(),
-        }
-    }
-}
-
-fn keep(store: &Store, name: &str, kept: &Kept) -> Result<(), StoreError> {
-    store.keep_storage(name, &json(kept))
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,19 +9,24 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::cluster::{Claim, Cluster};
+use crate::cluster::Cluster;
 use crate::config::ControlConfig;
-use crate::message::{ControlAnswer, ControlRequest, DesiredNodeState, StoredVolume};
-use crate::metrics::{self, CONFLICTS, CONNECTIONS, CONTROL, FAILURES};
+use crate::error::StoreError;
+use crate::file::RedbStore;
+use crate::kv::Store;
+use crate::message::{ControlAnswer, ControlRequest, WAIT_MAX};
+use crate::metrics::{CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
-use crate::sampling;
-use crate::store::{Store, StoreError};
+use crate::{descriptors, requests, sampling};
 
-/// The longest line that is read: a record of some thousand groups.
-const LINE_BYTES_MAX: u64 = 16 << 20;
+/// The longest request. The largest has two descriptors, which take about 20 MB each for a volume of 128 TiB, and twice
+/// that if every group is changing its members.
+const LINE_BYTES_MAX: u64 = 128 << 20;
+/// How many connections can wait for a change without counting towards the limit of connections.
+const WAITING_MAX: usize = 256;
 
 /// What bounds the connections.
 #[derive(Clone, Copy, Debug)]
@@ -57,10 +62,13 @@ pub enum ServeError {
     },
 }
 
-/// The store, and the storage nodes that it knows.
+/// What all connections share.
 struct State {
-    store: Store,
+    store: RedbStore,
     registry: RefCell<Registry>,
+    /// Changes with every commit.
+    last_commit: watch::Sender<u64>,
+    waiting_places: Arc<Semaphore>,
 }
 
 /// Serves the store in `file` on `socket`, and its metrics on their address, until `stop` says so.
@@ -82,16 +90,17 @@ pub(crate) async fn serve(
     mut stop: watch::Receiver<bool>,
     limits: Limits,
 ) -> Result<(), ServeError> {
-    let store = Store::open(file)?;
-    if let Some(writer) = store.first_cluster().writer()?
-        && let Some(address) = config.instances.get(&writer.name)
-        && *address != writer.address
-    {
-        tracing::info!(name = %writer.name, %address, "writer.set: it listens elsewhere now");
-        store.first_cluster().set_writer(&writer.name, address, None)?;
+    let store = RedbStore::open(file)?;
+    if let Some(writer) = Cluster::main(&store).correct_writer(&config.instances)? {
+        tracing::info!(name = %writer.name, address = %writer.address, "writer.set: its address has changed");
     }
-    let registry = RefCell::new(Registry::load(&store, config)?);
-    let state = Rc::new(State { store, registry });
+    descriptors::collect(&store)?;
+    let state = Rc::new(State {
+        last_commit: watch::Sender::new(store.last_commit()),
+        store,
+        registry: RefCell::new(Registry::new(config)),
+        waiting_places: Arc::new(Semaphore::new(WAITING_MAX)),
+    });
     let failed = |error| ServeError::Socket {
         socket: socket.display().to_string(),
         error,
@@ -112,10 +121,9 @@ pub(crate) async fn serve(
                     let state = state.clone();
                     tokio::task::spawn_local(async move {
                         let _counted = CONNECTIONS.hold();
-                        if let Err(error) = converse(stream, &state, limits.silence_max).await {
+                        if let Err(error) = converse(stream, &state, place, limits.silence_max).await {
                             tracing::debug!(%error, "control.disconnect");
                         }
-                        drop(place);
                     });
                 }
                 Err(error) => {
@@ -146,22 +154,22 @@ async fn pass(state: &State) {
     }
 }
 
-async fn converse(stream: UnixStream, state: &State, silence_max: Duration) -> std::io::Result<()> {
+async fn converse(
+    stream: UnixStream,
+    state: &State,
+    mut place: OwnedSemaphorePermit,
+    silence_max: Duration,
+) -> std::io::Result<()> {
     let (reader, mut writer) = stream.into_split();
     let mut reader = BufReader::new(tokio::io::AsyncReadExt::take(reader, LINE_BYTES_MAX));
-    let mut line = String::new();
     loop {
-        line.clear();
+        let mut line = String::new();
         reader.get_mut().set_limit(LINE_BYTES_MAX);
         if timeout(silence_max, reader.read_line(&mut line)).await?? == 0 {
             return Ok(());
         }
         let answer = match serde_json::from_str::<ControlRequest>(&line) {
-            Ok(request) => answer(state, &state.store.first_cluster(), request).unwrap_or_else(|error| {
-                FAILURES.increment();
-                tracing::error!(%error, "control.store");
-                ControlAnswer::Failed(error.to_string())
-            }),
+            Ok(request) => state.answer(request, &mut place).await,
             Err(error) => {
                 FAILURES.increment();
                 ControlAnswer::Failed(format!("the request cannot be understood: {error}"))
@@ -173,126 +181,37 @@ async fn converse(stream: UnixStream, state: &State, silence_max: Duration) -> s
     }
 }
 
-fn answer(state: &State, cluster: &Cluster<'_>, request: ControlRequest) -> Result<ControlAnswer, StoreError> {
-    let store = &state.store;
-    let outcome = |done: bool| -> Result<ControlAnswer, StoreError> {
-        let volume = cluster.read()?;
-        Ok(if done {
-            ControlAnswer::Volume(volume)
-        } else {
-            CONFLICTS.increment();
-            ControlAnswer::Refused(volume)
-        })
-    };
-    metrics::count(&request);
-    match request {
-        ControlRequest::Read => outcome(true),
-        ControlRequest::Plan { plan } => outcome(cluster.plan(&plan)?),
-        ControlRequest::Create { epoch, descriptor } => outcome(cluster.create(epoch, &descriptor)?),
-        ControlRequest::TakeEpoch => take_epoch(cluster, None, cluster.read()?.epoch),
-        ControlRequest::TakeEpochAs { writer, after } => take_epoch(cluster, Some(&writer), after),
-        ControlRequest::CompareAndSwap {
-            epoch,
-            revision,
-            descriptor,
-        } => outcome(cluster.compare_and_swap(epoch, revision, &descriptor)?),
-        ControlRequest::SetWriter {
-            name,
-            address,
-            replaces,
-        } => {
-            let claim = cluster.set_writer(&name, &address, replaces.as_deref())?;
-            tracing::info!(%name, %address, ?claim, "writer.set");
-            Ok(answer_claim(claim, cluster.read()?))
+impl State {
+    async fn answer(&self, request: ControlRequest, place: &mut OwnedSemaphorePermit) -> ControlAnswer {
+        let wait = match &request {
+            ControlRequest::Wait { prefix, after, timeout } => Some((prefix.clone(), *after, *timeout)),
+            _ => None,
+        };
+        let answer = requests::answer(&self.store, &mut self.registry.borrow_mut(), request);
+        let last_commit = self.store.last_commit();
+        self.last_commit
+            .send_if_modified(|known| std::mem::replace(known, last_commit) != last_commit);
+        match (answer, wait) {
+            (ControlAnswer::Changed(false), Some((prefix, after, timeout))) => {
+                // Waiting connections must not keep heartbeats and failovers out.
+                if let Ok(waiting_place) = self.waiting_places.clone().try_acquire_owned() {
+                    *place = waiting_place;
+                }
+                let changed = self.next_change(&prefix, after, timeout.min(WAIT_MAX)).await;
+                changed.map_or_else(|error| requests::failure(&error), ControlAnswer::Changed)
+            }
+            (answer, _) => answer,
         }
-        ControlRequest::Writer => Ok(ControlAnswer::Writer(cluster.writer()?)),
-        ControlRequest::Heartbeat(heartbeat) => {
-            let is_taken = state.registry.borrow_mut().heard(store, heartbeat)?;
-            Ok(done_or(is_taken, || "there are too many storage nodes".to_owned()))
-        }
-        ControlRequest::Storage => Ok(ControlAnswer::Storage(state.registry.borrow().roster_of(cluster)?)),
-        ControlRequest::SetRetention { seconds } => {
-            cluster.set_retention_seconds(seconds)?;
-            tracing::info!(seconds, "retention.set");
-            Ok(ControlAnswer::Done)
-        }
-        ControlRequest::Wish { name, wish } if !cluster.is_first() && wish != DesiredNodeState::Drain => {
-            cluster.set_wish(&name, &wish).map(|()| ControlAnswer::Done)
-        }
-        ControlRequest::Wish { name, wish } => {
-            tracing::info!(%name, ?wish, "storage.wish");
-            let is_known = state.registry.borrow_mut().wish(store, &name, wish)?;
-            Ok(done_or(is_known, || format!("there is no storage node {name}")))
-        }
-        ControlRequest::ForgetStorage { name } => {
-            state.registry.borrow_mut().forget(store, &name)?;
-            tracing::info!(%name, "storage.forget");
-            Ok(ControlAnswer::Done)
-        }
-        ControlRequest::Of { cluster, request } => answer_further(state, &cluster, *request),
-        ControlRequest::SetBackupHold(hold) => cluster.set_backup_hold(hold).map(|()| ControlAnswer::Done),
-        ControlRequest::AddCluster => cluster.add().map(|()| ControlAnswer::Done),
-        ControlRequest::RemoveCluster => Ok(done_or(cluster.remove()?, || "the first cluster stays".to_owned())),
-        ControlRequest::SkipEpochs { through } => store.skip_epochs(through).map(|()| ControlAnswer::Done),
-        ControlRequest::PlanFork { epoch, plan } => outcome(cluster.plan_fork(epoch, &plan)?),
-        ControlRequest::AdoptFork {
-            epoch,
-            descriptor,
-            leaving,
-        } => outcome(cluster.adopt_fork(epoch, &descriptor, leaving)?),
-        ControlRequest::AbandonFork { epoch, why } => outcome(cluster.abandon_fork(epoch, &why)?),
-        ControlRequest::OrderBacktrack(order) => outcome(cluster.order_backtrack(order)?),
-        ControlRequest::Histories => Ok(ControlAnswer::Histories(cluster.histories()?.into())),
-        ControlRequest::ChangeLeft {
-            number,
-            before,
-            descriptor,
-        } => outcome(cluster.change_left(number, &before, descriptor)?),
-        ControlRequest::DiscardLeft { number } => outcome(cluster.discard_left(number)?),
-        ControlRequest::ReadPrefix { prefix } => crate::Store::read(&store.kv, &prefix).map(ControlAnswer::Snapshot),
-        ControlRequest::Commit(transaction) => {
-            crate::Store::commit(&store.kv, &transaction).map(ControlAnswer::Outcome)
-        }
-        ControlRequest::Wait { prefix, after, .. } => {
-            crate::Store::wait(&store.kv, &prefix, after, Duration::ZERO).map(ControlAnswer::Changed)
-        }
-        ControlRequest::Discarded => Ok(ControlAnswer::Discarded(store.discarded()?)),
-        ControlRequest::ForgetDiscarded { number } => store.forget_discarded(number).map(|()| ControlAnswer::Done),
     }
-}
 
-fn take_epoch(cluster: &Cluster<'_>, writer: Option<&str>, after: u64) -> Result<ControlAnswer, StoreError> {
-    let claim = cluster.take_epoch(writer, after)?;
-    let volume = cluster.read()?;
-    tracing::info!(epoch = volume.epoch, writer, ?claim, "epoch.take");
-    Ok(answer_claim(claim, volume))
-}
-
-fn answer_claim(claim: Claim, volume: StoredVolume) -> ControlAnswer {
-    let refusal = match claim {
-        Claim::Granted => return ControlAnswer::Volume(volume),
-        Claim::Outdated => ControlAnswer::Refused(volume),
-        Claim::OtherWriter(name) => ControlAnswer::OtherWriter(name),
-    };
-    CONFLICTS.increment();
-    refusal
-}
-
-/// A cluster that was removed gets no entries again, whoever still asks for it.
-fn answer_further(state: &State, key: &str, request: ControlRequest) -> Result<ControlAnswer, StoreError> {
-    let cluster = state.store.cluster(key);
-    let is_plain = !key.is_empty() && key.bytes().all(|letter| letter.is_ascii_alphanumeric());
-    let needs_none = matches!(request, ControlRequest::AddCluster | ControlRequest::RemoveCluster);
-    if is_plain && (needs_none || cluster.exists()?) {
-        return answer(state, &cluster, request);
-    }
-    Ok(ControlAnswer::Failed(format!("there is no cluster {key:?}")))
-}
-
-fn done_or(is_done: bool, why: impl FnOnce() -> String) -> ControlAnswer {
-    if is_done {
-        ControlAnswer::Done
-    } else {
-        ControlAnswer::Failed(why())
+    /// Waits for a later commit that changes a key under `prefix`.
+    async fn next_change(&self, prefix: &str, after: u64, timeout: Duration) -> Result<bool, StoreError> {
+        let (deadline, mut commits) = (Instant::now() + timeout, self.last_commit.subscribe());
+        while timeout_at(deadline, commits.changed()).await.is_ok() {
+            if self.store.wait(prefix, after, Duration::ZERO)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -1,4 +1,10 @@
+//! The control process behind its socket. The submodules test the key-value interface, descriptors and the migration.
+
 mod clusters;
+mod descriptors;
+mod file;
+mod migration;
+mod suite;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -8,7 +14,7 @@ use tokio::sync::watch;
 use crate::message::{DesiredNodeState, Heartbeat};
 use crate::registry::Registry;
 use crate::server::{Limits, serve};
-use crate::{Client, ControlConfig, ControlError};
+use crate::{Client, ControlConfig, ControlError, MemoryStore};
 
 struct Folder(PathBuf);
 
@@ -19,26 +25,36 @@ impl Drop for Folder {
     }
 }
 
+impl Folder {
+    fn file(&self) -> PathBuf {
+        self.0.join("metadata.redb")
+    }
+
+    fn socket(&self) -> PathBuf {
+        self.0.join("control.sock")
+    }
+}
+
 async fn with_server<T>(folder: &Folder, work: impl AsyncFnOnce(Client) -> T) -> T {
+    with_configured_server(folder, ControlConfig::default(), work).await
+}
+
+async fn with_configured_server<T>(folder: &Folder, config: ControlConfig, work: impl AsyncFnOnce(Client) -> T) -> T {
     let limits = Limits {
         connections_max: 4,
         silence_max: Duration::from_millis(300),
     };
-    let socket = folder.0.join("control.sock");
+    let (file, socket) = (folder.file(), folder.socket());
     let (stop, stopping) = watch::channel(false);
-    let file = folder.0.join("metadata.redb");
-    let (served, outcome) = tokio::join!(
-        serve(&file, &socket, ControlConfig::default(), None, stopping, limits),
-        async {
-            let client = Client::new(&socket);
-            while client.read().await.is_err() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-            let outcome = work(client).await;
-            let _ = stop.send(true);
-            outcome
+    let (served, outcome) = tokio::join!(serve(&file, &socket, config, None, stopping, limits), async {
+        let client = Client::new(&socket);
+        while client.storage().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
-    );
+        let outcome = work(client).await;
+        let _ = stop.send(true);
+        outcome
+    });
     served.expect("the server ends as it was told");
     outcome
 }
@@ -199,27 +215,6 @@ async fn beyond_the_limit_connections_wait_and_silent_ones_are_closed() {
     .await;
 }
 
-#[test]
-fn what_a_crash_left_of_the_making_is_made_anew() {
-    let folder = folder("half");
-    let file = folder.0.join("metadata.redb");
-    std::fs::write(file.with_extension("new"), "half of a store").expect("a file");
-    drop(crate::store::Store::open(&file).expect("a new store"));
-    assert!(!file.with_extension("new").exists());
-    let again = crate::store::Store::open(&file).expect("the same store");
-    assert_eq!(again.first_cluster().read().expect("readable").epoch, 0);
-}
-
-#[test]
-fn no_store_is_made_where_it_is_not_known_whether_there_is_one() {
-    let folder = folder("hidden");
-    // Asking for a file below one that is no folder is an error, not an absence.
-    let file = folder.0.join("file");
-    std::fs::write(&file, "no folder").expect("a file");
-    let opened = crate::store::Store::open(&file.join("metadata.redb"));
-    assert!(matches!(opened, Err(crate::StoreError::Io { path, .. }) if path.ends_with("metadata.redb")));
-}
-
 fn heartbeat(number: u32) -> Heartbeat {
     Heartbeat {
         name: format!("storage-{number}"),
@@ -275,16 +270,15 @@ fn replaces_after(seconds: Option<u64>) -> ControlConfig {
 
 #[test]
 fn a_silent_node_is_overdue_in_time_that_was_lived_through() {
-    let folder = folder("silence");
-    let store = crate::store::Store::open(&folder.0.join("metadata.redb")).expect("a new store");
-    let mut registry = Registry::load(&store, replaces_after(Some(10))).expect("an empty store");
+    let store = MemoryStore::default();
+    let mut registry = Registry::new(replaces_after(Some(10)));
     for number in [1, 2] {
         assert!(registry.heard(&store, heartbeat(number)).expect("kept"));
     }
     // The machine slept.
     registry.pass(Duration::from_secs(3600));
     let states = |registry: &Registry| -> Vec<(bool, bool)> {
-        let fleet = registry.fleet();
+        let fleet = registry.roster(&store).expect("two nodes");
         fleet
             .nodes
             .iter()
@@ -299,7 +293,7 @@ fn a_silent_node_is_overdue_in_time_that_was_lived_through() {
     assert_eq!(states(&registry), [(true, false), (false, true)]);
     registry.heard(&store, heartbeat(2)).expect("kept");
     assert_eq!(states(&registry), [(true, false); 2], "it is back");
-    let mut never = Registry::load(&store, replaces_after(None)).expect("two nodes");
+    let mut never = Registry::new(replaces_after(None));
     (0..1000).for_each(|_| never.pass(Duration::from_secs(1)));
     assert_eq!(states(&never), [(false, false); 2]);
 }
