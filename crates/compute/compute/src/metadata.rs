@@ -60,3 +60,6 @@ impl Metadata {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
