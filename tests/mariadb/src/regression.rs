@@ -216,7 +216,7 @@ impl Suites {
                     let log = cluster.log("instance-1")?;
                     let ends = log
                         .lines()
-                        .filter(|line| line.contains("reign.end") || line.contains("Borealis:"));
+                        .filter(|line| line.contains("writer_epoch.end") || line.contains("Borealis:"));
                     let said = said.err().unwrap_or_else(|| "it was skipped".to_owned());
                     println!("--- {name}\n{said}\n{}", ends.take(3).collect::<Vec<_>>().join("\n"));
                     outcome.different.push(name);

@@ -8,7 +8,7 @@
 //! | module | job |
 //! |---|---|
 //! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
-//! | `process`, `writer_epoch`, `epoch`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
+//! | `process`, `writer_epoch`, `epoch`, `idle`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
@@ -47,6 +47,7 @@ pub mod fork;
 mod gc_horizon;
 mod groups;
 mod holding;
+mod idle;
 mod keeping;
 pub mod log;
 mod log_links;
@@ -197,7 +198,7 @@ async fn reigns<D: Database>(
             return Err(InstanceError::SteppedDown(why));
         }
         let pause = pauses.after(process.stage.get(), began.elapsed());
-        tracing::error!(%why, again_in = ?pause, "reign.end");
+        tracing::error!(%why, again_in = ?pause, "writer_epoch.end");
         {
             let status = &mut *process.status.borrow_mut();
             (status.state, status.role, status.postmaster_pid) = (InstanceState::Starting, None, None);

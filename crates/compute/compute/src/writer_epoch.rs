@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, Interval};
 use units::{Lsn, Position};
 use volume::Shipper;
 use wire_format::feed::InstanceStanding;
@@ -18,6 +18,7 @@ use crate::feed::Feed;
 use crate::fleet::is_short_of_room;
 use crate::gc_horizon::{GcHorizon, held_for_backup};
 use crate::holding::Holding;
+use crate::idle::{IDLE_TICK, Idleness};
 use crate::pages::PageSource;
 use crate::pauses::Stage;
 use crate::process::{Held, Process};
@@ -46,6 +47,7 @@ struct WriterEpoch<'a, D: Database> {
     /// The changes of the copies that the source knows of.
     copy_changes: u64,
     next_survey: Instant,
+    idleness: Idleness,
     /// Once the server has started: where the changes end that it made for that.
     start_end: Option<Lsn>,
 }
@@ -127,6 +129,7 @@ impl<D: Database> Process<'_, D> {
             source,
             copy_changes: 0,
             next_survey: Instant::now(),
+            idleness: Idleness::default(),
             start_end: None,
         }
     }
@@ -147,6 +150,7 @@ impl<D: Database> WriterEpoch<'_, D> {
                     }
                 }
                 received = self.server.receive(), if has_room => {
+                    self.note_work(&mut ticks)?;
                     match received? {
                         Received::StreamStarted => self.note_start()?,
                         // The writer epoch notices a dead server at once, not with the next tick.
@@ -157,6 +161,7 @@ impl<D: Database> WriterEpoch<'_, D> {
                 }
                 () = self.shipping.groups.wanting.notified() => self.shipping.wake_wanted()?,
                 steps = self.feed.heard() => for (step, done) in steps {
+                    self.note_work(&mut ticks)?;
                     let draining = self.server.drain(step);
                     tokio::task::spawn_local(async move {
                         draining.await;
@@ -172,6 +177,10 @@ impl<D: Database> WriterEpoch<'_, D> {
                         tracing::warn!("instance.stop: {} did not end in time and is killed", D::NAME);
                         return Ok(());
                     }
+                    self.idleness.note_tick(deadline.is_some() || self.has_work());
+                    if self.idleness.is_idle() {
+                        ticks.reset_after(IDLE_TICK);
+                    }
                 }
                 _ = stop.wait_for(|stop| *stop), if deadline.is_none() => {
                     tracing::info!("instance.stop");
@@ -182,6 +191,22 @@ impl<D: Database> WriterEpoch<'_, D> {
             }
             self.server.report(self.source.durable(), self.feed.progress()).await;
         }
+    }
+
+    /// Returns to regular ticks. The shipper first gets the time, from which it measures how long the next flush takes.
+    fn note_work(&mut self, ticks: &mut Interval) -> Result<(), Ended> {
+        if self.idleness.note_work() {
+            ticks.reset();
+            self.shipping.tick()?;
+        }
+        Ok(())
+    }
+
+    /// Whether the server is starting, log is in flight or a segment is being replaced.
+    fn has_work(&self) -> bool {
+        self.process.stage.get() != Stage::Available
+            || self.shipping.shipper.durable() < self.shipping.shipper.sent_end()
+            || self.holding.holder.changes().next().is_some()
     }
 
     /// What came at once is a few flushes at most: the writer epoch looks at the window before it takes more.
