@@ -42,7 +42,7 @@ fn a_copy_leaves_a_full_disk_by_itself_if_it_may() -> Result<()> {
     cluster.wait_for("the copy to move", SOON, |cluster| {
         Ok(segments(cluster, "storage-7")? == Some(1) && segments(cluster, "storage-1")? == Some(0))
     })?;
-    let log = cluster.log_with("instance-1", "membership.heat")?;
+    let log = cluster.log_with("instance-1", "membership.rebalance")?;
     ensure!(log.contains("the disk of storage-1 has"), "why is not told");
     // There it stays.
     std::thread::sleep(A_WHILE);

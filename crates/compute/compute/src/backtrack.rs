@@ -60,10 +60,10 @@ impl<D: Database> Process<'_, D> {
         let (_, catalog) = self.read_end(&opened, &copies).await?;
         drop(copies);
         let identifier_counter = D::identifier_counter(&opened, &catalog)?;
-        self.status.borrow_mut().activity = "going to another place of the history".to_owned();
+        self.status.borrow_mut().activity = "backtracking to the recovery target".to_owned();
         let histories = patiently(&self.status, async || self.control.histories().await).await?;
         if histories.present.backtrack.as_ref() != Some(&order) {
-            return Err(Ended::Broken("another writer has settled the backtrack".to_owned()));
+            return Err(Ended::Broken("another writer has completed the backtrack".to_owned()));
         }
         let left = histories
             .left
@@ -71,7 +71,7 @@ impl<D: Database> Process<'_, D> {
             .map(|left| VolumeDescriptor::parse(&left.descriptor));
         let mut volumes = left
             .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| broken("a left volume", &error))?;
+            .map_err(|error| broken("an abandoned volume", &error))?;
         volumes.push(opened.descriptor.clone());
         let leaving = Abandonment {
             at_us: now_us().unsigned_abs(),
@@ -101,7 +101,7 @@ impl<D: Database> Process<'_, D> {
         let mut forking = Forking::new(&self.control, &self.instance.caller, Epoch::from_raw(epoch))
             .for_backtrack(identifier_counter);
         let why = match source {
-            None => "that history is not kept any more".to_owned(),
+            None => "that timeline is no longer retained".to_owned(),
             Some(source) => match forking.share(source, present, cut, Some(leaving)).await {
                 Ok(fork) => {
                     tracing::warn!(left = %present.volume, volume = %fork.volume, %cut, "volume.backtrack");
@@ -111,7 +111,7 @@ impl<D: Database> Process<'_, D> {
                 Err(error) => return Err(broken("the backtrack", &error)),
             },
         };
-        tracing::error!(%why, "volume.backtrack: it is refused, and the cluster goes on where it was");
+        tracing::error!(%why, "volume.backtrack: the backtrack is refused, and the cluster continues on its current timeline");
         let refused = self.control.abandon_fork(epoch, why).await;
         refused.map_err(|error| broken("refuse the backtrack", &error))
     }

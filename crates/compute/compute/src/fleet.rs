@@ -132,7 +132,7 @@ impl FleetWatch {
         tokio::task::spawn_local(async move {
             if let Err(error) = control.wish(node, wish).await {
                 // The holder's next look finds it again.
-                tracing::debug!(%error, "control.wish");
+                tracing::debug!(%error, "control.set_desired_state");
             }
         });
     }

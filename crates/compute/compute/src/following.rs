@@ -101,10 +101,7 @@ pub(crate) async fn run<'a, D: Database>(
             Ended::Refused(why) => (why, true),
             Ended::Backtracked => {
                 pauses = Pauses::default();
-                (
-                    "the cluster goes on from another place of its history".to_owned(),
-                    false,
-                )
+                ("the cluster was backtracked".to_owned(), false)
             }
         };
         if is_named {
@@ -216,7 +213,7 @@ async fn watch_over(
 
 fn lapsed(at: Lsn) -> Ended {
     Ended::Broken(format!(
-        "its hold has lapsed: the volume as of {at} is not kept any more"
+        "its hold has lapsed: the volume as of {at} is no longer retained"
     ))
 }
 

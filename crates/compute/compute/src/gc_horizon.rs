@@ -50,7 +50,7 @@ impl GcHorizon {
         let marks = saved.map(|saved| retention::decode_marks(saved));
         if marks == Some(None) {
             tracing::warn!(
-                "floor.resume: nobody knows when the volume was durable up to where, so all versions are kept for a window"
+                "gc_horizon.resume: the times of earlier commits are unknown, so all versions are kept for one retention period"
             );
         }
         let marks = marks.flatten().unwrap_or_default();

@@ -134,7 +134,7 @@ fn log(notice: Notice) {
             tracing::info!(group = %change.group, leaving = %change.leaving, joining = %change.joining, ?outcome, "membership.end")
         }
         Notice::Rebalancing(chosen) => {
-            tracing::info!(group = %chosen.group, to = %chosen.to.name, why = %chosen.why, "membership.heat");
+            tracing::info!(group = %chosen.group, to = %chosen.to.name, why = %chosen.why, "membership.rebalance");
             REBALANCING_MOVES.add(usize::from(chosen.reason == RebalancingReason::Slow), 1);
         }
         Notice::WithoutSpare(group, node, zone) => {

@@ -49,7 +49,7 @@ impl<D: Database> Process<'_, D> {
             let status = &mut *self.status.borrow_mut();
             holding.tell(status);
             status.state = InstanceState::Stopped;
-            status.activity = "the cluster is stopped; its volume is looked after".to_owned();
+            status.activity = "the cluster is stopped; its volume is still maintained".to_owned();
             status.epoch = Some(shipping.shipper.epoch().raw());
             status.durable_lsn = Some(shipping.shipper.durable().to_string());
             status.retention_seconds = holding.holder.descriptor().retention_seconds;

@@ -39,7 +39,7 @@ pub enum LogError {
         error: Unreachable,
     },
     /// It is not kept any more.
-    #[error("log below {oldest} is not kept any more")]
+    #[error("log below {oldest} is no longer retained")]
     Collected {
         /// What is kept.
         oldest: Lsn,

@@ -325,7 +325,7 @@ impl PageSource {
     /// Asks one copy after the other: the next as soon as one refuses, or when those that were asked take long. The first that
     /// has the pages counts.
     async fn read_once(&self, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
-        let mut said = "no copy is connected".to_owned();
+        let mut said = "no segment is connected".to_owned();
         let mut asked = Asked::default();
         let mut candidates = self.candidates(attempt).into_iter();
         let mut pause = self.hedge;

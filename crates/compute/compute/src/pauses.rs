@@ -1,8 +1,8 @@
 //! Pauses between writer epochs that break young.
 //!
-//! Every writer epoch that opens the volume leaves a timeline in its record for ever. A server that cannot start, for want of its
-//! port perhaps, would add one every two seconds until the record is too long to be read. So such writer epochs become
-//! rare, while a writer that was killed, or copies that were away, are not waited for.
+//! Every volume recovery adds a timeline that the descriptor keeps permanently and every page read carries. A server that cannot
+//! start, perhaps because its port is taken, would add one every two seconds. Such attempts therefore become rare, while a
+//! writer that was killed, or whose segments were unavailable, starts again without delay.
 
 use std::time::Duration;
 

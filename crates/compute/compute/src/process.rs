@@ -161,7 +161,7 @@ impl<'a, D: Database> Process<'a, D> {
         shipping.submit(flush)?;
         if !shipping.until(limit, |shipper| end <= shipper.durable()).await? {
             return Err(Ended::Broken(
-                "no write quorum took the first record of the reign".to_owned(),
+                "no write quorum took the first record of the writer epoch".to_owned(),
             ));
         }
 

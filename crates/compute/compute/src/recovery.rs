@@ -43,7 +43,7 @@ pub(crate) async fn recover(
     let mut ticks = tokio::time::interval(TICK);
     let mut effects = Vec::new();
     for group in rescue.groups(watch.now(), &mut watch.fleet.borrow_mut()) {
-        tracing::warn!(%group, "volume.open: it has lost its write quorum, and is to get new copies");
+        tracing::warn!(%group, "volume.open: it has lost its write quorum, so its segments will be rebuilt");
         opening.look_at(group, &mut effects);
     }
     for segment in copies.log.connected() {
@@ -117,7 +117,7 @@ fn ended(error: RecoveryError) -> Ended {
 
 /// Tells what the recovery does, and what an operator who waits for it can do.
 fn tell(opening: &VolumeRecovery, rescue: &Rescue, watch: &FleetWatch, status: &mut InstanceStatus) {
-    const ACTIVITY: &str = "making a new copy before the volume is opened";
+    const ACTIVITY: &str = "rebuilding a segment during volume recovery";
     let made = opening.being_made();
     status.activity = opening.activity().to_owned();
     if made.is_empty() && !opening.short().is_empty() {
@@ -135,7 +135,7 @@ fn tell(opening: &VolumeRecovery, rescue: &Rescue, watch: &FleetWatch, status: &
 fn remark(missing: &[String], nodes: &[message::StorageNode], has_lost_copies: bool) -> String {
     let waited_for = || nodes.iter().filter(|node| missing.contains(&node.name));
     if has_lost_copies || waited_for().any(|node| !node.is_alive && SILENT_AFTER_MS <= node.silent_ms) {
-        return ": too few answer; `borealis storage replace` gives up those that are lost for good".to_owned();
+        return ": too few answer; `borealis storage replace` replaces nodes that are permanently lost".to_owned();
     }
     let starting: Vec<&str> = waited_for()
         .filter(|node| node.is_alive)
@@ -183,9 +183,9 @@ mod tests {
         );
         assert_eq!(remark(&missing, &[], false), "");
         let silent = [node("one", true, 100), node("two", false, SILENT_AFTER_MS)];
-        assert!(remark(&missing, &silent, false).contains("lost for good"));
+        assert!(remark(&missing, &silent, false).contains("permanently lost"));
         assert!(
-            remark(&missing, &young, true).contains("lost for good"),
+            remark(&missing, &young, true).contains("permanently lost"),
             "a copy may be lost where its node lives"
         );
     }

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// No copy could answer.
 #[derive(Debug, thiserror::Error)]
-#[error("{what} could not be read from any copy: {why}")]
+#[error("{what} could not be read from any segment: {why}")]
 pub struct Unreachable {
     what: &'static str,
     /// What the last one said.
@@ -48,7 +48,7 @@ impl StateReader {
     ) -> Result<T, Unreachable> {
         let deadline = Instant::now() + self.limit;
         let mut patience = PATIENCE;
-        let mut why = "no copy is connected".to_owned();
+        let mut why = "no segment is connected".to_owned();
         while Instant::now() < deadline {
             let connected = self.copies.iter().filter(|copy| copy.link.is_connected());
             let mut connected: Vec<&Rc<ReadCopy>> = connected.collect();

@@ -29,7 +29,7 @@ const PROBES_AT_ONCE: usize = 32;
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
     /// It lies before all that is kept, of which this is the first.
-    #[error("it is not kept any more")]
+    #[error("it is no longer retained")]
     TooEarly(Flush),
     /// It lies behind the end of the log.
     #[error("the log ends at {0}")]

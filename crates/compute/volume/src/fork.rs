@@ -53,7 +53,7 @@ pub enum ForkError {
     #[error(transparent)]
     Descriptor(#[from] DescriptorError),
     /// Versions that it needs are gone.
-    #[error("the volume as of {cut} is not kept any more: old versions begin at {floor}")]
+    #[error("the volume as of {cut} is no longer retained: the GC horizon is at {floor}")]
     Folded {
         /// The cut.
         cut: Lsn,
@@ -61,7 +61,7 @@ pub enum ForkError {
         floor: Lsn,
     },
     /// Too many nodes are away, damaged or behind.
-    #[error("too few copies of {group} take part; missing: {}", missing.join(", "))]
+    #[error("too few segments of {group} are available; missing: {}", missing.join(", "))]
     TooFew {
         /// The first group that lacks some.
         group: GroupId,

@@ -197,7 +197,7 @@ impl Change {
     /// What it does at the moment.
     pub fn progress(&self) -> ChangeProgress {
         let activity = match &self.step {
-            Step::Creating { .. } => "making the new copy",
+            Step::Creating { .. } => "creating the new segment",
             Step::RecordingJoint => "recording both lists",
             Step::Copying { .. } => "copying",
             Step::Concluding { .. } => "recording the list that stays",

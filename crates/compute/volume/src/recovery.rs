@@ -66,7 +66,7 @@ pub enum RecoveryEffect {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoveryError {
     /// Another recovering writer took a later epoch. Only if it dies is there anything left to do.
-    #[error("epoch {by} was taken meanwhile: another instance is opening the volume")]
+    #[error("epoch {by} was taken meanwhile: another instance is recovering the volume")]
     Superseded {
         /// The later epoch.
         by: Epoch,
@@ -96,7 +96,7 @@ pub enum RecoveryError {
         group: GroupId,
     },
     /// The descriptor changed although this recovering writer holds the epoch.
-    #[error("the volume's descriptor was changed by somebody else")]
+    #[error("the volume's descriptor was changed by another process")]
     Conflict,
 }
 
@@ -172,7 +172,7 @@ impl VolumeRecovery {
     pub fn activity(&self) -> &'static str {
         match self.phase {
             Phase::Promising => "waiting for a read quorum of storage nodes",
-            Phase::Copying if !self.replaced.is_empty() => "making new copies in the place of lost ones",
+            Phase::Copying if !self.replaced.is_empty() => "making new segments to replace lost ones",
             Phase::Copying => "bringing a write quorum of storage nodes up to the end of the log",
             Phase::Recording => "recording the new timeline",
             Phase::Installing { .. } => "reading the state at the end of the log",

@@ -77,9 +77,9 @@ pub enum Notice {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Abdication {
     /// A swap failed.
-    #[error("the volume's descriptor was changed by somebody else")]
+    #[error("the volume's descriptor was changed by another process")]
     Superseded,
     /// Only a volume recovery can give this group a write quorum again.
-    #[error("group {} has lost its write quorum for good: it gets new copies while the volume is opened anew", .0.raw())]
+    #[error("group {} has permanently lost its write quorum: volume recovery will rebuild its segments", .0.raw())]
     QuorumLost(GroupId),
 }
