@@ -43,6 +43,10 @@ impl Rest {
         }
     }
 
+    pub(crate) fn first_alarm(&self) -> Option<Duration> {
+        self.by_time.first().map(|(at, _)| *at)
+    }
+
     pub(crate) fn put_to_rest(&mut self, id: SegmentId, until: Duration) {
         self.remove(id);
         self.alarms.insert(id, until);

@@ -250,6 +250,14 @@ impl Segments {
         notices
     }
 
+    /// The earliest time at which a tick that forgets nothing can have an effect, unless a segment changes before then. It is
+    /// zero while a segment has work to do, and `None` if there is no segment.
+    pub fn next_deadline(&self) -> Option<Duration> {
+        let awake = self.rest.awake().iter();
+        let awake = awake.map(|id| self.all[id].rests_until().unwrap_or(Duration::ZERO));
+        awake.chain(self.rest.first_alarm()).min()
+    }
+
     fn check(&self) {
         if cfg!(test) || units::checks::are_thorough() {
             let segments = self.all.iter().map(|(id, segment)| (*id, segment.rests_until()));

@@ -92,6 +92,24 @@ fn only_a_segment_that_has_heard_something_is_ticked_and_one_that_is_behind_stay
 }
 
 #[test]
+fn the_next_deadline_is_the_first_alarm_unless_a_segment_has_work() {
+    assert_eq!(Segments::default().next_deadline(), None);
+    let mut segments = segments(3);
+    assert_eq!(segments.next_deadline(), Some(Duration::from_secs(1)));
+    let announce = Request::Announce {
+        segment: id(1),
+        epoch: EPOCH,
+        durable: Position::new(EPOCH, Lsn::from_raw(100)),
+        floor: Position::ZERO,
+        all_complete: Position::ZERO,
+        on_every_full: Position::ZERO,
+    };
+    request(&mut segments, &announce);
+    tick(&mut segments, 50, false);
+    assert_eq!(segments.next_deadline(), Some(Duration::ZERO), "the segment is behind");
+}
+
+#[test]
 fn all_hear_that_the_node_is_crowded_and_that_it_is_no_longer() {
     let mut segments = segments(3);
     for (now_ms, crowded, told_count) in [(25, true, 3), (50, true, 0), (75, false, 3), (100, false, 0)] {

@@ -69,6 +69,11 @@ impl Fetching {
         self.changed.notify_all();
     }
 
+    /// Ends the current or the next [`Fetching::wait`] of each thread.
+    pub(crate) fn wake(&self) {
+        self.change(|_| {});
+    }
+
     /// Waits for a change that `seen` does not count yet, `limit` at most.
     pub(crate) fn wait(&self, seen: &mut u64, limit: Duration) {
         let waited = (self.changed).wait_timeout_while(self.state(), limit, |state| state.changes == *seen);

@@ -32,6 +32,8 @@ const STEADY_AFTER: Duration = Duration::from_secs(10);
 const WAITING_LIMIT: Duration = Duration::from_millis(800);
 /// The same for pages, within an instance's `hedge_ms`: after a longer silence it would have another copy fetch the piece, too.
 const PAGES_WAITING_LIMIT: Duration = Duration::from_millis(40);
+/// The time between two checks while there is nothing to fetch. A restore or a waiting read wakes the thread earlier.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a piece that could not be had.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -49,9 +51,12 @@ pub(crate) fn run(node: &Arc<Node>, stop: &watch::Receiver<bool>) -> io::Result<
             (_, same) => running = same,
         }
         node.fetching.retain_errors(|layer| node.store.is_unfetched(layer));
-        let pause = match node.fetching.was_awaited_within(LOOK_PAUSE) {
-            true => PAGES_WAITING_LIMIT / 2,
-            false => LOOK_PAUSE,
+        let pause = if node.fetching.was_awaited_within(LOOK_PAUSE) {
+            PAGES_WAITING_LIMIT / 2
+        } else if running.is_some() || node.is_forking() {
+            LOOK_PAUSE
+        } else {
+            IDLE_PAUSE
         };
         node.fetching.wait(&mut seen, pause);
         answer_waiting(node);

@@ -4,7 +4,7 @@
 //! answer back, without waking another thread.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use node_core::{NotRepaired, Question, Segments};
 use page_store::{AppendError, JournalEntry};
@@ -17,27 +17,13 @@ use crate::load::LOAD;
 use crate::metrics::{APPEND_BYTES, CATCH_UP_BYTES, SYNC_SECONDS, SYNCS_FAILED};
 use crate::network::{Connection, Served};
 use crate::node::{LINKS_MAX, Node};
+use crate::ticks::Ticks;
 use crate::work::{ReplyTo, Work};
 
 /// Requests waiting for the journal thread; beyond it connections are no longer read.
 pub(crate) const QUEUE_MAX: usize = 4096;
 /// Requests taken in one group commit, at most.
 const GROUP_COMMIT_MAX: usize = 1024;
-const TICK: Duration = Duration::from_millis(25);
-/// Ticks between two looks at what can be forgotten.
-const FORGET_TICKS: u64 = 20;
-
-/// Sends a tick now and then. One that finds the queue full is not needed: the thread is busy enough.
-async fn send_ticks(work: mpsc::Sender<Work>) {
-    let mut interval = tokio::time::interval(TICK);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    loop {
-        interval.tick().await;
-        if let Err(mpsc::error::TrySendError::Closed(_)) = work.try_send(Work::Tick) {
-            return;
-        }
-    }
-}
 
 type GroupCommit = node_core::GroupCommit<ReplyTo>;
 
@@ -59,10 +45,19 @@ pub(crate) async fn run(
         }
     };
     let committing = async {
-        let mut ticks = 0;
+        let mut ticks = Ticks::new(node.now());
+        let mut timer = std::pin::pin!(tokio::time::sleep_until(node.instant_at(ticks.next())));
         let mut taken = Vec::with_capacity(GROUP_COMMIT_MAX);
         loop {
-            queue.recv_many(&mut taken, GROUP_COMMIT_MAX).await;
+            let next_tick = node.instant_at(ticks.next());
+            if timer.deadline() != next_tick {
+                timer.as_mut().reset(next_tick);
+            }
+            tokio::select! {
+                biased;
+                _ = queue.recv_many(&mut taken, GROUP_COMMIT_MAX) => ticks.note_input(),
+                () = &mut timer => {}
+            }
             let mut group_commit = GroupCommit::default();
             let (mut rooms, mut waiting) = (Vec::new(), Vec::new());
             let mut ending = None;
@@ -79,15 +74,10 @@ pub(crate) async fn run(
                     Work::Repairing { segment, step, done } => {
                         waiting.extend(repair_step(&node, &mut group_commit, segment, step, done))
                     }
-                    Work::Tick => {
-                        ticks += 1;
-                        let is_due = ticks % FORGET_TICKS == 0 || has_long_journal(&node);
-                        let forgets = is_due.then_some(Forgets::WhatNobodyAsksFor);
-                        tick(&node, &mut group_commit, forgets);
-                    }
                     Work::End { done } => ending = Some(done),
                 }
             }
+            tick_if_due(&node, &mut group_commit, &mut ticks);
             let journaled = finish(&node, group_commit, &questions);
             for done in waiting {
                 // A caller that has gone meanwhile needs no answer.
@@ -112,7 +102,6 @@ pub(crate) async fn run(
     tokio::select! {
         () = serving => Ok(()),
         ended = committing => ended,
-        () = send_ticks(served.work.clone()) => Ok(()),
     }
 }
 
@@ -189,6 +178,20 @@ fn repair_step(
 /// is room for.
 fn has_long_journal(node: &Node) -> bool {
     node.is_busy() && node.journal_retained_bytes_max / 2 < node.store.journal_bytes()
+}
+
+fn tick_if_due(node: &Node, group_commit: &mut GroupCommit, ticks: &mut Ticks) {
+    let now = node.now();
+    if now < ticks.next() {
+        return;
+    }
+    let is_forgetting_due = ticks.take_forgetting(now) || has_long_journal(node);
+    tick(
+        node,
+        group_commit,
+        is_forgetting_due.then_some(Forgets::WhatNobodyAsksFor),
+    );
+    ticks.note_tick(now, node.segments().next_deadline());
 }
 
 fn tick(node: &Node, group_commit: &mut GroupCommit, forgets: Option<Forgets>) {

@@ -13,6 +13,7 @@
 //! | [`load`] | how loaded the node is |
 //! | `node` | the segments and the store, shared by all threads |
 //! | `group_commit` | the journal thread |
+//! | `ticks` | when the journal thread lets time pass for the segments |
 //! | `farewell` | the end of a node that is asked to end |
 //! | `reads`, `read_queue` | the reading threads, and what waits for them |
 //! | `network`, `answers` | connections of instances and peers, and the way back on each |
@@ -49,6 +50,7 @@ mod reads;
 mod repair;
 mod sampling;
 mod scrub;
+mod ticks;
 mod upkeep;
 mod work;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use node_core::{Engines, Segments};
 use page_store::{Opened, PageStore};
 use segment::Segment;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use units::{SegmentId, VolumeId};
 use wire_format::message::{NodeStatus, Refusal, Request, Response, ScrubStatus, SegmentStatus};
 
@@ -46,6 +46,8 @@ pub(crate) struct Node {
     /// Passes over everything at rest.
     pub(crate) scrub: Passes,
     pub(crate) fetching: Fetching,
+    /// Wakes the repair thread while a segment is damaged.
+    pub(crate) damage: Notify,
 }
 
 impl Node {
@@ -77,6 +79,7 @@ impl Node {
             started: Instant::now(),
             scrub: Passes::default(),
             fetching: Fetching::new(archives),
+            damage: Notify::new(),
         };
         Ok(node)
     }
@@ -93,6 +96,7 @@ impl Node {
                 tracing::error!(segment = %id, "segment.damaged: it keeps serving as a source, but has no vote");
                 segment.damaged();
             }
+            self.damage.notify_one();
         }
     }
 
@@ -103,6 +107,11 @@ impl Node {
     /// Time since the start, on a clock that only goes forward.
     pub(crate) fn now(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    /// The instant at which [`Node::now`] reaches `time`.
+    pub(crate) fn instant_at(&self, time: Duration) -> tokio::time::Instant {
+        (self.started + time).into()
     }
 
     /// Waits until there is room for what a request for the journal thread brings. A flush longer than all of it waits until it is
@@ -129,6 +138,7 @@ impl Node {
     /// A fork is given layers just now: those of its source, or of an archive.
     pub(crate) fn note_fork(&self) {
         self.note(&self.fork_came_ms);
+        self.fetching.wake();
     }
 
     /// Whether somebody is likely to wait for a clone, backtrack or restore.

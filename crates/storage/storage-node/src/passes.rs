@@ -1,6 +1,7 @@
 //! The passes over everything at rest that are asked for, under way and done.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use wire_format::message::ScrubStatus;
 
@@ -8,11 +9,14 @@ use crate::last_pass::seconds_since_1970;
 
 /// The passes so far, for the status.
 #[derive(Default)]
-pub(crate) struct Passes(Mutex<ScrubStatus>);
+pub(crate) struct Passes {
+    status: Mutex<ScrubStatus>,
+    asked: Condvar,
+}
 
 impl Passes {
     pub(crate) fn now(&self) -> MutexGuard<'_, ScrubStatus> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What there is to say, but for what the store counts.
@@ -28,6 +32,15 @@ impl Passes {
     /// Asks for a pass that begins now.
     pub(crate) fn ask(&self) {
         self.now().asked += 1;
+        self.asked.notify_all();
+    }
+
+    /// Waits until a pass after this one is requested, for at most `limit`.
+    pub(crate) fn wait_for_request_after(&self, pass: u64, limit: Duration) {
+        let waited = self
+            .asked
+            .wait_timeout_while(self.now(), limit, |status| status.asked <= pass);
+        drop(waited.unwrap_or_else(PoisonError::into_inner));
     }
 
     pub(crate) fn is_asked_after(&self, pass: u64) -> bool {

@@ -14,8 +14,8 @@ use crate::node::Node;
 use crate::work::Work;
 use crate::{peers, upkeep};
 
-/// Between two looks at whether anything is lost.
-const PAUSE: Duration = Duration::from_millis(200);
+/// The time between two checks for lost data. A damaged segment wakes the thread earlier.
+const PAUSE: Duration = Duration::from_secs(1);
 /// After an attempt that came to nothing.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How long a peer may take for its answer.
@@ -32,7 +32,10 @@ pub(crate) async fn run(node: &Node, caller: &Caller, work: &mpsc::Sender<Work>,
         input = match repairer.step(node.now(), input, &node.store, &|| node.segments()) {
             RepairEffect::Rest => {
                 connection = None;
-                tokio::time::sleep(PAUSE).await;
+                tokio::select! {
+                    () = tokio::time::sleep(PAUSE) => {}
+                    () = node.damage.notified() => {}
+                }
                 RepairInput::Rested
             }
             RepairEffect::Ask(peer, request) => RepairInput::Answer(ask(caller, &mut connection, peer, &request).await),

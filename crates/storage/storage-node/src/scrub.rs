@@ -12,6 +12,8 @@ use crate::node::Node;
 
 /// The longest rest between two looks at whether the node stops, or an operator asks for a pass.
 const REST_MAX: Duration = Duration::from_millis(200);
+/// The time between two checks of the schedule while no pass runs. An operator's request wakes the thread earlier.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// How much this thread yields to the others (nice level).
 const NICE: i32 = 15;
 
@@ -32,7 +34,7 @@ pub(crate) fn run(node: &Node, schedule: Schedule, last: &LastPass, stop: &watch
             begin = Instant::now() + schedule.interval;
             begun = pass(node, schedule.bytes_per_second, last, stop);
         } else {
-            std::thread::sleep(REST_MAX);
+            node.scrub.wait_for_request_after(begun, IDLE_PAUSE);
         }
     }
 }

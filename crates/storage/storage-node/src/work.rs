@@ -70,7 +70,6 @@ pub(crate) enum Work {
         /// Told once the step is synced, and not refused.
         done: oneshot::Sender<bool>,
     },
-    Tick,
     /// The node ends: what all copies have is forgotten, and no more group commits follow.
     End {
         /// Told once that is synced.
