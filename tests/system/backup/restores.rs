@@ -113,7 +113,7 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
     // From here on no round comes that would give the sweep a turn.
     original.borealis(&["backup", "to", &url, "--keep", "1s", "--every", "1h"])?;
     original.borealis(&["backup", "now"])?;
-    wait_for_backup_to_say(&original, "old objects stay: a restore has a lease")?;
+    wait_for_backup_to_say(&original, "expired objects are kept: a restore has a lease")?;
 
     std::fs::write(&object, sound)?;
     restored.start()?;
@@ -123,7 +123,7 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
     original.wait_for("the old objects to go", SOON, |_| Ok(!object.exists()))?;
     // The worker tells of a step when that is over, and one step removes many objects.
     original.wait_for("the backup to keep no old objects", SOON, |cluster| {
-        Ok(!cluster.borealis(&["backup"])?.contains("old objects stay"))
+        Ok(!cluster.borealis(&["backup"])?.contains("expired objects are kept"))
     })?;
 
     original.borealis(&["backup", "off"])?;
@@ -164,13 +164,13 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
     ensure!(
         cluster
             .borealis(&["status", "--cluster", "early"])?
-            .contains("of the data is here")
+            .contains("of the data is local")
     );
     assert_eq!(unfetched(&cluster, "main")?, Value::Null);
 
     // The original gives up the snapshot and its whole generation: the objects stay for as long as the restore lacks something.
     give_up_everything(&cluster, &url)?;
-    cluster.log_with("backup", "old objects stay")?;
+    cluster.log_with("backup", "expired objects are kept")?;
     ensure!(object.exists());
     wait_for_backup_to_say(&cluster, "a restore in this directory still reads")?;
     cluster.borealis(&["stop", "storage-6"])?;

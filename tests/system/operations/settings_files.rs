@@ -95,7 +95,7 @@ fn what_keeps_postgresql_from_starting_is_named_and_what_worked_is_put_back() ->
     cluster.wait_for("the settings to be remembered", SOON, |cluster| {
         Ok(cluster
             .borealis(&["settings"])?
-            .contains("those that it started with last"))
+            .contains("unchanged since its last successful start"))
     })?;
     for (text, said) in [
         (

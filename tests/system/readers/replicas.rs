@@ -253,7 +253,7 @@ fn endpoints_spread_clients_and_mistakes_change_nothing() -> Result<()> {
     cluster.borealis(&["stop", "reader-1"])?;
     refused(&cluster, &["failover", "--to", "reader-1"], "stopped")?;
     refused(&cluster, &["reader", "add", "--tier", "16"], "15")?;
-    refused(&cluster, &["reader", "remove", "instance-1"], "no reader")?;
+    refused(&cluster, &["reader", "remove", "instance-1"], "not a reader")?;
     refused(&cluster, &["endpoint", "add", "more", "reader-9"], "no instance")?;
     refused(&cluster, &["endpoint", "add", "reader", "reader-1"], "already")?;
     assert_eq!(cluster.status()?["endpoints"], endpoints);

@@ -112,7 +112,7 @@ const DAMAGE: [(&str, Damage); 4] = [
 fn is_found_and_mended(cluster: &Cluster, name: &str, damage: Damage) -> Result<bool> {
     damage(&layer(cluster, name)?)?;
     let said = cluster.borealis(&["storage", "scrub", name, "--wait"])?;
-    ensure!(said.contains("mended") || said.contains("nothing is damaged"), "{said}");
+    ensure!(said.contains("repaired") || said.contains("nothing is damaged"), "{said}");
     cluster.wait_for("nothing to be damaged any more", SOON, |cluster| {
         let node = node(cluster, name)?;
         let scrub = &node["scrub"];
@@ -153,7 +153,7 @@ fn damage_at_rest_is_found_told_and_mended_under_load() -> Result<()> {
             ensure!(attempts < ATTEMPTS_MAX, "no pass over {name} finds what it lost");
         }
         let table = cluster.borealis(&["status"])?;
-        ensure!(table.contains("1 file was damaged, 1 mended"), "{table}");
+        ensure!(table.contains("1 file was damaged, 1 repaired"), "{table}");
         ledger.wait_for_more(20, SOON)?;
     }
     wait_until_sound(&cluster)?;

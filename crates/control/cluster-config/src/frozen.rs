@@ -14,6 +14,7 @@ const ESSENTIAL: [&str; 5] = ["walsender", "walwriter", "checkpointer", "startup
 
 /// A frozen process without which its daemon cannot work.
 pub struct Frozen {
+    /// The process.
     pub process: Process,
     role: &'static str,
 }

@@ -13,7 +13,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
+use control_api::{Error, ErrorCode, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
@@ -51,20 +52,30 @@ pub trait Maintenance: Send {
     fn restore_account(&mut self, password: &str) -> Result<()>;
 }
 
-/// Calls the method of [`Maintenance`] with the same name. It is not `Debug`, because it may hold a password.
+/// Calls a method of [`Maintenance`]. It is not `Debug`, because it may hold a password.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
+    /// [`Maintenance::check_settings`].
     CheckSettings,
+    /// [`Maintenance::reload`].
     Reload,
+    /// [`Maintenance::pending_restart`].
     PendingRestart,
+    /// [`Maintenance::drain`].
     Drain,
+    /// [`Maintenance::set_password`].
     SetPassword(String),
+    /// [`Maintenance::restore_account`].
     RestoreAccount(String),
 }
 
 /// Sends a request to an instance. `T` is what the request's method returns.
 pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: Request) -> Result<T> {
+    let code = match request {
+        Request::CheckSettings => ErrorCode::InvalidConfiguration,
+        _ => ErrorCode::Internal,
+    };
     let exchange = async {
         let mut stream = tokio::net::UnixStream::connect(socket(layout, instance)).await?;
         let line = serde_json::to_string(&request)? + "\n";
@@ -75,12 +86,10 @@ pub async fn ask<T: DeserializeOwned>(layout: &Layout, instance: &str, request: 
         Ok(serde_json::from_slice::<Result<T, String>>(&reply)?)
     };
     let reply = tokio::time::timeout(REPLY_TIMEOUT, exchange).await;
-    match reply.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(reply) => reply.map_err(anyhow::Error::msg),
-        Err(error) => Err(anyhow!(
-            "{instance} does not answer: {error}\nhint:  `borealis status` shows its state"
-        )),
-    }
+    let reply: Result<_> = reply.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let reply = reply
+        .with_context(|| error!(Unavailable, "{instance} does not answer"; "`borealis status` shows its state"))?;
+    Ok(reply.map_err(|text| Error::from_text(code, &text))?)
 }
 
 /// Serves an instance's requests until its process ends.

@@ -5,12 +5,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use control_api::error;
 use ipnet::IpNet;
 use proxy::{Access, ListenError};
 use serde::{Deserialize, Serialize};
 
 /// In the first cluster's directory. It describes this host, so backups leave it out.
 pub const FILE: &str = "config/network.json";
+/// Replaces [`FILE`] when the directory is next started. `config set` writes it.
+pub const PENDING_FILE: &str = "config/network-pending.json";
 
 /// The content of [`FILE`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,12 +43,12 @@ impl Default for Network {
 impl Network {
     /// A directory without the file has the default: loopback only.
     pub fn load(directory: &Path) -> Result<Network> {
-        let path = directory.join(FILE);
-        let text = match std::fs::read(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Network::default()),
-            text => text.with_context(|| format!("read {}", path.display()))?,
-        };
-        serde_json::from_slice(&text).with_context(|| format!("{} cannot be understood", path.display()))
+        Ok(read(&directory.join(FILE))?.unwrap_or_default())
+    }
+
+    /// The pending settings if there are any, or else those in effect.
+    pub fn load_for_next_start(directory: &Path) -> Result<Network> {
+        read(&directory.join(PENDING_FILE))?.map_or_else(|| Network::load(directory), Ok)
     }
 
     /// Whether other machines can reach the endpoints.
@@ -95,24 +98,22 @@ impl Network {
         })
     }
 
-    /// One line for `up` and `status`; `None` if nothing is configured.
-    pub fn summary(&self) -> Option<String> {
-        if !self.is_remote() {
-            let text = "remote access:    off; the allowed networks take effect with `borealis up --listen ADDRESS`";
-            return (!self.allow.is_empty()).then(|| text.to_owned());
+    /// The settings as results show them.
+    pub fn describe(&self) -> control_api::status::Network {
+        control_api::status::Network {
+            listen: self.listen.clone(),
+            advertise: self.advertise.clone(),
+            allow: self.allow.iter().map(IpNet::to_string).collect(),
+            require_tls: self.require_tls,
         }
-        let tls = if self.require_tls { "required" } else { "optional" };
-        let allowed = match self.allow.is_empty() {
-            true => "nobody (see `borealis up --allow CIDR`)".to_owned(),
-            false => joined(&self.allow),
-        };
-        Some(format!(
-            "remote access:    listening on {}; TLS {tls}; allowed: {allowed}",
-            joined(&self.listen)
-        ))
     }
 }
 
-fn joined(items: &[impl ToString]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+fn read(path: &Path) -> Result<Option<Network>> {
+    let text = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text.with_context(|| format!("read {}", path.display()))?,
+    };
+    let invalid = || error!(InvalidConfiguration, "{} cannot be understood", path.display());
+    serde_json::from_slice(&text).map(Some).with_context(invalid)
 }

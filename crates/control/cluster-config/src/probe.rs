@@ -42,6 +42,13 @@ pub enum ProbeError {
     Connection(String),
 }
 
+impl ProbeError {
+    /// The reason in words, unless the daemon is merely not running.
+    pub fn fault(&self) -> Option<String> {
+        (*self != ProbeError::NotRunning).then(|| self.to_string())
+    }
+}
+
 impl From<io::Error> for ProbeError {
     fn from(error: io::Error) -> ProbeError {
         match error.kind() {

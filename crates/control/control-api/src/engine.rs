@@ -19,6 +19,14 @@ impl EngineName {
     /// Every engine.
     pub const ALL: [EngineName; 2] = [EngineName::Postgresql, EngineName::Mariadb];
 
+    /// The name that its makers use.
+    pub const fn title(self) -> &'static str {
+        match self {
+            EngineName::Postgresql => "PostgreSQL",
+            EngineName::Mariadb => "MariaDB",
+        }
+    }
+
     /// Whether it is the default, which stored files do not name.
     pub fn is_usual(&self) -> bool {
         *self == EngineName::default()

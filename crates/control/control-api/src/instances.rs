@@ -1,6 +1,46 @@
 //! Operations on instances, endpoints, clients and daemons.
 
+mod clients;
+mod daemons;
+mod endpoints;
+mod readers;
+mod settings;
+
+use crate::hosts::ConnectionString;
+pub use clients::{Client, ListClients, TerminateClients, Termination};
+pub use daemons::{
+    FailZone, KillDaemon, Killed, Named, PauseDaemon, RestartDaemons, Restarted, RestoreZone, StartDaemon, Started,
+    State, StopDaemon, ZoneChanged,
+};
+pub use endpoints::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint};
+pub use readers::{AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, TIER_MAX};
+pub use settings::{
+    CheckSettings, NewPassword, PASSWORD_BYTES_MAX, ReloadSettings, Reloaded, ResetPassword, RestoreSettings,
+    RestoredFile, SettingChange, SettingsReport, SettingsRestored,
+};
+
 operations! {
     /// An operation on instances, endpoints, clients and daemons.
-    InstanceRequest {}
+    InstanceRequest {
+        Query ListReaders -> Vec<Reader>;
+        Change AddReader -> ReaderAdded;
+        Change RemoveReader -> Removed;
+        Change FailOver -> FailedOver;
+        Query ListEndpoints -> Vec<Endpoint>;
+        Change AddEndpoint -> Endpoint;
+        Change RemoveEndpoint -> Removed;
+        Query ListClients -> Vec<Client>;
+        Change TerminateClients -> Termination;
+        Query CheckSettings -> SettingsReport;
+        Change RestoreSettings -> SettingsRestored;
+        Change ReloadSettings -> Reloaded;
+        Change ResetPassword -> ConnectionString;
+        Change RestartDaemons -> Restarted;
+        Change KillDaemon -> Killed;
+        Change StopDaemon -> Named;
+        Change StartDaemon -> Started;
+        Change PauseDaemon -> Named;
+        Change FailZone -> ZoneChanged;
+        Change RestoreZone -> ZoneChanged;
+    }
 }

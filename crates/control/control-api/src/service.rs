@@ -9,6 +9,7 @@ use crate::hosts::HostRequest;
 use crate::instances::InstanceRequest;
 use crate::notice::Observer;
 use crate::operation::{Effect, Operation};
+use crate::status::StatusRequest;
 use crate::storage::StorageRequest;
 
 macro_rules! areas {
@@ -47,6 +48,8 @@ areas! {
     Backup(BackupRequest),
     /// An operation on a host's directory and its configuration.
     Host(HostRequest),
+    /// A query for the status of a cluster.
+    Status(StatusRequest),
 }
 
 impl Request {

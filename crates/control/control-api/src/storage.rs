@@ -1,6 +1,27 @@
 //! Operations on storage nodes and volumes.
 
+mod nodes;
+mod retention;
+mod scrub;
+
+pub use nodes::{
+    AddStorageNode, DesiredState, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, Rebalancing,
+    Relocation, RelocationState, RemoveStorageNode, ReplaceStorageNode, StorageList, StorageNode, ZONES,
+};
+pub use retention::{GetRetention, Retention, SetRetention, describe_retention};
+pub use scrub::{ScrubOutcome, ScrubReport, ScrubStorage, ScrubbedNode, UnreachableNode};
+
 operations! {
     /// An operation on storage nodes and volumes.
-    StorageRequest {}
+    StorageRequest {
+        Query ListStorageNodes -> StorageList;
+        Change AddStorageNode -> StorageNode;
+        Change ReplaceStorageNode -> Relocation;
+        Change DrainStorageNode -> Relocation;
+        Change KeepStorageNode -> StorageNode;
+        Change RemoveStorageNode -> StorageNode;
+        Change ScrubStorage -> ScrubReport;
+        Query GetRetention -> Retention;
+        Change SetRetention -> Retention;
+    }
 }

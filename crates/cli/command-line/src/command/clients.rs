@@ -1,139 +1,94 @@
 //! `borealis clients`: lists the sessions of the endpoints, and terminates them.
 
-use std::io::{BufReader, Read, Write};
-use std::net::Shutdown;
-use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::Result;
 use clap::{ArgGroup, Args, Subcommand};
-use proxy::{LentClient, Selection, Termination};
-use serde::de::DeserializeOwned;
-use wire_format::handover::Call;
+use control_api::instances::{Client, ListClients, TerminateClients, Termination};
+use control_api::{require, word};
 
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::setup::configuration;
+use crate::output;
+use crate::session::Session;
 
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// The help of `clients`.
+pub const HELP: &str = "\
+Connections are pooled when there are more clients than backends. A pinned session keeps its backend, and is closed if that
+backend ends. Clients that use a TLS version before 1.3, or an instance's own port, appear only in pg_stat_activity.";
+
+const TERMINATE_HELP: &str = "\
+Each session receives error 57P01, as after pg_terminate_backend, and its open transaction is rolled back. The exit code is 1 if
+an id is unknown, or if a session has not ended within 3 seconds.
+
+Examples:
+  borealis clients terminate 1798653900123456
+  borealis clients terminate --role app --database shop";
 
 /// The command's arguments.
 #[derive(Args)]
 pub struct ClientsArguments {
-    /// Only those whose sessions hold what cannot move to another backend.
-    #[arg(long)]
-    tied: bool,
-    /// For programs.
-    #[arg(long, global = true)]
-    json: bool,
+    /// List only pinned sessions, whose state cannot move to another backend.
+    #[arg(long = "tied", visible_alias = "pinned")]
+    pinned: bool,
     #[command(subcommand)]
     action: Option<Action>,
 }
 
 #[derive(Subcommand)]
 enum Action {
-    /// End the sessions that match all given conditions, whether or not they have a backend.
-    #[command(group = ArgGroup::new("sessions").required(true).multiple(true), after_help = crate::help::CLIENTS_TERMINATE)]
+    /// Terminate the sessions that match all given conditions, whether or not they are attached to a backend.
+    #[command(group = ArgGroup::new("sessions").required(true).multiple(true), after_help = TERMINATE_HELP)]
     Terminate {
         /// Session ids, as `borealis clients` shows them.
         #[arg(value_name = "ID", group = "sessions")]
         ids: Vec<u64>,
-        /// The role name with which they logged in.
+        /// The role that they logged in as.
         #[arg(long, value_name = "NAME", group = "sessions")]
         role: Option<String>,
-        /// The database to which they connected.
+        /// The database that they connected to.
         #[arg(long, value_name = "NAME", group = "sessions")]
         database: Option<String>,
     },
 }
 
-/// Carries it out.
-pub fn run(layout: &Layout, arguments: ClientsArguments) -> Result<ExitCode> {
+/// Runs the command.
+pub fn run(session: &Session, arguments: ClientsArguments) -> Result<ExitCode> {
+    let is_pinned_only = arguments.pinned;
     let Some(Action::Terminate { ids, role, database }) = arguments.action else {
-        return list(layout, arguments.tied, arguments.json);
+        return session.run(ListClients { is_pinned_only }, |clients| print!("{}", table(clients)));
     };
-    ensure!(
-        !arguments.tied,
-        "--tied only filters the list\nhint:  pass the ids from `borealis clients --tied` to `terminate`"
-    );
-    terminate(layout, &Selection { ids, role, database }, arguments.json)
+    require!(!is_pinned_only, InvalidArgument, "--pinned only filters the list";
+        "pass the ids from `borealis clients --pinned` to `terminate`");
+    session.run_and_check(
+        TerminateClients { ids, role, database },
+        print_termination,
+        Termination::check,
+    )
 }
 
-fn terminate(layout: &Layout, selection: &Selection, as_json: bool) -> Result<ExitCode> {
-    let outcome: Termination = ask(layout, Call::Terminate, Some(selection))?;
-    match (as_json, &outcome.terminated[..]) {
-        (true, _) => println!("{}", serde_json::to_string_pretty(&outcome)?),
-        (false, []) => println!("sessions terminated: 0"),
-        (false, clients) => println!("{}sessions terminated: {}", table(clients), clients.len()),
+fn print_termination(Termination { terminated, .. }: &Termination) {
+    if !terminated.is_empty() {
+        print!("{}", table(terminated));
     }
-    let pending: Vec<_> = outcome.pending.iter().map(|client| client.id.to_string()).collect();
-    ensure!(
-        pending.is_empty(),
-        "these sessions have not ended yet: {}\nhint:  they end as soon as their backends react; check `borealis status`",
-        pending.join(", ")
-    );
-    let is_unknown = |id: &&u64| outcome.terminated.iter().all(|client| client.id != **id);
-    let unknown: Vec<_> = selection.ids.iter().filter(is_unknown).map(u64::to_string).collect();
-    ensure!(
-        unknown.is_empty(),
-        "no matching session has the id {}\nhint:  `borealis clients` lists the ids",
-        unknown.join(", ")
-    );
-    Ok(ExitCode::SUCCESS)
+    println!("sessions terminated: {}", terminated.len());
 }
 
-fn ask<T: DeserializeOwned>(layout: &Layout, call: Call, selection: Option<&Selection>) -> Result<T> {
-    let socket = configuration::of_proxy(layout, &Cluster::load(layout)?)?.handover_socket;
-    let socket = socket.context("no client is lent: `handover_socket` is null in config/proxy.json")?;
-    let exchange = || -> Result<T> {
-        let mut stream = UnixStream::connect(&socket)?;
-        stream.set_read_timeout(Some(ANSWER_LIMIT))?;
-        stream.write_all(call.to_string().as_bytes())?;
-        if let Some(selection) = selection {
-            stream.read_exact(&mut [0])?;
-            stream.write_all(&serde_json::to_vec(selection)?)?;
-            stream.shutdown(Shutdown::Write)?;
-        }
-        Ok(serde_json::from_reader(BufReader::new(stream))?)
-    };
-    exchange().map_err(|error| anyhow!("the proxy does not answer: {error}\nhint:  `borealis status` shows how it is"))
-}
-
-fn list(layout: &Layout, tied_only: bool, as_json: bool) -> Result<ExitCode> {
-    let mut clients: Vec<LentClient> = ask(layout, Call::List, None)?;
-    clients.retain(|client| client.tie.is_some() || !tied_only);
-    clients.sort_by(|one, other| {
-        (&one.database, &one.role, one.address).cmp(&(&other.database, &other.role, other.address))
-    });
-    match as_json {
-        true => println!("{}", serde_json::to_string_pretty(&clients)?),
-        false => print!("{}", table(&clients)),
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn table(clients: &[LentClient]) -> String {
-    let shown = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
-    let row = |client: &LentClient| {
-        // A client chooses these, and a terminal must not act on them.
+fn table(clients: &[Client]) -> String {
+    let row = |client: &Client| {
+        // A client chooses these names, and a terminal must not interpret them.
         let [role, database, application] =
             [&client.role, &client.database, &client.application].map(|name| name.escape_debug().to_string());
-        let (address, pid) = (
-            client.address.map(|address| address.to_string()),
-            client.pid.map(|pid| pid.to_string()),
-        );
         [
             client.id.to_string(),
-            shown(address),
+            word(&client.address),
             role,
             database,
             application,
             client.instance.clone(),
-            shown(pid),
-            client.tie.clone().unwrap_or_default(),
+            word(&client.pid),
+            client.pinned_by.clone().unwrap_or_default(),
         ]
     };
-    let head = [
+    let heading = [
         "id",
         "client",
         "role",
@@ -141,19 +96,7 @@ fn table(clients: &[LentClient]) -> String {
         "application",
         "instance",
         "backend",
-        "tied by",
-    ]
-    .map(str::to_owned);
-    let rows: Vec<_> = [head].into_iter().chain(clients.iter().map(row)).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 8] = std::array::from_fn(width);
-    let line = |row: &[String; 8]| {
-        let cells: Vec<_> = row
-            .iter()
-            .zip(widths)
-            .map(|(cell, width)| format!("{cell:<width$}"))
-            .collect();
-        cells.join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
+        "pinned by",
+    ];
+    output::table(heading, clients.iter().map(row))
 }

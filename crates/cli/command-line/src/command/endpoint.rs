@@ -1,88 +1,71 @@
-//! `borealis endpoint`: addresses of their own for some of the instances.
+//! `borealis endpoint`: lists the endpoints, and adds and removes custom ones.
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Subcommand;
+use control_api::instances::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint};
 
-use super::{give, order};
-use cluster_config::layout::{Cluster, Layout, Selection};
-use cluster_config::surface::order::{Answer, Order, Verb};
-use daemons::members;
+use crate::session::Session;
 
-/// What `borealis endpoint` does.
+/// The help of `endpoint`.
+pub const HELP: &str = "\
+A custom endpoint keeps its port and its instances, even when their roles change.
+
+Examples:
+  borealis endpoint add reports reader-2 reader-3
+  borealis endpoint add web --except reader-2 reader-3";
+
+/// The subcommands of `borealis endpoint`.
 #[derive(Subcommand)]
 pub enum EndpointCommand {
-    /// Make an endpoint that spreads new connections over some instances.
+    /// List all endpoints.
+    List,
+    /// Add a custom endpoint, which distributes new connections among some instances.
     Add {
-        /// What to call it: letters, digits, `-` and `_`.
+        /// Its name, of letters, digits, `-` and `_`.
         name: String,
-        /// Instances, such as reader-1 reader-2.
+        /// Its instances, such as reader-1 reader-2.
         #[arg(value_name = "INSTANCE", value_delimiter = ',', required_unless_present = "except")]
         instances: Vec<String>,
-        /// All instances but those that are named, also the writer and later ones.
+        /// Use all instances except the named ones, including the writer and instances that are added later.
         #[arg(long)]
         except: bool,
     },
-    /// Remove one. Its sessions go on.
+    /// Remove a custom endpoint. Its open sessions continue.
     Remove {
-        /// What it is called.
+        /// Its name.
         name: String,
     },
-    /// Show all endpoints.
-    List,
 }
 
-/// Carries it out.
-pub fn run(layout: &Layout, what: EndpointCommand) -> Result<ExitCode> {
-    let cluster = Cluster::load(layout)?;
-    match what {
+/// Runs the command.
+pub fn run(session: &Session, command: EndpointCommand) -> Result<ExitCode> {
+    match command {
+        EndpointCommand::List => session.run(ListEndpoints, |endpoints| endpoints.iter().for_each(print_row)),
         EndpointCommand::Add {
             name,
             instances,
             except,
         } => {
-            let members = Some(if except {
-                Selection::Except(instances)
-            } else {
-                Selection::Only(instances)
-            });
-            match give(
-                layout,
-                &Order {
-                    members,
-                    ..Order::new(Verb::EndpointAdd, &name)
-                },
-            )? {
-                Answer::Done(text) => {
-                    // The proxy listens by then.
-                    std::thread::sleep(2 * members::PAUSE);
-                    println!("{text}");
-                }
-                Answer::Failed(what) => bail!("{what}"),
-                _ => bail!("an answer to another order"),
-            }
+            let request = AddEndpoint {
+                name,
+                instances,
+                is_exclusion: except,
+            };
+            session.run(request, |added| println!("endpoint {}: {}", added.name, added.url))
         }
-        EndpointCommand::Remove { name } => return order(layout, Verb::EndpointRemove, &name),
-        EndpointCommand::List => {
-            let mut rows = vec![("cluster", cluster.port, "the writer".to_owned())];
-            rows.extend(
-                cluster
-                    .reader_port
-                    .map(|port| ("reader", port, "the readers".to_owned())),
-            );
-            for endpoint in &cluster.endpoints {
-                let serving = cluster
-                    .instances
-                    .iter()
-                    .filter(|one| !one.retired && endpoint.members.has(&one.name));
-                let names: Vec<&str> = serving.map(|instance| instance.name.as_str()).collect();
-                rows.push((&endpoint.name, endpoint.port, names.join(", ")));
-            }
-            for (name, port, members) in rows {
-                println!("{name:<12} {}  {members}", layout.url(port)?);
-            }
-        }
+        EndpointCommand::Remove { name } => session.run(RemoveEndpoint { name }, |removed| {
+            println!("endpoint {} is removed", removed.name);
+        }),
     }
-    Ok(ExitCode::SUCCESS)
+}
+
+fn print_row(endpoint: &Endpoint) {
+    let members = match endpoint.name.as_str() {
+        "cluster" => "the writer".to_owned(),
+        "reader" => "the readers".to_owned(),
+        _ => endpoint.instances.join(", "),
+    };
+    println!("{:<12} {}  {members}", endpoint.name, endpoint.url);
 }

@@ -3,28 +3,24 @@
 use std::io::{IsTerminal, Read};
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Subcommand;
+use control_api::instances::{NewPassword, PASSWORD_BYTES_MAX, ResetPassword};
+use control_api::{error, require};
 
-use super::connection_string::ConnectionString;
-use super::done;
-use crate::output;
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::setup;
-use cluster_config::surface::order::{Order, Password, Verb};
-
-const PASSWORD_BYTES_MAX: usize = 256;
+use crate::session::Session;
 
 const RESET_HELP: &str = "\
 This needs no login and no restart. The account (postgres, or admin in MariaDB) is created if it was dropped or renamed, gets
-all privileges, and is no longer locked or expired. Open sessions continue.
+all privileges, and is no longer locked or expired. Open sessions continue. --json prints the same fields as
+`borealis connection-string --json`.
 
 Examples:
   borealis password reset                    a new random password
   borealis password reset --keep             after a dump or a backtrack has changed the account
   borealis password reset --stdin < FILE";
 
-/// What `borealis password` does.
+/// The subcommands of `borealis password`.
 #[derive(Subcommand)]
 pub enum PasswordCommand {
     /// Give the administrator's account a new password, and restore its access.
@@ -36,49 +32,30 @@ pub enum PasswordCommand {
         /// Read the new password from a pipe or a file on standard input.
         #[arg(long)]
         stdin: bool,
-        /// Print JSON, as `connection-string --json` does.
-        #[arg(long)]
-        json: bool,
     },
 }
 
 /// Runs the command.
-pub fn run(layout: &Layout, PasswordCommand::Reset { keep, stdin, json }: PasswordCommand) -> Result<ExitCode> {
-    Cluster::load(layout)?;
+pub fn run(session: &Session, PasswordCommand::Reset { keep, stdin }: PasswordCommand) -> Result<ExitCode> {
     let password = match (keep, stdin) {
-        (true, _) => layout.password()?,
+        (true, _) => NewPassword::Stored,
         (_, true) => {
-            ensure!(
-                !std::io::stdin().is_terminal(),
-                "a terminal would show the password\nhint:  pass it through a pipe or from a file"
-            );
-            read_password(std::io::stdin())?
+            require!(!std::io::stdin().is_terminal(), InvalidArgument, "a terminal would show the password";
+                "pass it through a pipe or from a file");
+            NewPassword::Given(read_password(std::io::stdin())?)
         }
-        _ => setup::random_password()?,
+        _ => NewPassword::Random,
     };
-    let order = Order {
-        password: Some(Password(password)),
-        ..Order::new(Verb::PasswordReset, "")
-    };
-    let message = done(layout, &order)?;
-    let connection = ConnectionString::of(layout, "cluster")?;
-    match json {
-        true => output::json(&connection)?,
-        false => println!("{message}\ncluster endpoint: {}", connection.url),
-    }
-    Ok(ExitCode::SUCCESS)
+    session.run(ResetPassword { password }, |reset| {
+        println!("the password is reset\ncluster endpoint: {}", reset.url);
+    })
 }
 
+/// Reads more than the longest password, so that a longer one is refused rather than truncated.
 fn read_password(input: impl Read) -> Result<String> {
-    let text = std::io::read_to_string(input.take(2 * PASSWORD_BYTES_MAX as u64)).context("read the password")?;
-    let password = text.trim_end_matches(['\r', '\n']);
-    ensure!(
-        (1..=PASSWORD_BYTES_MAX).contains(&password.len())
-            && !password.contains(char::is_control)
-            && password == password.trim(),
-        "this cannot be a password\nhint:  give one line of 1 to {PASSWORD_BYTES_MAX} bytes, without control characters or surrounding blanks"
-    );
-    Ok(password.to_owned())
+    let text = std::io::read_to_string(input.take(2 * PASSWORD_BYTES_MAX as u64))
+        .context(error!(InvalidArgument, "cannot read the password"))?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 #[cfg(test)]
@@ -86,10 +63,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_taken_exactly_or_refused() {
-        assert_eq!(read_password("it's @ \\ö\r\n".as_bytes()).unwrap(), "it's @ \\ö");
-        for input in ["", "\n", " a", "a ", "a\nb", "a\0", &"a".repeat(PASSWORD_BYTES_MAX + 1)] {
-            assert!(read_password(input.as_bytes()).is_err(), "{input:?}");
-        }
+    fn only_the_line_ending_is_removed() {
+        assert_eq!(read_password(" it's @ \\ö \r\n".as_bytes()).unwrap(), " it's @ \\ö ");
+        let long = "a".repeat(PASSWORD_BYTES_MAX + 1);
+        assert_eq!(read_password(long.as_bytes()).unwrap(), long);
     }
 }

@@ -1,147 +1,98 @@
-//! `borealis reader`, and `borealis failover`, which makes one the writer.
+//! `borealis reader`, and `borealis failover`, which promotes a reader.
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Subcommand;
-use compute::status::{InstanceState, Role};
+use control_api::instances::{AddReader, FailOver, FailedOver, ListReaders, Reader, RemoveReader, TIER_MAX};
+use control_api::word;
 
-use super::{ask_agent, give, order};
-use cluster_config::asking::instance_status_blocking;
-use cluster_config::layout::{Cluster, Layout, TIER_MAX};
-use cluster_config::surface::order::{Answer, Order, Verb};
-use daemons::members;
+use crate::output;
+use crate::session::Session;
 
-/// How long a command waits for an instance. The instance itself goes on trying.
-const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How long `failover` waits for the old writer to return as a reader.
-const FOLLOWING_LIMIT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(5);
+/// The help of `reader`.
+pub const HELP: &str = "\
+A reader is a read replica on the writer's volume. It copies no data, and it is promoted if the writer fails. The reader endpoint
+distributes new connections among the readers. A cluster can have up to 15 readers.
 
-/// What `borealis reader` does.
+Examples:
+  borealis reader list
+  borealis reader add --tier 0
+  borealis reader remove reader-1";
+
+/// The help of `failover`.
+pub const FAILOVER_HELP: &str = "\
+This is a planned failover, also known as a switchover. A reader is promoted with its sessions and its cache, and the old writer
+returns as a reader. If there is no reader, a new instance starts. The storage nodes reject the old writer from then on.
+
+Clients of the endpoints stay connected, and keep their settings and prepared statements. Pinned sessions, such as those with
+temporary tables, are closed and can reconnect immediately.
+
+Examples:
+  borealis failover
+  borealis switchover --to reader-2";
+
+/// The subcommands of `borealis reader`.
 #[derive(Subcommand)]
 pub enum ReaderCommand {
-    /// Start one more reader, and return when it answers.
+    /// List the readers with their states and their replica lag.
+    List,
+    /// Add a reader, and wait until it accepts connections.
     Add {
-        /// Readers of lower tiers become the writer first: 0 to 15 [default: 1]
+        /// The promotion tier, from 0 to 15. Readers of lower tiers are promoted first [default: 1]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..=i64::from(TIER_MAX)))]
         tier: Option<u8>,
     },
-    /// End a reader, with its sessions.
+    /// Remove a reader, and close its sessions.
     Remove {
-        /// Such as reader-1.
+        /// The reader, such as reader-1.
         name: String,
     },
 }
 
-/// Carries it out.
-pub fn run(layout: &Layout, what: ReaderCommand) -> Result<ExitCode> {
-    let tier = match what {
-        ReaderCommand::Add { tier } => tier,
-        ReaderCommand::Remove { name } => return order(layout, Verb::ReaderRemove, &name),
+/// Runs `borealis reader`.
+pub fn run(session: &Session, command: ReaderCommand) -> Result<ExitCode> {
+    match command {
+        ReaderCommand::List => session.run(ListReaders, |readers| print!("{}", table(readers))),
+        ReaderCommand::Add { tier } => session.run(AddReader { tier }, |added| {
+            println!("{} follows the writer", added.reader.name);
+            println!("reader endpoint:  {}", added.reader_endpoint);
+        }),
+        ReaderCommand::Remove { name } => {
+            session.run(RemoveReader { name }, |removed| println!("{} is removed", removed.name))
+        }
+    }
+}
+
+/// Runs `borealis failover`.
+pub fn failover(session: &Session, to: Option<String>) -> Result<ExitCode> {
+    session.run(FailOver { to }, print_failover)
+}
+
+fn table(readers: &[Reader]) -> String {
+    let row = |reader: &Reader| {
+        [
+            reader.name.clone(),
+            word(&reader.state),
+            word(&reader.promotion_tier),
+            word(&reader.lag_ms),
+            reader.address.clone(),
+        ]
     };
-    Cluster::load(layout)?;
-    match give(
-        layout,
-        &Order {
-            tier,
-            ..Order::new(Verb::ReaderAdd, "")
-        },
-    )? {
-        Answer::Coming(name) => {
-            wait_for_readers(layout, [name.as_str()])?;
-            println!("{name} follows the writer");
-            print_endpoint(layout)?;
-        }
-        Answer::Failed(what) => bail!("{what}"),
-        _ => bail!("an answer to another order"),
-    }
-    Ok(ExitCode::SUCCESS)
+    output::table(
+        ["reader", "state", "tier", "lag ms", "address"],
+        readers.iter().map(row),
+    )
 }
 
-/// Makes a reader the writer, or else a new instance.
-pub fn failover(layout: &Layout, to: Option<&str>) -> Result<ExitCode> {
-    Cluster::load(layout)?;
-    match ask_agent(layout, Verb::Failover, to.unwrap_or_default())? {
-        Answer::Promoted { name, held } => {
-            let named = Instant::now();
-            wait_for(layout, &name, Role::Writer)?;
-            let still = (held + named.elapsed()).as_millis();
-            let followers = match followers_count(layout)? {
-                1 => "1 reader follows".to_owned(),
-                count => format!("{count} readers follow"),
-            };
-            println!("{name} is the writer now; writes stood still for {still} ms, {followers}");
-        }
-        Answer::Done(text) => println!("{text}"),
-        Answer::Failed(what) => bail!("{what}"),
-        _ => bail!("an answer to another order"),
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-/// How many readers hear the writer, once all that run do, or it has taken long.
-fn followers_count(layout: &Layout) -> Result<usize> {
-    let (cluster, began) = (Cluster::load(layout)?, Instant::now());
-    let Answer::List(listed) = ask_agent(layout, Verb::List, "")? else {
-        bail!("an answer to another order");
+fn print_failover(outcome: &FailedOver) {
+    let FailedOver { writer, previous, .. } = outcome;
+    let Some((paused_ms, count)) = outcome.writes_paused_ms.zip(outcome.readers_following) else {
+        return println!("{writer} takes over from {previous}");
     };
-    let rests = |name: &str| listed.iter().any(|one| one.name == name && (one.stopped || one.paused));
-    let follows = |name: &str| loop {
-        let status = instance_status_blocking(layout, name).unwrap_or_default();
-        let follows = status.state == InstanceState::Available && status.hears_writer == Some(true);
-        if follows || FOLLOWING_LIMIT < began.elapsed() {
-            return follows;
-        }
-        std::thread::sleep(members::PAUSE);
+    let followers = match count {
+        1 => "1 reader follows".to_owned(),
+        _ => format!("{count} readers follow"),
     };
-    Ok(cluster
-        .readers()
-        .filter(|reader| !rests(&reader.name) && follows(&reader.name))
-        .count())
-}
-
-/// Waits until they answer, and the endpoints have had the time to see that.
-pub(super) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Item = &'a str>) -> Result<()> {
-    let waited: Vec<()> = names
-        .into_iter()
-        .map(|name| wait_for(layout, name, Role::Reader))
-        .collect::<Result<_>>()?;
-    if !waited.is_empty() {
-        std::thread::sleep(2 * members::PAUSE);
-    }
-    Ok(())
-}
-
-/// Tells where the readers take clients, if the cluster ever had one.
-pub(super) fn print_endpoint(layout: &Layout) -> Result<()> {
-    if let Some(port) = Cluster::load(layout)?.reader_port {
-        println!("reader endpoint:  {}", layout.url(port)?);
-    }
-    Ok(())
-}
-
-fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        let status = instance_status_blocking(layout, name).unwrap_or_default();
-        if (status.role, status.state) == (Some(role), InstanceState::Available) {
-            return Ok(());
-        }
-        if let Some(failure) = status.failure {
-            bail!("{name}: {failure}");
-        }
-        if (role, status.role) == (Role::Writer, Some(Role::Reader))
-            && Cluster::load(layout)?.readers().any(|reader| reader.name == name)
-        {
-            bail!("{name} was replaced in its turn\nhint:  `borealis status` shows who the writer is");
-        }
-        if READY_LIMIT < began.elapsed() {
-            bail!(
-                "{name} does not answer yet, and goes on trying\nhint:  `borealis status` shows what is missing, `borealis logs {name}` why"
-            );
-        }
-        std::thread::sleep(POLL.max(began.elapsed() / 32));
-    }
+    println!("{writer} is the writer now; writes were paused for {paused_ms} ms, {followers}");
 }

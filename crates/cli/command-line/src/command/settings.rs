@@ -1,6 +1,5 @@
-//! `borealis settings`: what keeps PostgreSQL from starting, what has changed since it started last, and the way back.
+//! `borealis settings`: checks PostgreSQL's settings, and restores those of its last successful start.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -9,203 +8,123 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use compute_postgresql::settings_check::{self, SettingsError};
-use compute_postgresql::settings_files::{AUTHENTICATION, Setting, SettingsFiles};
-use compute_postgresql::settings_that_worked::SettingsThatWorked;
-use compute_postgresql::user_settings;
+use control_api::instances::{CheckSettings, RestoreSettings, SettingChange, SettingsReport, SettingsRestored};
 
-use cluster_config::asking::instance_status_blocking;
-use cluster_config::layout::{Cluster, Layout};
+use crate::session::Session;
 
-/// What `--help` teaches.
+/// The help of `settings`.
 pub const HELP: &str = "\
-Settings stand in DIR/postgresql.conf and what that includes, in the environment of the last `borealis up` that named any
-(DIR/config/postgresql-environment.conf), and in DIR/postgresql.auto.conf, which ALTER SYSTEM writes. The last word counts.
-Each time that PostgreSQL is available after a start, its settings files are remembered, DIR/pg_hba.conf and DIR/pg_ident.conf
-among them.
+PostgreSQL reads its settings from DIR/postgresql.conf and the files that it includes, then from the environment of the last
+`borealis up` that set any (DIR/config/postgresql-environment.conf), then from DIR/postgresql.auto.conf, which ALTER SYSTEM writes.
+The last value takes effect. After each successful start, these files are saved, together with DIR/pg_hba.conf and
+DIR/pg_ident.conf. The exit code is 1 if PostgreSQL would not start.
 
 Examples:
-  borealis settings            before a restart: would PostgreSQL start, and what would be new?
-  borealis settings restore    put back what it started with last; what is there now is kept beside it, as FILE.replaced-1";
+  borealis settings            check the settings before a restart, and list the changes
+  borealis settings restore    restore the saved files; each current file is kept as FILE.replaced-1";
 
-/// What may be done with them.
+/// The subcommands of `borealis settings`.
 #[derive(Subcommand)]
 pub enum SettingsCommand {
-    /// Put the settings files back that PostgreSQL started with last. What is there now is kept beside them.
+    /// Restore the settings files of the last successful start. The current files are kept under other names.
     Restore,
 }
 
-/// Does it.
-pub fn run(layout: &Layout, what: Option<SettingsCommand>) -> Result<ExitCode> {
-    let cluster = Cluster::load(layout)?;
-    let owner = std::fs::metadata(layout.directory()).context("whose directory it is")?;
-    if rustix::process::geteuid().is_root() && owner.uid() != 0 {
-        return as_owner(layout, &owner, what.is_some());
+/// Runs the command on a cluster in `directory`.
+pub fn run(session: &Session, directory: &Path, command: Option<SettingsCommand>) -> Result<ExitCode> {
+    // If the directory cannot be examined, the operation reports why.
+    if let Ok(owner) = std::fs::metadata(directory)
+        && owner.uid() != 0
+        && rustix::process::geteuid().is_root()
+    {
+        return run_as_owner(session, directory, &owner, command.is_some());
     }
-    match what {
-        None => show(layout, &cluster),
-        Some(SettingsCommand::Restore) => restore(layout),
+    match command {
+        None => session.run_with_code(CheckSettings, print_report, |report| match report.failure {
+            None => ExitCode::SUCCESS,
+            Some(_) => ExitCode::FAILURE,
+        }),
+        Some(SettingsCommand::Restore) => session.run(RestoreSettings, print_restored),
     }
 }
 
-/// Root does nothing in the directory of another user, where a link may lead anywhere, and loads none of its libraries.
-fn as_owner(layout: &Layout, owner: &Metadata, restores: bool) -> Result<ExitCode> {
-    let failed = Command::new("/proc/self/exe")
+/// Root must not follow another user's links or load that user's libraries, so the command continues as the owner.
+fn run_as_owner(session: &Session, directory: &Path, owner: &Metadata, restores: bool) -> Result<ExitCode> {
+    let failure = Command::new("/proc/self/exe")
         .arg("settings")
         .args(restores.then_some("restore"))
-        .args(layout.arguments())
+        .args(session.is_json.then_some("--json"))
+        .args(session.is_dry_run.then_some("--dry-run"))
+        .args(session.is_confirmed.then_some("--yes"))
+        .args(session.cluster.iter().map(|name| format!("--cluster={name}")))
+        .args(
+            session
+                .idempotency_key
+                .iter()
+                .map(|key| format!("--idempotency-key={key}")),
+        )
+        .arg("--dir")
+        .arg(directory)
         .current_dir("/")
         .uid(owner.uid())
         .gid(owner.gid())
         .exec();
-    Err(failed).context("go on as the user whom the cluster belongs to")
+    Err(failure).context("continue as the owner of the cluster")
 }
 
-fn show(layout: &Layout, cluster: &Cluster) -> Result<ExitCode> {
-    let directory = layout.directory();
-    let files = user_settings::read(directory)?;
-    let failure = failure(layout, cluster, &files)?;
-    match &failure {
+fn print_report(report: &SettingsReport) {
+    match &report.failure {
         Some(failure) => println!("PostgreSQL does not start with these settings:\n{failure}"),
-        None => println!("PostgreSQL takes these settings."),
+        None => println!("PostgreSQL accepts these settings."),
     }
-    let Some(worked) = SettingsThatWorked::read(directory)? else {
-        return Ok(code(failure.is_none()));
-    };
-    let changes = changes(directory, &worked.settings(directory), &files);
-    if changes.is_empty() {
-        println!("They are those that it started with last.");
-    } else {
-        println!("\nChanged since it started last:");
-        changes.iter().for_each(|change| println!("  {change}"));
-    }
-    if failure.is_some() && !changes.is_empty() {
-        println!("\nhint:  `borealis settings restore` puts those back that it started with last");
-    }
-    Ok(code(failure.is_none()))
-}
-
-fn code(is_right: bool) -> ExitCode {
-    if is_right { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// What PostgreSQL says of the files as they are now, or else what the writer says that cannot start it.
-fn failure(layout: &Layout, cluster: &Cluster, files: &SettingsFiles) -> Result<Option<String>> {
-    let scratch = std::env::temp_dir().join(format!("borealis-settings-{}", std::process::id()));
-    match settings_check::check(&Layout::postgresql_bin(), layout.directory(), files, &scratch) {
-        Err(SettingsError::Refused(why)) => return Ok(Some(why)),
-        checked => drop(checked?),
-    }
-    let status = cluster
-        .writer()
-        .and_then(|writer| instance_status_blocking(layout, &writer.name));
-    let said = status.and_then(|status| status.failure);
-    Ok(said.map(|said| said.split("\nhint:").next().unwrap_or_default().to_owned()))
-}
-
-/// What differs, a line each.
-fn changes(directory: &Path, then: &SettingsFiles, now: &SettingsFiles) -> Vec<String> {
-    let (before, after) = (counting(then), counting(now));
-    let names: BTreeSet<&str> = before.keys().chain(after.keys()).copied().collect();
-    let mut changes = Vec::new();
-    for name in names {
-        let was = before.get(name).map(|setting| &setting.value);
-        match after.get(name) {
-            Some(is) if was != Some(&is.value) => changes.push(format!(
-                "{name} = {} ({}): {}, line {}",
-                is.value,
-                was.map_or_else(|| "was not set".to_owned(), |was| format!("was {was}")),
-                is.file.display(),
-                is.line
-            )),
-            None => changes.push(format!(
-                "{name} is not set any more (was {})",
-                was.map_or("", String::as_str)
-            )),
-            _ => {}
+    match report.changes.as_deref() {
+        None => {}
+        Some([]) => println!("They are unchanged since its last successful start."),
+        Some(changes) => {
+            println!("\nChanged since its last successful start:");
+            changes.iter().for_each(|change| println!("  {}", describe(change)));
+            if report.failure.is_some() {
+                println!("\nhint:  `borealis settings restore` undoes these changes");
+            }
         }
     }
-    for path in AUTHENTICATION.map(|name| directory.join(name)) {
-        if then.files.get(&path) != now.files.get(&path) {
-            changes.push(format!("{} is another one", path.display()));
-        }
-    }
-    if changes.is_empty() && then.files != now.files {
-        changes.push("nothing but comments, or where settings stand".to_owned());
-    }
-    changes
 }
 
-/// The settings that count, by their names.
-fn counting(files: &SettingsFiles) -> BTreeMap<&str, &Setting> {
-    let settings = files.settings.iter();
-    let settings = settings.filter(|setting| !setting.name.starts_with("include"));
-    settings.map(|setting| (setting.name.as_str(), setting)).collect()
+fn describe(change: &SettingChange) -> String {
+    match change {
+        SettingChange::Set {
+            name,
+            value,
+            previous,
+            file,
+            line,
+        } => {
+            let previous = previous.as_deref().unwrap_or("not set");
+            format!("{name} = {value} (was {previous}): {}, line {line}", file.display())
+        }
+        SettingChange::Unset { name, previous } => format!("{name} is no longer set (was {previous})"),
+        SettingChange::Authentication { file } => format!("{} has changed", file.display()),
+        SettingChange::Formatting => "only comments or the positions of settings have changed".to_owned(),
+    }
 }
 
-fn restore(layout: &Layout) -> Result<ExitCode> {
-    let directory = layout.directory();
-    let worked = SettingsThatWorked::read(directory)?;
-    let worked = worked.context(
-        "no settings are remembered: PostgreSQL has not started yet\nhint:  `borealis settings` shows what keeps it from that",
-    )?;
-    let restored = worked.restore(directory, &SettingsFiles::read(directory))?;
-    for (file, aside) in &restored.files {
-        match aside {
-            Some(aside) => println!(
-                "{}: put back; what stood there is in {}",
-                file.display(),
-                aside.display()
-            ),
-            None => println!("{}: put back", file.display()),
+fn print_restored(outcome: &SettingsRestored) {
+    for restored in &outcome.restored {
+        let file = restored.file.display();
+        match &restored.replaced {
+            Some(replaced) => println!("{file}: restored; the replaced file is {}", replaced.display()),
+            None => println!("{file}: restored"),
         }
     }
-    for file in &restored.outside {
+    for file in &outcome.skipped {
         println!(
-            "{}: left alone, since it is not in the cluster's directory",
+            "{}: skipped, because it is outside the cluster's directory",
             file.display()
         );
     }
-    if restored.files.is_empty() {
-        println!("the settings are those that PostgreSQL started with last");
+    if outcome.restored.is_empty() {
+        println!("the settings are unchanged since PostgreSQL's last successful start");
     } else {
-        println!("PostgreSQL reads them when it starts, or with `borealis reload`");
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_has_changed_is_told_with_its_place() {
-        let directory = Path::new("/c");
-        let files = |settings: &[(&str, &str)]| SettingsFiles {
-            settings: settings
-                .iter()
-                .zip(1..)
-                .map(|((name, value), line)| Setting {
-                    file: directory.join("postgresql.conf"),
-                    line,
-                    name: (*name).to_owned(),
-                    value: (*value).to_owned(),
-                })
-                .collect(),
-            files: BTreeMap::from([(directory.join("postgresql.conf"), format!("{settings:?}").into_bytes())]),
-        };
-        let then = files(&[("work_mem", "1MB"), ("port", "1"), ("work_mem", "2MB")]);
-        let now = files(&[("work_mem", "3MB"), ("include", "x"), ("max_connections", "9")]);
-        assert_eq!(
-            changes(directory, &then, &now),
-            [
-                "max_connections = 9 (was not set): /c/postgresql.conf, line 3",
-                "port is not set any more (was 1)",
-                "work_mem = 3MB (was 2MB): /c/postgresql.conf, line 1",
-            ]
-        );
-        assert!(changes(directory, &then, &then).is_empty());
-        let other = files(&[("port", "1"), ("work_mem", "2MB")]);
-        assert_eq!(changes(directory, &then, &other).len(), 1, "only where they stand");
+        println!("the settings take effect at the next start, or with `borealis reload`");
     }
 }

@@ -1,383 +1,211 @@
-//! `borealis storage`: the storage nodes, and moving copies between them.
-//!
-//! What is asked for is kept by the control process and carried out by the instance that holds the epoch, whether this command
-//! waits for it or not.
+//! `borealis storage`: the storage nodes, and the relocation of segments between them.
 
-use std::collections::BTreeSet;
+mod scrub;
+
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::Result;
 use clap::Subcommand;
-use compute::status::{ChangeStatus, InstanceStatus};
-use metadata_store::Client;
-use metadata_store::message::{DesiredNodeState, Roster};
+use control_api::storage::{
+    AddStorageNode, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, Relocation, RelocationState,
+    RemoveStorageNode, ReplaceStorageNode, ScrubReport, ScrubStorage, StorageList, ZONES,
+};
+use control_api::word;
 
-use crate::command::{ask_agent, order, scrub};
-use cluster_config::asking::{copies_count, copies_of_clusters, instance_status, kept_volumes, volumes};
-use cluster_config::layout::{Cluster, Layout};
-use cluster_config::surface::order::Verb;
-use cluster_config::surface::storage::{ListedNode, StorageList};
-use cluster_config::surface::word;
+use crate::output;
+use crate::session::Session;
 
-/// How often it is looked how far something is.
-const POLL: Duration = Duration::from_millis(200);
-/// How long the writer may say nothing of an order before the command says so.
-const SILENCE_LIMIT: Duration = Duration::from_secs(10);
-/// How long the writer may know of no place for a copy before that is believed: it asks every node how it is once a second.
-const SPARE_LIMIT: Duration = Duration::from_secs(5);
-const MIB: u64 = 1 << 20;
+/// The help of `storage`.
+pub const HELP: &str = "\
+Each protection group has six segments, two in each zone. Storage nodes beyond the first six are spares. When a node is lost or
+drained, the writer rebuilds its segments on a spare in the same zone, a few at a time, while the cluster stays available. The
+work continues if the command is interrupted or the writer fails over.
 
-/// `borealis storage …`
+Examples:
+  borealis storage list
+  borealis storage add --zone b       add a spare, storage-7
+  borealis storage replace storage-3  rebuild its segments on storage-7";
+
+const LIST_HELP: &str = "\
+The desired state of a node is keep (the default), replace (its segments are being rebuilt) or drain (it is being emptied, and
+receives no segments). `borealis status` shows the state of the segments.";
+
+const ADD_HELP: &str = "\
+The node is permanent: `borealis down` stops it, and `borealis up` starts it. It receives segments when a node of its zone has
+been unreachable for long enough, or after `borealis storage replace` or `borealis storage drain`.
+
+Examples:
+  borealis storage add
+  borealis storage add --zone c";
+
+const REPLACE_HELP: &str = "\
+The segments are rebuilt from the remaining five, on other nodes of the same zone. If NAME has returned without its files and
+there is no other node, they are rebuilt on NAME. If NAME returns with its segments before the new ones are complete, it keeps them.
+
+This happens automatically once a node has been unreachable for the time set with `borealis up --replace-after`. If only three
+of six segments remain, which is too few for writes, run the command for each node that is lost permanently.
+
+Examples:
+  borealis storage replace storage-3
+  borealis storage replace storage-3 --no-wait";
+
+const DRAIN_HELP: &str = "\
+Drain a node before you retire its disk. This needs another node in the same zone, which `borealis storage add` provides.
+
+Examples:
+  borealis storage drain storage-3
+  borealis storage remove storage-3   once it is empty";
+
+const KEEP_HELP: &str = "\
+Segments that have already moved stay on their new nodes. Incomplete new segments are deleted, and NAME keeps the originals.
+`borealis storage list` shows the desired state of each node.";
+
+const REMOVE_HELP: &str = "\
+The command fails while any segment is assigned to the node, even a lost one. Run `borealis storage drain NAME` first.";
+
+/// The subcommands of `borealis storage`.
 #[derive(Subcommand)]
 pub enum StorageCommand {
-    /// Show the storage nodes: what they hold, and what is wanted of them.
-    #[command(after_help = crate::help::STORAGE_LIST)]
-    List {
-        /// As JSON, for scripts.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Start one more storage node: a spare, until a copy moves to it.
-    #[command(after_help = crate::help::STORAGE_ADD)]
+    /// List the storage nodes with their segments and their desired states.
+    #[command(after_help = LIST_HELP)]
+    List,
+    /// Add a storage node, which is a spare until it receives a segment.
+    #[command(after_help = ADD_HELP)]
     Add {
-        /// Its zone; the one with the fewest nodes, if left away.
-        #[arg(long, value_parser = ["a", "b", "c"])]
+        /// Its zone [default: the zone with the fewest nodes]
+        #[arg(long, value_parser = ZONES)]
         zone: Option<String>,
     },
-    /// Have new copies made in the place of those that NAME has, or has lost.
-    #[command(after_help = crate::help::STORAGE_REPLACE)]
+    /// Rebuild the segments that a node has or has lost.
+    #[command(after_help = REPLACE_HELP)]
     Replace {
-        /// Such as storage-3.
+        /// The node, such as storage-3.
         name: String,
-        /// Return at once; it goes on by itself.
+        /// Return immediately; the work continues in the background.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Move every copy away from NAME, and give it no other ones.
-    #[command(after_help = crate::help::STORAGE_DRAIN)]
+    /// Move all segments away from a node, and assign it no others.
+    #[command(after_help = DRAIN_HELP)]
     Drain {
-        /// Such as storage-3.
+        /// The node, such as storage-3.
         name: String,
-        /// Return at once; it goes on by itself.
+        /// Return immediately; the work continues in the background.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Call `replace` or `drain` off: NAME keeps what it still has, and may get copies again.
-    #[command(after_help = crate::help::STORAGE_KEEP)]
+    /// Cancel `replace` or `drain`: the node keeps its remaining segments, and may receive more.
+    #[command(after_help = KEEP_HELP)]
     Keep {
-        /// Such as storage-3.
+        /// The node, such as storage-3.
         name: String,
     },
-    /// Read everything that NAME, or every node, has at rest again, and mend what is damaged.
-    #[command(after_help = crate::help::STORAGE_SCRUB)]
+    /// Verify all files of one node or of all nodes, and repair the damaged ones.
+    #[command(after_help = scrub::HELP)]
     Scrub {
-        /// Such as storage-3.
+        /// The node, such as storage-3.
         #[arg(required_unless_present = "all", conflicts_with = "all")]
         name: Option<String>,
-        /// Every storage node.
+        /// Scrub all storage nodes.
         #[arg(long)]
         all: bool,
-        /// Wait until all is read, and what was found is mended.
+        /// Wait until the scrub and the repairs have ended.
         #[arg(long)]
         wait: bool,
     },
-    /// Stop a storage node that holds no copies, for good, and delete its folder.
-    #[command(after_help = crate::help::STORAGE_REMOVE)]
+    /// Remove a storage node that has no segments, and delete its files.
+    #[command(after_help = REMOVE_HELP)]
     Remove {
-        /// Such as storage-3.
+        /// The node, such as storage-3.
         name: String,
     },
 }
 
-/// Does it.
-pub fn run(layout: &Layout, command: StorageCommand) -> Result<ExitCode> {
-    let cluster = Cluster::load(layout)?;
-    let control = layout.control();
+/// Runs the command.
+pub fn run(session: &Session, command: StorageCommand) -> Result<ExitCode> {
     match command {
-        StorageCommand::List { json } => super::block_on(list(layout, &cluster, &control, json)),
-        StorageCommand::Add { zone } => order(layout, Verb::StorageAdd, zone.as_deref().unwrap_or_default()),
+        StorageCommand::List => session.run(ListStorageNodes, |list| print!("{}", table(list))),
+        StorageCommand::Add { zone } => session.run(AddStorageNode { zone }, |node| {
+            println!("{} is being started in zone {} as a spare", node.name, node.zone);
+        }),
         StorageCommand::Replace { name, no_wait } => {
-            check_name(&cluster, &name)?;
-            ask_agent(layout, Verb::List, "")?;
-            super::block_on(replace(layout, &control, &name, !no_wait))
+            session.run(ReplaceStorageNode { name, waits: !no_wait }, print_replacement)
         }
-        StorageCommand::Drain { name, no_wait } => {
-            check_name(&cluster, &name)?;
-            ask_agent(layout, Verb::List, "")?;
-            super::block_on(drain(layout, &control, &name, !no_wait))
-        }
-        StorageCommand::Keep { name } => {
-            check_name(&cluster, &name)?;
-            super::block_on(async {
-                wish(&control, &name, DesiredNodeState::Keep).await?;
-                for (further, _) in volumes(layout).await?.iter().skip(1) {
-                    wish(&further.control(), &name, DesiredNodeState::Keep).await?;
-                }
-                anyhow::Ok(())
-            })?;
-            println!("{name} keeps what it has");
-            Ok(ExitCode::SUCCESS)
-        }
+        StorageCommand::Drain { name, no_wait } => session.run(DrainStorageNode { name, waits: !no_wait }, print_drain),
+        StorageCommand::Keep { name } => session.run(KeepStorageNode { name }, |node| {
+            println!("{} keeps its segments", node.name)
+        }),
         StorageCommand::Scrub { name, all: _, wait } => {
-            name.iter().try_for_each(|name| check_name(&cluster, name))?;
-            super::block_on(scrub::run(layout, &cluster, name.as_deref(), wait))
+            session.run_and_check(ScrubStorage { name, waits: wait }, scrub::print, ScrubReport::check)
         }
         StorageCommand::Remove { name } => {
-            check_name(&cluster, &name)?;
-            order(layout, Verb::StorageRemove, &name)
+            session.run(RemoveStorageNode { name }, |node| println!("{} is removed", node.name))
         }
     }
 }
 
-fn check_name(cluster: &Cluster, name: &str) -> Result<()> {
-    if cluster.storage.iter().any(|node| node.name == name) {
-        return Ok(());
-    }
-    let known: Vec<&str> = cluster.storage.iter().map(|node| node.name.as_str()).collect();
-    bail!("there is no storage node {name}\nhint:  there are {}", known.join(", "))
-}
-
-async fn fleet(control: &Client) -> Result<Roster> {
-    let hint = "hint:  `borealis status` shows whether it runs, `borealis logs control` what is wrong";
-    control
-        .storage()
-        .await
-        .map_err(|error| anyhow::anyhow!("{error}\n{hint}"))
-}
-
-async fn wish(control: &Client, name: &str, wish: DesiredNodeState) -> Result<()> {
-    let told = control.wish(name.to_owned(), wish).await;
-    told.map_err(|error| {
-        anyhow::anyhow!("{error}\nhint:  a storage node is known once it was started: `borealis start {name}`")
-    })
-}
-
-async fn list(layout: &Layout, cluster: &Cluster, control: &Client, as_json: bool) -> Result<ExitCode> {
-    let fleet = fleet(control).await?;
-    let volumes = kept_volumes(layout).await?;
-    let mut nodes = Vec::new();
-    for entry in &cluster.storage {
-        let known = fleet.nodes.iter().find(|node| node.name == entry.name);
-        let copies = copies_count(&volumes, &entry.name);
-        nodes.push(ListedNode {
-            name: entry.name.clone(),
-            zone: entry.zone.clone(),
-            address: format!("127.0.0.1:{}", entry.port),
-            alive: known.is_some_and(|node| node.is_alive),
-            silent_ms: known.map(|node| node.silent_ms),
-            copies,
-            wish: known.map(|node| (&node.wish).into()),
-            disk_used_bytes: known.map(|node| node.disk_used_bytes),
-            disk_total_bytes: known.map(|node| node.disk_total_bytes),
-            held_bytes: known.map(|node| node.held_bytes),
-            sync_us: known.and_then(|node| node.sync_us),
-        });
-    }
-    let all = StorageList {
-        storage: nodes,
-        replace_after_ms: fleet.replace_after_ms,
-        heat: fleet.heat,
-    };
-    if as_json {
-        println!("{:#}", serde_json::to_value(&all)?);
-    } else {
-        print!("{}", table(&all));
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn table(all: &StorageList) -> String {
-    let mut out = format!(
-        "{:<12} {:<5} {:<16} {:>7}  {:<8} {:>10} {:>9}  {}\n",
-        "storage", "zone", "state", "copies", "wish", "holds MiB", "sync ms", "disk"
-    );
-    for node in &all.storage {
-        let state = match (node.alive, node.silent_ms) {
-            (true, _) => "alive".to_owned(),
-            (_, Some(silent_ms)) => format!("silent for {} s", silent_ms / 1000),
-            _ => "never heard of".to_owned(),
-        };
-        let disk = match node.disk_total_bytes.unwrap_or(0) {
-            0 => "-".to_owned(),
-            total => format!(
-                "{} % of {} GiB",
-                100 * (node.disk_used_bytes.unwrap_or(0) >> 20) / (total >> 20).max(1),
-                total >> 30
-            ),
-        };
-        let sync = match node.sync_us {
-            Some(micros) => format!("{:.1}", micros as f64 / 1000.0),
-            None => "-".to_owned(),
-        };
-        let copies = match node.copies {
-            0 => "spare".to_owned(),
-            copies => copies.to_string(),
-        };
-        out += &format!(
-            "{:<12} {:<5} {:<16} {:>7}  {:<8} {:>10} {sync:>9}  {disk}\n",
-            node.name,
-            node.zone,
-            state,
-            copies,
-            word(&node.wish),
-            node.held_bytes.unwrap_or(0) >> 20,
-        );
-    }
-    out += match all.heat.is_none() {
-        true => "\ncopies stay on full and slow disks until somebody asks",
-        false => {
-            "\ncopies leave full and slow disks by themselves, one after the other, for those that are clearly better"
+fn print_replacement(Relocation { name, state }: &Relocation) {
+    match state {
+        RelocationState::InProgress => {
+            println!("the segments of {name} are being replaced; `borealis status` shows the progress");
         }
+        RelocationState::Completed => println!("the segments of {name} are replaced"),
+        RelocationState::NotNeeded => println!("{name} holds no segments, so there is nothing to replace"),
+        RelocationState::Cancelled => println!("{name} came back, and keeps its segments"),
+    }
+}
+
+fn print_drain(Relocation { name, state }: &Relocation) {
+    match state {
+        RelocationState::InProgress => println!("{name} is being drained; `borealis status` shows the progress"),
+        _ => println!("{name} holds no more segments; `borealis storage remove {name}` removes it"),
+    }
+}
+
+fn table(list: &StorageList) -> String {
+    let heading = [
+        "storage", "zone", "state", "segments", "desired", "data MiB", "sync ms", "disk", "",
+    ];
+    let rebalancing = match list.rebalancing {
+        Some(_) => "rebalancing is on: segments move away from full and slow disks automatically",
+        None => "rebalancing is off: segments stay on full and slow disks",
     };
-    out + &match all.replace_after_ms {
-        Some(millis) => format!(
-            "\ncopies of a node that is silent for {} s are replaced by themselves\n",
-            millis / 1000
+    let replacement = match list.replace_after_ms {
+        Some(ms) => format!(
+            "the segments of a node that is unreachable for {} s are rebuilt automatically",
+            ms / 1000
         ),
-        None => "\ncopies are replaced only when somebody asks\n".to_owned(),
-    }
-}
-
-async fn replace(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
-    let mut ordered = copies_of_clusters(layout, name).await?;
-    ensure!(!ordered.is_empty(), "there is no volume yet");
-    ordered.retain(|(_, copies)| !copies.is_empty());
-    if ordered.is_empty() {
-        println!("{name} holds no copies: there is nothing to replace");
-        return Ok(ExitCode::SUCCESS);
-    }
-    for (layout, copies) in &ordered {
-        wish(
-            &layout.control(),
-            name,
-            DesiredNodeState::Replace(copies.iter().cloned().collect()),
-        )
-        .await?;
-    }
-    let copies: BTreeSet<&String> = ordered.iter().flat_map(|(_, copies)| copies).collect();
-    if !waits {
-        println!("the copies of {name} are being replaced; `borealis status` shows how far it is");
-        return Ok(ExitCode::SUCCESS);
-    }
-    let is_back = watch(layout, control, name, async || {
-        let mut is_back = false;
-        for (layout, held) in copies_of_clusters(layout, name).await? {
-            if held.iter().any(|copy| copies.contains(copy)) {
-                let fleet = fleet(&layout.control()).await?;
-                if !fleet
-                    .nodes
-                    .iter()
-                    .any(|node| node.name == name && node.wish == DesiredNodeState::Keep)
-                {
-                    return Ok(None);
-                }
-                is_back = true;
-            }
-        }
-        Ok(Some(is_back))
-    });
-    match is_back.await? {
-        true => println!("{name} came back, and keeps its copies"),
-        false => println!("the copies of {name} are replaced"),
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn drain(layout: &Layout, control: &Client, name: &str, waits: bool) -> Result<ExitCode> {
-    wish(control, name, DesiredNodeState::Drain).await?;
-    if !waits {
-        println!("{name} is being drained; `borealis status` shows how far it is");
-        return Ok(ExitCode::SUCCESS);
-    }
-    watch(layout, control, name, async || {
-        let is_empty = copies_count(volumes(layout).await?.iter().map(|(_, present)| present), name) == 0;
-        Ok(is_empty.then_some(()))
-    })
-    .await?;
-    let mut told = None;
-    while let count @ 1.. = copies_count(&kept_volumes(layout).await?, name) {
-        if told.is_none_or(|at: Instant| SILENCE_LIMIT < at.elapsed()) {
-            println!(
-                "  {count} copies of histories that backtracks have left follow; `borealis backtrack --list` shows when those end"
-            );
-            told = Some(Instant::now());
-        }
-        tokio::time::sleep(POLL).await;
-    }
-    println!("{name} holds no copies any more; `borealis storage remove {name}` ends it");
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Tells what the writer does for `name` until `done` says what came of it.
-async fn watch<T>(
-    layout: &Layout,
-    control: &Client,
-    name: &str,
-    mut done: impl AsyncFnMut() -> Result<Option<T>>,
-) -> Result<T> {
-    let mut told = BTreeSet::new();
-    let mut heard_at = Instant::now();
-    let mut waits_since = None;
-    loop {
-        if let Some(outcome) = done().await? {
-            return Ok(outcome);
-        }
-        let mut status = InstanceStatus::default();
-        for (layout, cluster) in layout.clusters()? {
-            if let Some(writer) = cluster.writer() {
-                let told = instance_status(&layout, &writer.name).await.unwrap_or_default();
-                status.changes.extend(told.changes);
-                status.without_spare.extend(told.without_spare);
-            }
-        }
-        let lines = progress(&status.changes, name);
-        if !lines.is_empty() {
-            heard_at = Instant::now();
-        }
-        for line in lines {
-            if told.insert(line.clone()) {
-                println!("  {line}");
-            }
-        }
-        let waits = status.without_spare.iter().any(|node| node == name);
-        waits_since = waits.then(|| waits_since.unwrap_or_else(Instant::now));
-        if waits_since.is_some_and(|since| SPARE_LIMIT < since.elapsed()) {
-            let fleet = fleet(control).await?;
-            let zone = fleet
-                .nodes
-                .iter()
-                .find(|node| node.name == name)
-                .map_or("", |node| &node.zone);
-            bail!(
-                "no other storage node of zone {zone} can take the copies of {name}\nhint:  `borealis storage add --zone {zone}` \
-                 adds one, and it goes on by itself; `borealis storage list` shows why others cannot: silent, drained, full; `borealis \
-                 storage keep {name}` calls it off"
-            );
-        }
-        if SILENCE_LIMIT < heard_at.elapsed() && told.insert("silence".to_owned()) {
-            println!("  waiting for the writer, which alone moves copies; `borealis status` shows how it is");
-        }
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// What the writer does for a node's copies, a line each. Tenths, so that long copies tell something now and then.
-fn progress(changes: &[ChangeStatus], name: &str) -> Vec<String> {
-    let of_node = changes.iter().filter(|change| change.leaving == name);
-    let line = |change: &ChangeStatus| {
-        let (copied, expected) = (change.copied_bytes, change.copied_bytes_expected);
-        let share = match (10 * copied).checked_div(expected) {
-            Some(tenths) => format!(", {} % of {} MiB", 10 * tenths.min(10), expected.div_ceil(MIB)),
-            None => String::new(),
-        };
-        let why = change.why.as_ref().map_or(String::new(), |why| format!(" ({why})"));
-        format!(
-            "group {}, from {name} to {}: {}{share}{why}",
-            change.group, change.joining, change.activity
-        )
+        None => "segments are rebuilt only on request".to_owned(),
     };
-    of_node.map(line).collect()
+    let rows = output::table(heading, list.storage.iter().map(row));
+    format!("{rows}\n{rebalancing}\n{replacement}\n")
+}
+
+fn row(node: &ListedNode) -> [String; 9] {
+    let segments = match node.segments {
+        0 => "spare".to_owned(),
+        count => count.to_string(),
+    };
+    let disk = match node.disk_used_bytes.zip(node.disk_total_bytes) {
+        None | Some((_, 0)) => "-".to_owned(),
+        Some((used, total)) => format!("{}% of {} GiB", 100 * (used >> 20) / (total >> 20).max(1), total >> 30),
+    };
+    let heartbeat = match (node.alive, node.silent_ms) {
+        (true, _) => String::new(),
+        (_, Some(silent_ms)) => format!("no heartbeat for {} s", silent_ms / 1000),
+        _ => "no heartbeat yet".to_owned(),
+    };
+    [
+        node.name.clone(),
+        node.zone.clone(),
+        word(&node.state),
+        segments,
+        word(&node.desired_state),
+        word(&node.held_bytes.map(|bytes| bytes >> 20)),
+        word(&node.sync_us.map(|us| format!("{:.1}", us as f64 / 1000.0))),
+        disk,
+        heartbeat,
+    ]
 }
 
 #[cfg(test)]
@@ -385,56 +213,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_is_told_of_the_asked_node_in_tenths() {
-        let change = |leaving: &str, copied_bytes, copied_bytes_expected| ChangeStatus {
-            group: 3,
-            leaving: leaving.to_owned(),
-            joining: "storage-7".to_owned(),
-            activity: "copying".to_owned(),
-            copied_bytes,
-            copied_bytes_expected,
-            why: None,
-        };
-        let status = [change("storage-3", 29 * MIB, 100 * MIB), change("storage-4", 0, 0)];
-        assert_eq!(
-            progress(&status, "storage-3"),
-            ["group 3, from storage-3 to storage-7: copying, 20 % of 100 MiB"]
-        );
-        assert_eq!(
-            progress(&status, "storage-4"),
-            ["group 3, from storage-4 to storage-7: copying"]
-        );
-        assert!(progress(&status, "storage-5").is_empty());
-    }
-
-    #[test]
-    fn the_table_tells_spares_and_silent_nodes() {
-        let silent = ListedNode {
+    fn the_table_shows_spares_and_unreachable_nodes() {
+        let unreachable = ListedNode {
             silent_ms: Some(61_000),
-            copies: 2,
+            segments: 2,
             disk_used_bytes: Some(50 << 30),
             disk_total_bytes: Some(100 << 30),
             held_bytes: Some(7 << 20),
             sync_us: Some(12_340),
             ..ListedNode::default()
         };
-        let all = StorageList {
-            storage: vec![silent, ListedNode::default()],
+        assert_eq!(
+            row(&unreachable)[2..],
+            [
+                "stopped",
+                "2",
+                "-",
+                "7",
+                "12.3",
+                "50% of 100 GiB",
+                "no heartbeat for 61 s"
+            ]
+        );
+        let table = table(&StorageList {
+            storage: vec![ListedNode::default()],
             replace_after_ms: Some(600_000),
-            heat: None,
-        };
-        let table = table(&all);
-        assert!(
-            table.contains("silent for 61 s") && table.contains("50 % of 100 GiB"),
-            "{table}"
-        );
-        assert!(
-            table.contains(" 7      12.3  50 %") && table.contains("until somebody asks"),
-            "{table}"
-        );
-        assert!(
-            table.contains("spare") && table.contains("silent for 600 s are replaced"),
-            "{table}"
-        );
+            rebalancing: None,
+        });
+        for part in [
+            "spare",
+            "no heartbeat yet",
+            "rebalancing is off",
+            "unreachable for 600 s are rebuilt",
+        ] {
+            assert!(table.contains(part), "{part:?} is not in:\n{table}");
+        }
     }
 }

@@ -1,48 +1,100 @@
-//! `borealis status` for people: one line for each storage node and instance, and what does not get well by itself.
+//! The text form of a status: a line for each storage node and instance, and whatever needs an operator.
 
-use compute::status::{CacheStatus, ChangeStatus, Quorum, Role};
-use volume::SegmentKinds;
+use control_api::backups::Unfetched;
+use control_api::instances::State;
+use control_api::status::{
+    Cache, Endpoints, Instance, Quorum, Role, Scrub, SegmentKinds, SegmentMove, Status, Storage, Volume,
+};
+use control_api::word;
 
-use cluster_config::engine_name::EngineFacts;
-use cluster_config::surface::daemon::State;
-use cluster_config::surface::status::{Instance, Scrub, Status, Storage, Volume};
-use cluster_config::surface::word;
+use crate::command::backup;
 
-fn progress(done_bytes: u64, all_bytes: u64) -> String {
-    format!("{} of {} MiB", done_bytes >> 20, all_bytes.div_ceil(1 << 20))
+pub(super) fn of(status: &Status) -> String {
+    let mut out = match &status.volume {
+        Some(volume) => of_cluster(status, volume),
+        None => "there is no cluster main; --cluster selects another one\n".to_owned() + &clusters(status),
+    };
+    out += &storage_nodes(&status.storage);
+    if let Some(volume) = &status.volume {
+        out += &instances(&status.instances, volume);
+    }
+    out.extend(probe_errors(status));
+    out.extend(status.endpoints.iter().map(endpoints));
+    out.extend(status.network.summary().map(|line| line + "\n"));
+    out
 }
 
-/// What stands behind a storage node's line: what does not get well by itself, what it copies, or that it holds nothing.
-fn trouble(node: &Storage) -> String {
-    if node.mending == Some(true) {
-        "  damaged: being mended from its peers, no vote until then".to_owned()
-    } else if node.damaged == Some(true) {
-        "  damaged: no vote until `borealis storage replace`".to_owned()
-    } else if Some(0) < node.lost {
-        "  lost its copies: no vote until `borealis storage replace`".to_owned()
-    } else if Some(0) < node.copying {
-        format!("  copying: {}", progress(node.copied_bytes, node.copied_bytes_expected))
-    } else if node.segments == Some(0) {
-        "  spare".to_owned()
-    } else if node.stranded == Some(true) {
-        "  stranded: no other node has the log that it lacks".to_owned()
-    } else {
-        node.scrub.as_ref().map(scrubbing).unwrap_or_default()
+fn of_cluster(status: &Status, volume: &Volume) -> String {
+    let mut out = format!(
+        "volume {}  epoch {}  durable {}  {} MiB  {}\n",
+        word(&volume.id),
+        word(&volume.epoch),
+        word(&volume.durable_lsn),
+        word(&volume.size_bytes.map(|bytes| bytes >> 20)),
+        volume.engine.title(),
+    );
+    out += &match status.is_down() {
+        true => "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned(),
+        false => quorums(volume),
+    };
+    if volume.is_retention_reduced == Some(true) {
+        out += "a storage node's disk is nearly full, so old versions are deleted before the retention period ends\n";
+    }
+    if 1 < status.clusters.len() {
+        out += &clusters(status);
+    }
+    out += &format!("backup: {}", backup::lines(status.backup.as_ref()));
+    out.extend(status.unfetched.iter().map(restore));
+    out.extend(volume.changes.iter().flatten().map(segment_move));
+    out
+}
+
+fn quorums(volume: &Volume) -> String {
+    let quorum = &volume.quorum;
+    let missing = match quorum.missing.is_empty() {
+        true => "none".to_owned(),
+        false => quorum.missing.join(", "),
+    };
+    let (write, read) = (word(&quorum.write), word(&quorum.read));
+    let mut out = format!("quorum: write {write}, read {read}; missing: {missing}\n");
+    let (write_rule, read_rule) = match volume.segments {
+        Some(SegmentKinds::FullAndTail) => (", or all three full ones", ", including a full one"),
+        Some(SegmentKinds::Full) | None => ("", ""),
+    };
+    if quorum.write == Quorum::Lost {
+        out += &format!("  commits wait for four of each group's six segments{write_rule}\n");
+    }
+    if quorum.read == Quorum::Lost {
+        out += &format!("  volume recovery needs three of each group's six segments{read_rule}\n");
+    }
+    out.extend(quorum.hint.iter().map(|hint| format!("hint:  {hint}\n")));
+    out
+}
+
+fn clusters(status: &Status) -> String {
+    let clusters = status.clusters.iter();
+    let clusters: Vec<_> = clusters
+        .map(|one| format!("{} ({})", one.name, word(&one.state)))
+        .collect();
+    match clusters.is_empty() {
+        true => "clusters: none\n".to_owned(),
+        false => format!("clusters: {}\n", clusters.join(", ")),
     }
 }
 
-/// A pass that is under way, or what was found since the node was started.
-fn scrubbing(scrub: &Scrub) -> String {
-    match scrub.files_damaged {
-        _ if scrub.running => format!("  scrub: {}", progress(scrub.bytes_checked, scrub.bytes_expected)),
-        0 => String::new(),
-        1 => format!("  scrub: 1 file was damaged, {} mended", scrub.files_mended),
-        files => format!("  scrub: {files} files were damaged, {} mended", scrub.files_mended),
-    }
+fn restore(unfetched: &Unfetched) -> String {
+    let local = 100 * unfetched.bytes_total.saturating_sub(unfetched.bytes) / unfetched.bytes_total.max(1);
+    let mut out = format!("restore: {local}% of the data is local; the rest is still read from the backup\n");
+    out.extend(
+        unfetched
+            .error
+            .iter()
+            .map(|error| format!("  the download fails: {error}\n")),
+    );
+    out
 }
 
-/// A copy that is on its way from one node to another.
-fn moving(change: &ChangeStatus) -> String {
+fn segment_move(change: &SegmentMove) -> String {
     let why = change.why.as_ref().map_or(String::new(), |why| format!(" ({why})"));
     format!(
         "move: group {}, {} to {}: {}{why}\n",
@@ -50,128 +102,12 @@ fn moving(change: &ChangeStatus) -> String {
     )
 }
 
-/// Which of a storage node's segments keep log only, if any does.
-fn tails(node: &Storage) -> String {
-    match node.segments.zip(node.tails) {
-        None | Some((_, 0)) => String::new(),
-        Some((1, 1)) => "  tail".to_owned(),
-        Some((all, tails)) => format!("  {tails} of {all} segments are tails"),
-    }
-}
-
-fn quorums(status: &Status) -> String {
-    if super::health::is_down(status) {
-        return "quorum: write -, read -; the cluster is stopped\nhint:  `borealis up` starts it\n".to_owned();
-    }
-    let quorum = &status.volume.quorum;
-    let missing = if quorum.missing.is_empty() {
-        "none".to_owned()
-    } else {
-        quorum.missing.join(", ")
-    };
+fn storage_nodes(nodes: &[Storage]) -> String {
     let mut out = format!(
-        "quorum: write {}, read {}; missing: {missing}\n",
-        word(&quorum.write),
-        word(&quorum.read)
-    );
-    out += &lost_quorums(&status.volume);
-    out.extend(quorum.hint.iter().map(|hint| format!("hint:  {hint}\n")));
-    out
-}
-
-/// A writer whose commits wait is not shown as available.
-fn instance_state(instance: &Instance, volume: &Volume) -> String {
-    match (instance.role, instance.state, volume.quorum.write) {
-        (Some(Role::Writer), State::Available, Quorum::Lost) => "no-quorum".to_owned(),
-        _ => word(&instance.state),
-    }
-}
-
-fn pending_restart(instance: &Instance) -> Option<String> {
-    let names = instance.pending_restart.as_ref().filter(|names| !names.is_empty())?;
-    Some(format!("pending restart of {}: {}\n", instance.name, names.join(", ")))
-}
-
-/// Which copies a quorum that is lost waits for.
-fn lost_quorums(volume: &Volume) -> String {
-    let is_mixed = volume.segments == Some(SegmentKinds::FullAndTail);
-    let mut out = String::new();
-    if volume.quorum.write == Quorum::Lost {
-        let rule = if is_mixed {
-            "four of its six, or all three full ones"
-        } else {
-            "four of its six"
-        };
-        out += &format!("  commits wait: of each group's segments they need {rule}\n");
-    }
-    if volume.quorum.read == Quorum::Lost {
-        let rule = if is_mixed {
-            "three of its six, one of them full"
-        } else {
-            "three of its six"
-        };
-        out += &format!("  the volume cannot be opened: of each group's segments that needs {rule}\n");
-    }
-    out
-}
-
-/// What the page cache of an instance is worth: how full it is, and which part of the reads it answered.
-fn cache(name: &str, cache: &CacheStatus) -> String {
-    let asked = cache.hits + cache.misses;
-    if let Some(failure) = cache.failure.as_deref() {
-        return format!("{name} has no page cache, and is slower: {failure}\n");
-    }
-    if cache.size_bytes == 0 {
-        return String::new();
-    }
-    let answered = match (100 * (cache.hits + cache.disk_hits)).checked_div(asked) {
-        Some(part) => format!("; {part} % of {asked} reads since PostgreSQL started"),
-        None => String::new(),
-    };
-    let filled = |used: u64, size: u64| format!("{} of {} MiB", used >> 20, size >> 20);
-    let disk = match cache.disk_failure.as_deref() {
-        Some(failure) => format!(", none on disk: {failure}"),
-        None if cache.disk_size_bytes == 0 => String::new(),
-        None => format!(", {} on disk", filled(cache.disk_used_bytes, cache.disk_size_bytes)),
-    };
-    let memory = filled(cache.used_bytes, cache.size_bytes);
-    format!("page cache of {name}: {memory}{disk}{answered}\n")
-}
-
-pub(super) fn of(status: &Status) -> String {
-    let volume = &status.volume;
-    let mut out = format!(
-        "volume {}  epoch {}  durable {}  {} MiB  {}\n",
-        word(&volume.id),
-        word(&volume.epoch),
-        word(&volume.durable_lsn),
-        word(&volume.size_bytes.map(|bytes| bytes >> 20)),
-        volume.engine.facts().title,
-    );
-    out += &quorums(status);
-    if volume.retention_gives_way == Some(true) {
-        out += "a storage node's disk is nearly full: old versions go before their time\n";
-    }
-    if 1 < status.clusters.len() {
-        let clusters = status
-            .clusters
-            .iter()
-            .map(|one| format!("{} ({})", one.name, word(&one.state)));
-        out += &format!("clusters: {}\n", clusters.collect::<Vec<_>>().join(", "));
-    }
-    out += &format!("backup: {}", crate::command::backup::lines(status.backup.as_ref()));
-    if let Some(unfetched) = &status.unfetched {
-        let here = 100 * unfetched.bytes_total.saturating_sub(unfetched.bytes) / unfetched.bytes_total.max(1);
-        out += &format!("restore: {here} % of the data is here; the rest is still read from the store\n");
-        out.extend(unfetched.error.iter().map(|error| format!("  that fails: {error}\n")));
-    }
-    out.extend(volume.changes.iter().flatten().map(moving));
-    out.push('\n');
-    out += &format!(
-        "{:<12} {:<5} {:<12} {:>8}  {:<18} {:>12}\n",
+        "\n{:<12} {:<5} {:<12} {:>8}  {:<16} {:>12}\n",
         "storage", "zone", "state", "pid", "complete LSN", "lag bytes"
     );
-    for node in &status.storage {
+    for node in nodes {
         out += &format!(
             "{:<12} {:<5} {:<12} {:>8}  {:<16} {:>12}{}{}\n",
             node.name,
@@ -181,54 +117,140 @@ pub(super) fn of(status: &Status) -> String {
             word(&node.complete_lsn),
             word(&node.lag_bytes),
             tails(node),
-            trouble(node),
+            remark(node),
         );
     }
-    out += &format!(
+    out
+}
+
+/// How many of a node's segments store only log, if any does.
+fn tails(node: &Storage) -> String {
+    match node.segments.zip(node.tails) {
+        None | Some((_, 0)) => String::new(),
+        Some((1, 1)) => "  tail".to_owned(),
+        Some((all, tails)) => format!("  {tails} of {all} segments are tails"),
+    }
+}
+
+/// The most important fact about a node's segments.
+fn remark(node: &Storage) -> String {
+    if node.repairing == Some(true) {
+        "  damaged: excluded from the quorum while it is repaired from its peers".to_owned()
+    } else if node.damaged == Some(true) {
+        "  damaged: excluded from the quorum until `borealis storage replace`".to_owned()
+    } else if Some(0) < node.lost {
+        "  lost its segments: excluded from the quorum until `borealis storage replace`".to_owned()
+    } else if Some(0) < node.copying {
+        format!("  copying: {}", progress(node.copied_bytes, node.copied_bytes_expected))
+    } else if node.segments == Some(0) {
+        "  spare".to_owned()
+    } else if node.stranded == Some(true) {
+        "  stranded: no other node has the log that it lacks".to_owned()
+    } else {
+        node.scrub.as_ref().map(scrub).unwrap_or_default()
+    }
+}
+
+/// A running scrub, or the damage that was found since the node started.
+fn scrub(scrub: &Scrub) -> String {
+    match scrub.files_damaged {
+        _ if scrub.running => format!("  scrub: {}", progress(scrub.bytes_checked, scrub.bytes_expected)),
+        0 => String::new(),
+        1 => format!("  scrub: 1 file was damaged, {} repaired", scrub.files_repaired),
+        files => format!("  scrub: {files} files were damaged, {} repaired", scrub.files_repaired),
+    }
+}
+
+fn progress(done_bytes: u64, total_bytes: u64) -> String {
+    format!("{} of {} MiB", done_bytes >> 20, total_bytes.div_ceil(1 << 20))
+}
+
+fn instances(instances: &[Instance], volume: &Volume) -> String {
+    let mut out = format!(
         "\n{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
         "instance", "role", "state", "pid", "address", "activity"
     );
-    for instance in &status.instances {
+    for instance in instances {
+        // A writer whose commits wait is not shown as available.
+        let state = match (instance.role, instance.state, volume.quorum.write) {
+            (Some(Role::Writer), State::Available, Quorum::Lost) => "no-quorum".to_owned(),
+            _ => word(&instance.state),
+        };
         let activity = instance.activity.clone().filter(|activity| !activity.is_empty());
         let lag = instance
             .lag_ms
             .map(|lag| format!("{lag} ms behind, tier {}", instance.promotion_tier));
         out += &format!(
-            "{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
+            "{:<12} {:<8} {state:<12} {:>8}  {:<21} {}\n",
             instance.name,
             word(&instance.role),
-            instance_state(instance, volume),
             word(&instance.process_pid),
             instance.address,
             activity.or(lag).unwrap_or_default(),
         );
-        if let Some(failure) = instance.failure.as_deref() {
-            out += &format!("error: {failure}\n");
-        }
+        out.extend(instance.failure.iter().map(|failure| format!("error: {failure}\n")));
     }
-    out.extend(status.instances.iter().filter_map(pending_restart));
+    out.extend(instances.iter().filter_map(pending_restart));
     out.extend(
-        status
-            .instances
+        instances
             .iter()
             .filter_map(|one| Some(cache(&one.name, one.cache.as_ref()?))),
     );
-    out += &format!("\ncluster endpoint: {}\n", status.endpoints.cluster);
+    out
+}
+
+fn pending_restart(instance: &Instance) -> Option<String> {
+    let names = instance.pending_restart.as_ref().filter(|names| !names.is_empty())?;
+    Some(format!("pending restart of {}: {}\n", instance.name, names.join(", ")))
+}
+
+/// How full an instance's page cache is, and its hit ratio.
+fn cache(name: &str, cache: &Cache) -> String {
+    if let Some(failure) = cache.failure.as_deref() {
+        return format!("{name} has no page cache, and is slower: {failure}\n");
+    }
+    if cache.size_bytes == 0 {
+        return String::new();
+    }
+    let reads = cache.hits + cache.misses;
+    let hit_ratio = match (100 * (cache.hits + cache.disk_hits)).checked_div(reads) {
+        Some(percent) => format!("; hit ratio {percent}% in {reads} reads since PostgreSQL started"),
+        None => String::new(),
+    };
+    let filled = |used: u64, size: u64| format!("{} of {} MiB", used >> 20, size >> 20);
+    let disk = match cache.disk_failure.as_deref() {
+        Some(failure) => format!(", none on disk: {failure}"),
+        None if cache.disk_size_bytes == 0 => String::new(),
+        None => format!(", {} on disk", filled(cache.disk_used_bytes, cache.disk_size_bytes)),
+    };
+    let memory = filled(cache.used_bytes, cache.size_bytes);
+    format!("page cache of {name}: {memory}{disk}{hit_ratio}\n")
+}
+
+/// A line for each daemon that did not answer although it may be running.
+fn probe_errors(status: &Status) -> impl Iterator<Item = String> {
+    let storage = status
+        .storage
+        .iter()
+        .map(|node| (node.name.as_str(), &node.probe_error));
+    let instances = status.instances.iter().map(|one| (one.name.as_str(), &one.probe_error));
+    let others = [
+        ("control", &status.control.probe_error),
+        ("agent", &status.agent.probe_error),
+    ];
+    let all = storage.chain(instances).chain(others);
+    all.filter_map(|(name, error)| Some(format!("no status from {name}: {}\n", error.as_ref()?)))
+}
+
+fn endpoints(endpoints: &Endpoints) -> String {
+    let mut out = format!("\ncluster endpoint: {}\n", endpoints.cluster);
+    out.extend(endpoints.reader.iter().map(|url| format!("reader endpoint:  {url}\n")));
     out.extend(
-        status
-            .endpoints
-            .reader
-            .iter()
-            .map(|url| format!("reader endpoint:  {url}\n")),
-    );
-    out.extend(
-        status
-            .endpoints
+        endpoints
             .custom
             .iter()
             .map(|(name, url)| format!("endpoint {name}: {url}\n")),
     );
-    out.extend(status.network.summary().map(|line| line + "\n"));
     out
 }
 
@@ -237,38 +259,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cache_says_how_full_it_is_and_why_it_has_no_disk() {
-        let mut told = CacheStatus::default();
-        assert_eq!(cache("one", &told), "");
-        (told.size_bytes, told.used_bytes) = (64 << 20, 32 << 20);
-        assert_eq!(cache("one", &told), "page cache of one: 32 of 64 MiB\n");
-        (told.disk_size_bytes, told.disk_used_bytes) = (1 << 30, 5 << 20);
-        (told.hits, told.misses, told.disk_hits) = (2, 2, 1);
+    fn the_cache_shows_how_full_it_is_and_why_it_has_no_disk() {
+        let mut status = Cache::default();
+        assert_eq!(cache("one", &status), "");
+        (status.size_bytes, status.used_bytes) = (64 << 20, 32 << 20);
+        assert_eq!(cache("one", &status), "page cache of one: 32 of 64 MiB\n");
+        (status.disk_size_bytes, status.disk_used_bytes) = (1 << 30, 5 << 20);
+        (status.hits, status.misses, status.disk_hits) = (2, 2, 1);
         assert_eq!(
-            cache("one", &told),
-            "page cache of one: 32 of 64 MiB, 5 of 1024 MiB on disk; 75 % of 4 reads since PostgreSQL started\n"
+            cache("one", &status),
+            "page cache of one: 32 of 64 MiB, 5 of 1024 MiB on disk; hit ratio 75% in 4 reads since PostgreSQL started\n"
         );
-        told.disk_failure = Some("No space left".to_owned());
-        assert!(cache("one", &told).contains("none on disk: No space left"));
-        told.failure = Some("no memory".to_owned());
-        assert_eq!(cache("one", &told), "one has no page cache, and is slower: no memory\n");
+        status.disk_failure = Some("No space left".to_owned());
+        assert!(cache("one", &status).contains("none on disk: No space left"));
+        status.failure = Some("no memory".to_owned());
+        assert_eq!(
+            cache("one", &status),
+            "one has no page cache, and is slower: no memory\n"
+        );
     }
 
     #[test]
-    fn what_does_not_get_well_by_itself_is_said() {
+    fn a_node_shows_its_most_serious_problem() {
         let mut node = Storage::default();
-        assert_eq!(trouble(&node), "", "it did not answer");
+        assert_eq!(remark(&node), "", "it did not answer");
         let scrub = node.scrub.get_or_insert_default();
-        (scrub.files_damaged, scrub.files_mended) = (2, 2);
-        assert_eq!(trouble(&node), "  scrub: 2 files were damaged, 2 mended");
+        (scrub.files_damaged, scrub.files_repaired) = (2, 2);
+        assert_eq!(remark(&node), "  scrub: 2 files were damaged, 2 repaired");
         let scrub = node.scrub.get_or_insert_default();
         (scrub.running, scrub.bytes_checked, scrub.bytes_expected) = (true, 3 << 20, 9 << 20);
-        assert_eq!(trouble(&node), "  scrub: 3 of 9 MiB");
+        assert_eq!(remark(&node), "  scrub: 3 of 9 MiB");
         node.stranded = Some(true);
-        assert!(trouble(&node).contains("stranded"));
+        assert!(remark(&node).contains("stranded"));
         node.damaged = Some(true);
-        assert!(trouble(&node).contains("storage replace"));
-        node.mending = Some(true);
-        assert!(trouble(&node).contains("being mended"));
+        assert!(remark(&node).contains("storage replace"));
+        node.repairing = Some(true);
+        assert!(remark(&node).contains("while it is repaired"));
     }
 }

@@ -1,17 +1,15 @@
 //! Sums up a cluster's status in one word, with the reasons.
 
-use compute::status::{Quorum, Role};
-
-use cluster_config::surface::backup::Backup;
-use cluster_config::surface::daemon::State;
-use cluster_config::surface::status::{Health, HealthState, Instance, Status, Storage};
-use cluster_config::surface::word;
+use control_api::backups::Backup;
+use control_api::instances::State;
+use control_api::status::{Health, HealthState, Instance, Quorum, Role, Status, Storage};
+use control_api::word;
 use daemons::members::LAG_MS_MAX;
 
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
     let (outages, impairments) = (outages(status), impairments(status));
-    let (state, reasons) = if is_down(status) {
+    let (state, reasons) = if status.is_down() {
         (HealthState::Stopped, vec!["no process is running".to_owned()])
     } else if is_stopped {
         (
@@ -28,16 +26,11 @@ pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
     Health { state, reasons }
 }
 
-/// Whether nothing runs, as after `borealis down`.
-pub(super) fn is_down(status: &Status) -> bool {
-    !status.agent.running
-        && status.control.pid.or(status.proxy.pid).is_none()
-        && status.storage.iter().all(|node| node.pid.is_none())
-        && status.instances.iter().all(|instance| instance.process_pid.is_none())
-}
-
 /// Why a new client of the cluster endpoint cannot commit.
 fn outages(status: &Status) -> Vec<String> {
+    let (Some(volume), Some(proxy)) = (&status.volume, &status.proxy) else {
+        return Vec::new();
+    };
     let writer = match status
         .instances
         .iter()
@@ -46,8 +39,8 @@ fn outages(status: &Status) -> Vec<String> {
         Some(writer) => instance_problem(&format!("the writer {}", writer.name), writer),
         None => Some("no instance is the writer".to_owned()),
     };
-    let quorum = (status.volume.quorum.write == Quorum::Lost).then(|| "the volume has no write quorum".to_owned());
-    [quorum, writer, state_problem("the proxy", status.proxy.state)]
+    let quorum = (volume.quorum.write == Quorum::Lost).then(|| "the volume has no write quorum".to_owned());
+    [quorum, writer, state_problem("the proxy", proxy.state, None)]
         .into_iter()
         .flatten()
         .collect()
@@ -55,23 +48,31 @@ fn outages(status: &Status) -> Vec<String> {
 
 /// What reduces redundancy or needs attention, while commits may still succeed.
 fn impairments(status: &Status) -> Vec<String> {
-    let (mut reasons, missing) = (Vec::new(), &status.volume.quorum.missing);
+    let (mut reasons, volume) = (Vec::new(), status.volume.as_ref());
+    let is_missing = |node: &Storage| volume.is_some_and(|volume| volume.quorum.missing.contains(&node.name));
     reasons.extend(
         status
             .storage
             .iter()
-            .filter_map(|node| storage_problem(node, missing.contains(&node.name))),
+            .filter_map(|node| storage_problem(node, is_missing(node))),
     );
     let readers = status
         .instances
         .iter()
         .filter(|instance| instance.role == Some(Role::Reader));
     reasons.extend(readers.filter_map(|reader| instance_problem(&reader.name, reader)));
-    reasons.extend(state_problem("the control process", status.control.state));
-    if !status.agent.running {
+    let control = &status.control;
+    reasons.extend(state_problem(
+        "the control process",
+        control.state,
+        control.probe_error.as_deref(),
+    ));
+    if let Some(error) = &status.agent.probe_error {
+        reasons.push(error.clone());
+    } else if !status.agent.running {
         reasons.push("the agent is not running, so nothing is restarted or replaced".to_owned());
     }
-    if status.volume.retention_gives_way == Some(true) {
+    if volume.is_some_and(|volume| volume.is_retention_reduced == Some(true)) {
         reasons.push("a storage node's disk is nearly full".to_owned());
     }
     reasons.extend(status.backup.iter().flat_map(backup_problems));
@@ -81,10 +82,11 @@ fn impairments(status: &Status) -> Vec<String> {
     reasons
 }
 
-fn state_problem(subject: &str, state: State) -> Option<String> {
-    match state {
-        State::Available => None,
-        State::Failed => Some(format!("{subject} keeps failing")),
+fn state_problem(subject: &str, state: State, probe_error: Option<&str>) -> Option<String> {
+    match (state, probe_error) {
+        (State::Available, _) => None,
+        (State::Failed, _) => Some(format!("{subject} keeps failing")),
+        (State::Starting, Some(why)) => Some(format!("{subject} does not answer ({why})")),
         _ => Some(format!("{subject} is {}", word(&state).replace('-', " "))),
     }
 }
@@ -106,7 +108,7 @@ fn instance_problem(subject: &str, instance: &Instance) -> Option<String> {
             lag_ms: Some(lag_ms),
             ..
         } if LAG_MS_MAX < *lag_ms => "lags too far to get clients",
-        _ => return state_problem(subject, instance.state),
+        _ => return state_problem(subject, instance.state, instance.probe_error.as_deref()),
     };
     Some(format!("{subject} {problem}"))
 }
@@ -128,7 +130,7 @@ fn storage_problem(node: &Storage, is_missing: bool) -> Option<String> {
             state: State::Available,
             ..
         } if is_missing => "does not count towards the quorum",
-        _ => return state_problem(&node.name, node.state),
+        _ => return state_problem(&node.name, node.state, node.probe_error.as_deref()),
     };
     Some(format!("{} {problem}", node.name))
 }
@@ -148,7 +150,9 @@ fn backup_problems(backup: &Backup) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_config::surface::backup::{Report, Time, Trouble};
+    use control_api::backups::{Failure, Report};
+    use control_api::status::{Proxy, Volume};
+    use control_api::time::Time;
 
     fn healthy() -> Status {
         let state = State::Available;
@@ -168,9 +172,17 @@ mod tests {
             }],
             ..Status::default()
         };
-        (status.proxy.state, status.control.state) = (state, state);
-        (status.agent.running, status.volume.quorum.write) = (true, Quorum::Ok);
+        (proxy(&mut status).state, status.control.state) = (state, state);
+        (status.agent.running, volume(&mut status).quorum.write) = (true, Quorum::Ok);
         status
+    }
+
+    fn proxy(status: &mut Status) -> &mut Proxy {
+        status.proxy.get_or_insert_default()
+    }
+
+    fn volume(status: &mut Status) -> &mut Volume {
+        status.volume.get_or_insert_default()
     }
 
     #[track_caller]
@@ -193,7 +205,7 @@ mod tests {
     #[test]
     fn whatever_prevents_commits_is_unavailable_and_is_named_first() {
         check(
-            |status| (status.volume.quorum.write, status.storage[0].state) = (Quorum::Lost, State::Stopped),
+            |status| (volume(status).quorum.write, status.storage[0].state) = (Quorum::Lost, State::Stopped),
             "unavailable: the volume has no write quorum; storage-1 is stopped",
         );
         check(
@@ -201,7 +213,7 @@ mod tests {
             "unavailable: the writer instance-1 is unresponsive",
         );
         check(
-            |status| status.proxy.state = State::Paused,
+            |status| proxy(status).state = State::Paused,
             "unavailable: the proxy is paused",
         );
         check(
@@ -236,8 +248,27 @@ mod tests {
     }
 
     #[test]
+    fn a_daemon_that_does_not_answer_is_reported_with_the_reason() {
+        check(
+            |status| {
+                status.storage[0].state = State::Starting;
+                status.storage[0].probe_error = Some("the request timed out".to_owned());
+            },
+            "degraded: storage-1 does not answer (the request timed out)",
+        );
+    }
+
+    #[test]
+    fn a_host_without_a_cluster_needs_no_writer() {
+        check(
+            |status| (status.volume, status.proxy, status.instances) = (None, None, Vec::new()),
+            "healthy",
+        );
+    }
+
+    #[test]
     fn a_failing_or_silent_backup_is_degraded() {
-        let trouble = Trouble {
+        let trouble = Failure {
             task: "upload".to_owned(),
             since: Time::of_micros(0),
             error: String::new(),
@@ -254,9 +285,8 @@ mod tests {
             ),
             (None, "degraded: the backup process does not answer"),
         ] {
-            let url = serde_json::from_value("s3://bucket/prefix".into()).unwrap();
             let backup = Backup {
-                url,
+                url: "s3://bucket/prefix".to_owned(),
                 keep_seconds: 1,
                 every_seconds: 1,
                 backlog_bytes: 1,

@@ -1,0 +1,92 @@
+//! Readers, and the planned failover that promotes one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::daemons::State;
+
+/// The last promotion tier.
+pub const TIER_MAX: u8 = 15;
+
+/// Lists the readers of a cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListReaders;
+
+/// A read replica.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Reader {
+    /// Its name.
+    pub name: String,
+    /// Its permanent identifier.
+    pub id: String,
+    /// Its tags.
+    pub tags: BTreeMap<String, String>,
+    /// Its state.
+    pub state: State,
+    /// Readers of lower tiers are promoted first.
+    pub promotion_tier: u8,
+    /// Where its database server listens.
+    pub address: String,
+    /// Its replica lag, if it answers.
+    pub lag_ms: Option<u64>,
+}
+
+/// Adds a reader, and waits until it accepts connections.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AddReader {
+    /// Its promotion tier, up to [`TIER_MAX`]; 1 by default.
+    pub tier: Option<u8>,
+}
+
+/// The result of [`AddReader`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReaderAdded {
+    /// The new reader.
+    #[serde(flatten)]
+    pub reader: Reader,
+    /// The URL of the reader endpoint.
+    pub reader_endpoint: String,
+}
+
+/// Removes a reader, and closes its sessions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RemoveReader {
+    /// The reader.
+    pub name: String,
+}
+
+/// A reader or an endpoint that was removed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Removed {
+    /// Its name.
+    pub name: String,
+    /// Its permanent identifier.
+    pub id: String,
+    /// The tags that it had.
+    pub tags: BTreeMap<String, String>,
+}
+
+/// Carries out a planned failover (a switchover) to a reader, or to a new instance if no reader can be promoted.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FailOver {
+    /// The reader to promote; by default an available one of the lowest tier.
+    pub to: Option<String>,
+}
+
+/// The result of [`FailOver`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FailedOver {
+    /// The new writer.
+    pub writer: String,
+    /// Its permanent identifier.
+    pub id: String,
+    /// Its tags.
+    pub tags: BTreeMap<String, String>,
+    /// The previous writer.
+    pub previous: String,
+    /// For how long writes were paused. It is null if a new instance takes over, which may still be starting.
+    pub writes_paused_ms: Option<u64>,
+    /// How many readers receive the new writer's log. It is null if a new instance takes over.
+    pub readers_following: Option<usize>,
+}

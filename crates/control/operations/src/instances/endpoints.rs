@@ -1,0 +1,113 @@
+//! Lists the endpoints, and adds and removes custom ones.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
+use cluster_config::{daemon, validation};
+use control_api::Plan;
+use control_api::instances::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
+
+use super::waiting::PROXY_DELAY;
+use crate::context::{Change, Context, Query};
+
+impl Query for ListEndpoints {
+    fn run(self, context: &Context<'_>) -> Result<Vec<Endpoint>> {
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
+        let mut endpoints = vec![built_in(&layout, "cluster", cluster.port, cluster.writer())?];
+        if let Some(port) = cluster.reader_port {
+            endpoints.push(built_in(&layout, "reader", port, cluster.readers())?);
+        }
+        for entry in &cluster.endpoints {
+            endpoints.push(custom(&layout, &cluster, entry)?);
+        }
+        Ok(endpoints)
+    }
+}
+
+impl Change for AddEndpoint {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        validation::check_new_endpoint(&Cluster::load(&layout)?, &self.name, &selection(self))?;
+        daemon::list(&layout)?;
+        let members = match (self.is_exclusion, self.instances.join(", ")) {
+            (false, names) => names,
+            (true, names) if names.is_empty() => "all instances".to_owned(),
+            (true, names) => format!("all instances except {names}"),
+        };
+        Ok(Plan::new(format!("add the endpoint {} for {members}", self.name)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Endpoint> {
+        let (layout, name, members) = (context.layout()?, self.name.clone(), selection(&self));
+        validation::check_new_endpoint(&Cluster::load(&layout)?, &name, &members)?;
+        agent_protocol::ask::<u16>(&layout, AgentRequest::EndpointAdd { name, members })?;
+        std::thread::sleep(PROXY_DELAY);
+        let cluster = Cluster::load(&layout)?;
+        custom(&layout, &cluster, validation::custom_endpoint(&cluster, &self.name)?)
+    }
+}
+
+impl Change for RemoveEndpoint {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        let port = validation::custom_endpoint(&Cluster::load(&layout)?, &self.name)?.port;
+        daemon::list(&layout)?;
+        Ok(
+            Plan::new(format!("remove the endpoint {}", self.name)).with_consequence(format!(
+                "Clients can no longer connect to port {port}, and a new endpoint of this name may get another port."
+            )),
+        )
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Removed> {
+        let layout = context.layout()?;
+        let EndpointEntry { name, identity, .. } =
+            validation::custom_endpoint(&Cluster::load(&layout)?, &self.name)?.clone();
+        agent_protocol::ask::<()>(&layout, AgentRequest::EndpointRemove { name })?;
+        Ok(Removed {
+            name: self.name,
+            id: identity.id,
+            tags: identity.tags,
+        })
+    }
+}
+
+fn selection(request: &AddEndpoint) -> Selection {
+    match request.is_exclusion {
+        true => Selection::Except(request.instances.clone()),
+        false => Selection::Only(request.instances.clone()),
+    }
+}
+
+fn built_in<'a>(
+    layout: &Layout,
+    name: &str,
+    port: u16,
+    members: impl IntoIterator<Item = &'a InstanceEntry>,
+) -> Result<Endpoint> {
+    Ok(Endpoint {
+        name: name.to_owned(),
+        id: None,
+        tags: BTreeMap::new(),
+        url: layout.url(port)?,
+        port,
+        instances: members.into_iter().map(|member| member.name.clone()).collect(),
+    })
+}
+
+fn custom(layout: &Layout, cluster: &Cluster, entry: &EndpointEntry) -> Result<Endpoint> {
+    let is_member = |instance: &&InstanceEntry| !instance.retired && entry.members.has(&instance.name);
+    Ok(Endpoint {
+        id: Some(entry.identity.id.clone()),
+        tags: entry.identity.tags.clone(),
+        ..built_in(
+            layout,
+            &entry.name,
+            entry.port,
+            cluster.instances.iter().filter(is_member),
+        )?
+    })
+}

@@ -1,0 +1,85 @@
+//! The planned failover. The agent chooses the next writer; the operation waits for it and for its readers.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::{daemon, probe, validation};
+use compute::status::{InstanceState, Role};
+use control_api::instances::{FailOver, FailedOver};
+use control_api::{Plan, error, require};
+use daemons::members;
+
+use super::waiting::wait_for;
+use crate::context::{Change, Context};
+
+/// How long the operation waits for the old writer to return as a reader.
+const FOLLOWING_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Change for FailOver {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        let (cluster, daemons) = (Cluster::load(&layout)?, daemon::list(&layout)?);
+        let is_enabled = |name: &str| daemons.iter().any(|daemon| daemon.name == name && daemon.is_enabled());
+        let successor = match &self.to {
+            Some(name) => {
+                validation::reader(&cluster, name)?;
+                require!(is_enabled(name), InvalidState, "{name} is stopped or paused";
+                    "`borealis start {name}` starts it");
+                name
+            }
+            None if cluster.readers().any(|reader| is_enabled(&reader.name)) => {
+                "an available reader of the lowest tier, or else to a new instance"
+            }
+            None => "a new instance",
+        };
+        Ok(Plan::new(match cluster.writer() {
+            Some(writer) => format!("fail over from {} to {successor}", writer.name),
+            None => format!("fail over to {successor}"),
+        }))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<FailedOver> {
+        let layout = context.layout()?;
+        Cluster::load(&layout)?;
+        let agent_protocol::FailedOver { writer, previous, held } =
+            agent_protocol::ask(&layout, AgentRequest::Failover { to: self.to })?;
+        let (mut writes_paused_ms, mut readers_following) = (None, None);
+        if let Some(held) = held {
+            let promoted_at = Instant::now();
+            wait_for(&layout, &writer, Role::Writer)?;
+            writes_paused_ms = Some((held + promoted_at.elapsed()).as_millis().try_into()?);
+            readers_following = Some(followers_count(&layout)?);
+        }
+        let mut instances = Cluster::load(&layout)?.instances.into_iter();
+        let entry = instances.find(|entry| entry.name == writer);
+        let entry = entry.ok_or_else(|| error!(NotFound, "{writer} was removed meanwhile"))?;
+        Ok(FailedOver {
+            writer,
+            id: entry.identity.id,
+            tags: entry.identity.tags,
+            previous,
+            writes_paused_ms,
+            readers_following,
+        })
+    }
+}
+
+/// Counts the readers that receive the writer's log, once all running readers do or the timeout has passed.
+fn followers_count(layout: &Layout) -> Result<usize> {
+    let (cluster, daemons, began) = (Cluster::load(layout)?, daemon::list(layout)?, Instant::now());
+    let is_disabled = |name: &str| daemons.iter().any(|daemon| daemon.name == name && !daemon.is_enabled());
+    let follows = |name: &str| loop {
+        let follows = probe::instance_status_blocking(layout, name)
+            .is_ok_and(|status| status.state == InstanceState::Available && status.hears_writer == Some(true));
+        if follows || FOLLOWING_TIMEOUT < began.elapsed() {
+            return follows;
+        }
+        std::thread::sleep(members::PAUSE);
+    };
+    let followers = cluster
+        .readers()
+        .filter(|reader| !is_disabled(&reader.name) && follows(&reader.name));
+    Ok(followers.count())
+}

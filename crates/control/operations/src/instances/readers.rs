@@ -1,0 +1,101 @@
+//! Lists, adds and removes readers.
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
+use cluster_config::{daemon, probe, validation};
+use compute::status::InstanceState;
+use control_api::instances::{AddReader, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, State};
+use control_api::{Plan, error};
+
+use super::waiting::wait_for_readers;
+use crate::context::{Change, Context, Query};
+
+impl Query for ListReaders {
+    fn run(self, context: &Context<'_>) -> Result<Vec<Reader>> {
+        let (layout, cluster) = cluster_with_readers(context)?;
+        let daemons = daemon::observe(&layout)?.daemons;
+        let describe = |entry: &InstanceEntry| {
+            let listed = daemons.iter().find(|daemon| daemon.name == entry.name);
+            describe(&layout, entry, listed.filter(|_| !cluster.is_stopped))
+        };
+        Ok(cluster.readers().map(describe).collect())
+    }
+}
+
+impl Change for AddReader {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (layout, cluster) = cluster_with_readers(context)?;
+        validation::check_new_reader(&cluster, self.tier)?;
+        daemon::list(&layout)?;
+        let tier = self.tier.unwrap_or(USUAL_TIER);
+        Ok(Plan::new(format!("add a reader in promotion tier {tier}")))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<ReaderAdded> {
+        let (layout, cluster) = cluster_with_readers(context)?;
+        validation::check_new_reader(&cluster, self.tier)?;
+        let name: String = agent_protocol::ask(&layout, AgentRequest::ReaderAdd { tier: self.tier })?;
+        wait_for_readers(&layout, [name.as_str()])?;
+
+        let (cluster, daemons) = (Cluster::load(&layout)?, daemon::list(&layout)?);
+        let entry = cluster.instances.iter().find(|entry| entry.name == name);
+        let entry = entry.ok_or_else(|| error!(NotFound, "{name} was removed meanwhile"))?;
+        let port = cluster.reader_port.context("the cluster has no reader endpoint")?;
+        Ok(ReaderAdded {
+            reader: describe(&layout, entry, daemons.iter().find(|daemon| daemon.name == name)),
+            reader_endpoint: layout.url(port)?,
+        })
+    }
+}
+
+impl Change for RemoveReader {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (layout, cluster) = cluster_with_readers(context)?;
+        let name = &validation::reader(&cluster, &self.name)?.name;
+        daemon::list(&layout)?;
+        let mut consequence = "Its sessions are closed, and its own settings are deleted.".to_owned();
+        if cluster.readers().count() == 1 {
+            consequence += " No reader will be left to take over from the writer.";
+        }
+        Ok(Plan::new(format!("remove {name}")).with_consequence(consequence))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Removed> {
+        let (layout, cluster) = cluster_with_readers(context)?;
+        let identity = validation::reader(&cluster, &self.name)?.identity.clone();
+        let name = self.name.clone();
+        agent_protocol::ask::<()>(&layout, AgentRequest::ReaderRemove { name })?;
+        Ok(Removed {
+            name: self.name,
+            id: identity.id,
+            tags: identity.tags,
+        })
+    }
+}
+
+fn cluster_with_readers(context: &Context<'_>) -> Result<(Layout, Cluster)> {
+    let layout = context.layout()?;
+    let cluster = Cluster::load(&layout)?;
+    cluster.engine.require(Feature::Readers)?;
+    Ok((layout, cluster))
+}
+
+fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::Listed>) -> Reader {
+    let running = listed.filter(|daemon| daemon.can_answer());
+    let status = running.and_then(|_| probe::instance_status_blocking(layout, &entry.name).ok());
+    let reported = status.as_ref().map(|status| match status.state {
+        InstanceState::Starting => State::Starting,
+        InstanceState::Available | InstanceState::Stopped => State::Available,
+    });
+    Reader {
+        name: entry.name.clone(),
+        id: entry.identity.id.clone(),
+        tags: entry.identity.tags.clone(),
+        state: daemon::state(listed, reported),
+        promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
+        address: format!("127.0.0.1:{}", entry.port),
+        lag_ms: status.and_then(|status| status.lag_ms),
+    }
+}

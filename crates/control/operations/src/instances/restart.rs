@@ -1,0 +1,210 @@
+//! Applies changed settings by a restart or a reload. Both check the settings before they change anything.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use backup_service::protocol;
+use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::daemon::{self, Kind, Listed};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::maintenance::{self, Request};
+use cluster_config::setup::configuration;
+use cluster_config::{probe, validation};
+use compute::status::InstanceState;
+use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons, Restarted};
+use control_api::{Error, ErrorCode, Plan, error, fail, require};
+
+use super::daemons::owner;
+use super::waiting::{PROXY_DELAY, start_failure};
+use crate::context::{Change, Context, block_on};
+
+/// How long the operation waits for a daemon. The daemon itself keeps trying.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(20);
+
+impl Change for ReloadSettings {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let chosen = block_on(prepare_reload(&context.layout()?))?;
+        Ok(Plan::new(format!(
+            "reload the settings on {}",
+            chosen.reloaded.join(", ")
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Reloaded> {
+        let layout = context.layout()?;
+        block_on(async {
+            let mut outcome = prepare_reload(&layout).await?;
+            for name in &outcome.reloaded {
+                let reloaded = maintenance::ask::<()>(&layout, name, Request::Reload).await;
+                reloaded.with_context(|| format!("reload {name}"))?;
+                let pending: Vec<String> = maintenance::ask(&layout, name, Request::PendingRestart).await?;
+                if !pending.is_empty() {
+                    outcome.pending_restart.insert(name.clone(), pending);
+                }
+            }
+            Ok(outcome)
+        })
+    }
+}
+
+impl Change for RestartDaemons {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (_, _, chosen) = block_on(prepare_restart(context, self.name.as_deref()))?;
+        Ok(Plan::new(format!("restart {}", chosen.restarted.join(", then "))))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Restarted> {
+        block_on(async {
+            let (layout, kind, chosen) = prepare_restart(context, self.name.as_deref()).await?;
+            for name in &chosen.restarted {
+                agent_protocol::ask::<String>(&layout, AgentRequest::Restart { name: name.clone() })?;
+                wait_until_ready(&layout, kind, name).await?;
+                context.step(format!("{name} is restarted"));
+            }
+            Ok(chosen)
+        })
+    }
+}
+
+/// Chooses the instances to reload, and checks the settings files.
+async fn prepare_reload(layout: &Layout) -> Result<Reloaded> {
+    let mut chosen = Reloaded::default();
+    for name in instances(&Cluster::load(layout)?) {
+        match is_available(layout, &name).await {
+            true => chosen.reloaded.push(name),
+            false => chosen.skipped.push(name),
+        }
+    }
+    let Some(first) = chosen.reloaded.first() else {
+        fail!(Unavailable, "no instance is available"; "`borealis status` shows why");
+    };
+    let checked = maintenance::ask::<()>(layout, first, Request::CheckSettings).await;
+    checked.context("nothing was reloaded")?;
+    Ok(chosen)
+}
+
+/// Chooses the daemons to restart, and checks that they can be expected to start again.
+async fn prepare_restart(context: &Context<'_>, name: Option<&str>) -> Result<(Layout, Kind, Restarted)> {
+    let (layout, cluster) = owner(context, name.unwrap_or("writer"))?;
+    let daemons = daemon::list(&layout)?;
+    let names = match name {
+        None => validation::writer(&cluster).map(|_| instances(&cluster))?,
+        Some("writer") => vec![validation::writer(&cluster)?.name.clone()],
+        Some(name) => vec![name.to_owned()],
+    };
+    let chosen = choose(names, &daemons)?;
+    let kind = kind_of(&cluster, &chosen.restarted[0]);
+    let checked = check(&layout, &cluster, kind, &chosen.restarted).await;
+    checked.context("nothing was restarted")?;
+    Ok((layout, kind, chosen))
+}
+
+/// The writer comes first, because a reader takes limits such as `max_connections` from it.
+fn instances(cluster: &Cluster) -> Vec<String> {
+    let all = cluster.writer().into_iter().chain(cluster.readers());
+    all.map(|instance| instance.name.clone()).collect()
+}
+
+/// The first of the daemons must be running. The others are skipped if they are not.
+fn choose(names: Vec<String>, daemons: &[Listed]) -> Result<Restarted> {
+    let first = &names[0];
+    let known: Vec<&str> = daemons.iter().map(|daemon| daemon.name.as_str()).collect();
+    require!(known.contains(&first.as_str()), NotFound, "there is no {first} to restart";
+        "name one of: writer, {}", known.join(", "));
+    let is_enabled = |name: &String| daemons.iter().any(|daemon| daemon.name == *name && daemon.is_enabled());
+    require!(is_enabled(first), InvalidState, "{first} is stopped, paused or already restarting";
+        "`borealis start {first}` starts it");
+    let (restarted, skipped) = names.into_iter().partition(is_enabled);
+    Ok(Restarted { restarted, skipped })
+}
+
+fn kind_of(cluster: &Cluster, name: &str) -> Kind {
+    match name {
+        "control" => Kind::Control,
+        "proxy" => Kind::Proxy,
+        backup_service::NAME => Kind::Backup,
+        _ if cluster.instances.iter().any(|instance| instance.name == name) => Kind::Instance,
+        _ => Kind::Storage,
+    }
+}
+
+async fn check(layout: &Layout, cluster: &Cluster, kind: Kind, names: &[String]) -> Result<()> {
+    if cluster.is_stopped && matches!(kind, Kind::Instance | Kind::Proxy) {
+        let name = layout.name();
+        fail!(InvalidState, "{name} is stopped"; "`borealis cluster start {name}` starts it");
+    }
+    for name in names {
+        read_configuration(layout, cluster, kind, name).map_err(|error| match Error::from(error) {
+            untyped if untyped.code == ErrorCode::Internal => Error {
+                code: ErrorCode::InvalidConfiguration,
+                ..untyped
+            },
+            typed => typed,
+        })?;
+    }
+    if kind == Kind::Instance {
+        let writer = &validation::writer(cluster)?.name;
+        require!(names[0] == *writer || is_available(layout, writer).await,
+            Unavailable, "no reader can start without the writer"; "`borealis status` shows what is missing");
+        maintenance::ask::<()>(layout, &names[0], Request::CheckSettings).await?;
+    }
+    Ok(())
+}
+
+/// Reads a daemon's configuration file as the daemon does when it starts.
+fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str) -> Result<()> {
+    match kind {
+        Kind::Instance => {
+            let config = configuration::of_instance(layout, cluster, name)?;
+            config.instance().map(drop).map_err(anyhow::Error::msg)
+        }
+        Kind::Proxy => configuration::of_proxy(layout, cluster).map(drop),
+        Kind::Backup => backup_service::config::require(layout).map(drop),
+        Kind::Storage => configuration::of_storage(layout, cluster, name).map(drop),
+        Kind::Control => configuration::of_control(layout, cluster).map(drop),
+    }
+}
+
+async fn is_available(layout: &Layout, instance: &str) -> bool {
+    let status = probe::instance_status(layout, instance).await;
+    status.is_ok_and(|status| status.state == InstanceState::Available)
+}
+
+async fn wait_until_ready(layout: &Layout, kind: Kind, name: &str) -> Result<()> {
+    let began = Instant::now();
+    while !is_ready(layout, kind, name).await? {
+        let is_failing = |daemon: &Listed| daemon.name == name && daemon.failing;
+        let hint = format!("`borealis logs {name}` shows why");
+        require!(!daemon::list(layout)?.iter().any(is_failing),
+            Unavailable, "{name} has not started again, and keeps trying"; "{hint}");
+        require!(began.elapsed() < READY_TIMEOUT, Timeout, "{name} has not started again, and keeps trying"; "{hint}");
+        tokio::time::sleep(POLL.max(began.elapsed() / 32)).await;
+    }
+    // The endpoints notice the daemon before the next one stops.
+    tokio::time::sleep(PROXY_DELAY).await;
+    Ok(())
+}
+
+async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
+    Ok(match kind {
+        Kind::Instance => {
+            let status = probe::instance_status(layout, name).await.unwrap_or_default();
+            if let Some(failure) = status.failure {
+                return Err(start_failure(name, &failure).into());
+            }
+            status.state == InstanceState::Available
+        }
+        Kind::Storage => {
+            let host = Cluster::load(layout)?;
+            let node = host.storage.iter().find(|node| node.name == name);
+            let node = node.ok_or_else(|| error!(NotFound, "{name} was removed meanwhile"))?;
+            let credentials = probe::credentials(layout, &host)?;
+            let status = probe::ask_node(&credentials, node.port, &wire_format::Request::Status).await;
+            status.is_ok()
+        }
+        Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
+        Kind::Control => layout.control().storage().await.is_ok(),
+        Kind::Backup => protocol::ask(layout, &protocol::Request::Report).is_ok(),
+    })
+}

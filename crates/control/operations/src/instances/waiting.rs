@@ -1,0 +1,61 @@
+//! Waits until instances are available in a role.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::instance_status_blocking;
+use compute::status::{InstanceState, Role};
+use control_api::{Error, ErrorCode, error, fail};
+use daemons::members;
+
+/// How long an operation waits for an instance. The instance itself keeps trying.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(5);
+
+/// How long the proxy takes at most to notice a change of the instances or the endpoints.
+pub(super) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
+
+/// Waits until these readers are available, and the endpoints have had the time to notice it.
+pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Item = &'a str>) -> Result<()> {
+    let mut names = names.into_iter().peekable();
+    if names.peek().is_some() {
+        names.try_for_each(|name| wait_for(layout, name, Role::Reader))?;
+        std::thread::sleep(PROXY_DELAY);
+    }
+    Ok(())
+}
+
+/// Waits until an instance is available in this role.
+pub(super) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let answer = instance_status_blocking(layout, name);
+        if let Ok(status) = &answer {
+            if (status.role, status.state) == (Some(role), InstanceState::Available) {
+                return Ok(());
+            }
+            if let Some(failure) = &status.failure {
+                return Err(start_failure(name, failure).into());
+            }
+            if (role, status.role) == (Role::Writer, Some(Role::Reader))
+                && Cluster::load(layout)?.readers().any(|reader| reader.name == name)
+            {
+                fail!(InvalidState, "another failover has replaced {name}"; "`borealis status` shows the writer");
+            }
+        }
+        if READY_TIMEOUT < began.elapsed() {
+            let timeout = error!(Timeout, "{name} is not available yet, and keeps trying to start";
+                "`borealis status` shows what is missing, and `borealis logs {name}` shows why");
+            answer.context(timeout.clone())?;
+            return Err(timeout.into());
+        }
+        std::thread::sleep(POLL.max(began.elapsed() / 32));
+    }
+}
+
+/// The error for an instance that reports why its server cannot start.
+pub(super) fn start_failure(name: &str, failure: &str) -> Error {
+    let text = format!("{name} does not start: {failure}");
+    Error::from_text(ErrorCode::InvalidConfiguration, &text)
+}

@@ -1,0 +1,200 @@
+//! Collects the status of a cluster from the agent, the metadata store and the daemons themselves.
+//!
+//! Invariant: a daemon that does not answer never fails the query. Its fields stay empty.
+
+mod health;
+mod instances;
+mod storage;
+mod survey;
+
+use anyhow::{Context as _, Result};
+use cluster_config::daemon;
+use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout};
+use cluster_config::probe::{self, ProbeError};
+use compute::status::InstanceStatus;
+use control_api::instances::State;
+use control_api::status::{
+    Agent, Control, Endpoints, GetHealth, GetStatus, Health, Proxy, Quorum, Quorums, Role, SegmentKinds, SegmentMove,
+    Status, StatusRequest, Volume,
+};
+use control_api::{Error, ErrorCode};
+use metadata_store::ControlError;
+use serde_json::Value;
+use volume::VolumeDescriptor;
+
+use crate::context::{Context, Query, block_on};
+use survey::Survey;
+
+pub(crate) fn dispatch(context: &Context<'_>, request: StatusRequest) -> Result<Value> {
+    match request {
+        StatusRequest::GetStatus(request) => context.query(*request),
+        StatusRequest::GetHealth(request) => context.query(*request),
+    }
+}
+
+impl Query for GetStatus {
+    fn run(self, context: &Context<'_>) -> Result<Status> {
+        let survey = survey(context)?;
+        block_on(async {
+            let mut status = collect(&survey).await?;
+            // Without a quorum, a new session might wait for its pages.
+            if status
+                .volume
+                .as_ref()
+                .is_some_and(|volume| volume.quorum.write == Quorum::Ok)
+            {
+                instances::add_pending_restarts(&survey.layout, &mut status.instances).await?;
+            }
+            Ok(status)
+        })
+    }
+}
+
+impl Query for GetHealth {
+    fn run(self, context: &Context<'_>) -> Result<Health> {
+        Ok(block_on(collect(&survey(context)?))?.health)
+    }
+}
+
+fn survey(context: &Context<'_>) -> Result<Survey> {
+    let host = context.host()?;
+    let (layout, cluster) = match context.layout().map_err(Error::from) {
+        Ok(layout) => (layout.clone(), Some(Cluster::load(&layout)?).filter(Cluster::exists)),
+        // `main` was removed, and no other cluster is named.
+        Err(error) if error.code == ErrorCode::NotFound => (context.home.clone(), None),
+        Err(error) => return Err(error.into()),
+    };
+    Ok(Survey {
+        observed: daemon::observe(&layout)?,
+        layout,
+        host,
+        cluster,
+    })
+}
+
+async fn collect(survey: &Survey) -> Result<Status> {
+    let (layout, cluster) = (&survey.layout, survey.cluster.as_ref());
+    let (mut instances, writer) = instances::collect(survey).await;
+    let durable = writer
+        .as_ref()
+        .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
+    let answer = probe::descriptor(&layout.control()).await;
+    let control = control(survey, answer.as_ref().err());
+    let descriptor = answer.ok().flatten();
+    let nodes = storage::collect(survey, descriptor.as_ref(), durable).await?;
+    if descriptor.is_some() && nodes.quorums.write == Quorum::Lost {
+        for instance in &mut instances {
+            if (instance.role, instance.state) == (Some(Role::Writer), State::Starting) {
+                instance.state = State::WaitingForQuorum;
+            }
+        }
+    }
+    let status = Status {
+        health: Health::default(),
+        id: cluster.map(|cluster| cluster.identity.id.clone()),
+        tags: cluster.map(|cluster| cluster.identity.tags.clone()).unwrap_or_default(),
+        volume: cluster.map(|cluster| volume(cluster, descriptor.as_ref(), nodes.quorums, writer)),
+        storage: nodes.storage,
+        instances,
+        endpoints: cluster.map(|cluster| endpoints(layout, cluster)).transpose()?,
+        network: layout.network()?.describe(),
+        control,
+        proxy: cluster.map(|cluster| proxy(survey, cluster)),
+        agent: Agent {
+            running: survey.observed.agent_error.is_none(),
+            probe_error: survey.observed.agent_fault().map(|error| error.message.clone()),
+            metrics: survey.host.metrics.get("agent").cloned(),
+        },
+        clusters: crate::clusters::listed(layout).await.context("list the clusters")?,
+        backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
+        unfetched: nodes.unfetched,
+    };
+    Ok(Status {
+        health: health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped)),
+        ..status
+    })
+}
+
+fn volume(
+    cluster: &Cluster,
+    descriptor: Option<&VolumeDescriptor>,
+    quorum: Quorums,
+    writer: Option<InstanceStatus>,
+) -> Volume {
+    Volume {
+        id: descriptor.map(|descriptor| descriptor.volume.to_string()),
+        engine: cluster.engine,
+        groups: descriptor.map_or(0, |descriptor| descriptor.groups.len()),
+        segments: descriptor.map(|descriptor| match descriptor.segments {
+            volume::SegmentKinds::Full => SegmentKinds::Full,
+            volume::SegmentKinds::FullAndTail => SegmentKinds::FullAndTail,
+        }),
+        quorum,
+        ..writer.map(volume_of_writer).unwrap_or_default()
+    }
+}
+
+fn volume_of_writer(writer: InstanceStatus) -> Volume {
+    // No volume is empty, so 0 means that the writer has not measured it.
+    let is_open = writer.size_bytes != 0;
+    let moves = writer.changes.into_iter().map(|change| SegmentMove {
+        group: change.group,
+        leaving: change.leaving,
+        joining: change.joining,
+        activity: change.activity,
+        copied_bytes: change.copied_bytes,
+        copied_bytes_expected: change.copied_bytes_expected,
+        why: change.why,
+    });
+    Volume {
+        epoch: writer.epoch,
+        durable_lsn: writer.durable_lsn,
+        size_bytes: is_open.then_some(writer.size_bytes),
+        free_bytes: is_open.then_some(writer.free_bytes),
+        changes: Some(moves.collect()),
+        retention_seconds: Some(writer.retention_seconds),
+        is_retention_reduced: Some(writer.retention_gives_way),
+        gc_horizon_lsn: writer.floor_lsn,
+        log_bytes_shipped: Some(writer.log_bytes_shipped),
+        log_bytes_received: Some(writer.log_bytes_received),
+        ..Volume::default()
+    }
+}
+
+fn endpoints(layout: &Layout, cluster: &Cluster) -> Result<Endpoints> {
+    let custom = |entry: &EndpointEntry| Ok((entry.name.clone(), layout.url(entry.port)?));
+    let direct = |entry: &InstanceEntry| Ok((entry.name.clone(), layout.url(entry.port)?));
+    let serving = cluster.instances.iter().filter(|instance| !instance.retired);
+    Ok(Endpoints {
+        cluster: layout.url(cluster.port)?,
+        reader: cluster.reader_port.map(|port| layout.url(port)).transpose()?,
+        custom: cluster.endpoints.iter().map(custom).collect::<Result<_>>()?,
+        instances: serving.map(direct).collect::<Result<_>>()?,
+    })
+}
+
+/// `failure` is why the volume's descriptor could not be read.
+fn control(survey: &Survey, failure: Option<&anyhow::Error>) -> Control {
+    let reason = |failure: &anyhow::Error| match failure.downcast_ref() {
+        Some(ControlError::Unreachable { error, .. }) => ProbeError::from(std::io::Error::from(error.kind())).fault(),
+        _ => Some(failure.root_cause().to_string()),
+    };
+    Control {
+        state: daemon::state(survey.daemon("control"), failure.is_none().then_some(State::Available)),
+        probe_error: failure.and_then(reason),
+        pid: survey.pid("control"),
+        api: (),
+        metrics: survey.host.metrics.get("control").cloned(),
+    }
+}
+
+/// The proxy is available while the cluster endpoint's port has a listener.
+fn proxy(survey: &Survey, cluster: &Cluster) -> Proxy {
+    let listener = supervision::Listener::at(([127, 0, 0, 1], cluster.port).into());
+    let reported = (!matches!(listener, Ok(None))).then_some(State::Available);
+    Proxy {
+        state: daemon::state(survey.daemon("proxy").filter(|_| !cluster.is_stopped), reported),
+        pid: survey.pid("proxy"),
+        metrics: cluster.metrics.get("proxy").cloned(),
+    }
+}

@@ -1,0 +1,131 @@
+//! The status of a cluster's instances.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use cluster_config::daemon::{self, Listed};
+use cluster_config::layout::{Layout, USUAL_TIER};
+use cluster_config::{maintenance, probe};
+use compute::status::{self, InstanceState, InstanceStatus};
+use control_api::instances::State;
+use control_api::status::{Cache, Instance, Role};
+use supervision::Process;
+
+use super::survey::Survey;
+
+/// How long an instance may take to list the settings that wait for a restart.
+const PENDING_RESTART_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The instances, and the writer's whole answer.
+pub(super) async fn collect(survey: &Survey) -> (Vec<Instance>, Option<InstanceStatus>) {
+    let (mut instances, mut of_writer) = (Vec::new(), None);
+    let Some(cluster) = &survey.cluster else {
+        return (instances, of_writer);
+    };
+    for entry in &cluster.instances {
+        let listed = survey.daemon(&entry.name);
+        let (answer, probe_error) = match listed {
+            None if entry.retired => continue,
+            Some(listed) if is_frozen(listed) => (None, None),
+            _ => match probe::instance_status(&survey.layout, &entry.name).await {
+                Ok(status) => (Some(status), None),
+                Err(error) => (None, error.fault()),
+            },
+        };
+        let is_writer = cluster.writer().is_some_and(|writer| writer.name == entry.name);
+        if is_writer {
+            of_writer.clone_from(&answer);
+        }
+        let role = is_writer
+            .then_some(Role::Writer)
+            .or(entry.reader.then_some(Role::Reader));
+        // An instance that has not yet taken its new role is starting.
+        let reported = answer.map(describe).filter(|reported| {
+            let roles = reported.role.zip(role);
+            roles.is_none_or(|(taken, assigned)| taken == assigned)
+        });
+        let why_unresponsive = listed
+            .filter(|listed| !listed.paused)
+            .and_then(|listed| listed.unresponsive.clone());
+        instances.push(Instance {
+            name: entry.name.clone(),
+            id: entry.identity.id.clone(),
+            tags: entry.identity.tags.clone(),
+            role,
+            process_pid: survey.pid(&entry.name),
+            state: daemon::state(
+                listed.filter(|_| !cluster.is_stopped),
+                reported.as_ref().map(|reported| reported.state),
+            ),
+            probe_error,
+            address: format!("127.0.0.1:{}", entry.port),
+            metrics: cluster.metrics.get(&entry.name).cloned(),
+            promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
+            activity: why_unresponsive.or_else(|| reported.as_ref()?.activity.clone()),
+            ..reported.unwrap_or_default()
+        });
+    }
+    (instances, of_writer)
+}
+
+/// Asks all available instances at once. The answer of one that fails or is slow stays null.
+pub(super) async fn add_pending_restarts(layout: &Layout, instances: &mut [Instance]) -> Result<()> {
+    let mut asked = Vec::new();
+    for instance in instances
+        .iter_mut()
+        .filter(|instance| instance.state == State::Available)
+    {
+        let (layout, name) = (layout.clone(), instance.name.clone());
+        let answer = async move { maintenance::ask(&layout, &name, maintenance::Request::PendingRestart).await };
+        asked.push((
+            instance,
+            tokio::spawn(tokio::time::timeout(PENDING_RESTART_TIMEOUT, answer)),
+        ));
+    }
+    for (instance, answer) in asked {
+        instance.pending_restart = answer.await?.ok().and_then(Result::ok);
+    }
+    Ok(())
+}
+
+/// Whether the instance process itself is frozen. It still answers if only its server is.
+fn is_frozen(listed: &Listed) -> bool {
+    listed.paused
+        || listed
+            .pid
+            .and_then(Process::of)
+            .is_some_and(|process| process.is_stopped())
+}
+
+fn describe(answer: InstanceStatus) -> Instance {
+    Instance {
+        role: answer.role.map(|role| match role {
+            status::Role::Writer => Role::Writer,
+            status::Role::Reader => Role::Reader,
+        }),
+        pid: answer.postmaster_pid,
+        state: match answer.state {
+            InstanceState::Starting => State::Starting,
+            // Only the agent's list decides whether an instance is stopped.
+            InstanceState::Available | InstanceState::Stopped => State::Available,
+        },
+        replay_lsn: answer.replay_lsn,
+        lag_ms: answer.lag_ms,
+        hears_writer: answer.hears_writer,
+        pages_read: Some(answer.pages_read),
+        cache: answer.cache.map(|cache| Cache {
+            size_bytes: cache.size_bytes,
+            used_bytes: cache.used_bytes,
+            hits: cache.hits,
+            misses: cache.misses,
+            disk_size_bytes: cache.disk_size_bytes,
+            disk_used_bytes: cache.disk_used_bytes,
+            disk_hits: cache.disk_hits,
+            failure: cache.failure,
+            disk_failure: cache.disk_failure,
+        }),
+        activity: Some(answer.activity),
+        failure: answer.failure,
+        ..Instance::default()
+    }
+}

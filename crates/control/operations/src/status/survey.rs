@@ -1,0 +1,24 @@
+//! What the directory and the agent know, before any other daemon is probed.
+
+use cluster_config::daemon::{Listed, Observed};
+use cluster_config::layout::{Cluster, Layout};
+
+pub(super) struct Survey {
+    /// The cluster's layout, or the host's if there is no cluster.
+    pub layout: Layout,
+    /// The configuration that has the storage nodes.
+    pub host: Cluster,
+    /// `None` if `main` was removed and no other cluster is named.
+    pub cluster: Option<Cluster>,
+    pub observed: Observed,
+}
+
+impl Survey {
+    pub fn daemon(&self, name: &str) -> Option<&Listed> {
+        self.observed.daemons.iter().find(|daemon| daemon.name == name)
+    }
+
+    pub fn pid(&self, name: &str) -> Option<u32> {
+        self.daemon(name)?.pid
+    }
+}

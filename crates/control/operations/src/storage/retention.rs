@@ -1,0 +1,96 @@
+//! Reads and changes a volume's retention period.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe;
+use compute::status::Role;
+use control_api::storage::{GetRetention, Retention, SetRetention, describe_retention};
+use control_api::{Plan, error, require};
+use volume::retention::WINDOW_MAX;
+
+use super::nodes::control_unavailable;
+use crate::context::{Change, Context, Query, block_on};
+
+/// How long the writer may take to apply a new period. It polls the control process every second.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(100);
+
+impl Query for GetRetention {
+    fn run(self, context: &Context<'_>) -> Result<Retention> {
+        let retention_seconds = stored_seconds(&context.layout()?)?.ok_or_else(
+            || error!(InvalidState, "there is no volume yet"; "try again when `borealis status` shows one"),
+        )?;
+        Ok(Retention { retention_seconds })
+    }
+}
+
+impl Change for SetRetention {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        check(self.seconds)?;
+        let plan = Plan::new(format!(
+            "change the retention period so that {}",
+            describe_retention(self.seconds)
+        ));
+        Ok(match stored_seconds(&context.layout()?)? {
+            Some(current) if self.seconds < current => plan.with_consequence(format!(
+                "At present {}. Versions outside the new period are deleted permanently, so no backtrack or clone can reach \
+                 them, and a backtrack from that time cannot be undone.",
+                describe_retention(current)
+            )),
+            _ => plan,
+        })
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Retention> {
+        let layout = context.layout()?;
+        Cluster::load(&layout)?;
+        set_retention(&layout, self.seconds)?;
+        Ok(Retention {
+            retention_seconds: self.seconds,
+        })
+    }
+}
+
+/// Stores a retention period, and waits until the writer has applied it to the volume.
+pub(crate) fn set_retention(layout: &Layout, seconds: u64) -> Result<()> {
+    check(seconds)?;
+    let control = layout.control();
+    block_on(async { control.set_retention(seconds).await.with_context(control_unavailable) })?;
+    let deadline = Instant::now() + APPLY_TIMEOUT;
+    while applied_seconds(layout)? != Some(seconds) {
+        require!(Instant::now() < deadline, Timeout, "no writer has applied the new retention period yet";
+            "the period takes effect as soon as a writer is available; `borealis status` shows the writer");
+        std::thread::sleep(POLL);
+    }
+    Ok(())
+}
+
+fn check(seconds: u64) -> Result<()> {
+    require!(
+        seconds <= WINDOW_MAX.as_secs(),
+        LimitExceeded,
+        "the retention period is limited to {} hours",
+        WINDOW_MAX.as_secs() / 3600
+    );
+    Ok(())
+}
+
+/// The period in the volume's descriptor, if there is a volume.
+fn stored_seconds(layout: &Layout) -> Result<Option<u64>> {
+    Cluster::load(layout)?;
+    let descriptor = block_on(probe::descriptor(&layout.control())).with_context(control_unavailable)?;
+    Ok(descriptor.map(|descriptor| descriptor.retention_seconds))
+}
+
+/// The period that the writer applies, if one answers and has recovered the volume.
+fn applied_seconds(layout: &Layout) -> Result<Option<u64>> {
+    let cluster = Cluster::load(layout)?;
+    let status = cluster
+        .writer()
+        .and_then(|writer| probe::instance_status_blocking(layout, &writer.name).ok());
+    Ok(status
+        .filter(|status| status.role == Some(Role::Writer) || (cluster.is_stopped && status.epoch.is_some()))
+        .map(|status| status.retention_seconds))
+}
