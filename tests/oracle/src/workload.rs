@@ -4,6 +4,9 @@
 //! `NAME.session-1.sql`, `NAME.session-2.sql`, … all at once, and then `NAME.end.sql`, each if it is there. Before any of
 //! them `prelude.sql` gives the database what scenarios need to wait for each other.
 //!
+//! Sessions that differ only in their number share a file: `NAME.sessions-3.sql` runs three times. Each session finds its number
+//! in the psql variable `session`.
+//!
 //! A scenario that begins with lines `-- setting: NAME = VALUE` needs a server that runs so.
 
 use std::collections::BTreeMap;
@@ -75,11 +78,12 @@ impl Connection {
 
     /// What the statements of a file answer.
     pub fn file(&self, database: &str, file: &Path) -> Result<String> {
-        answer(self.begin(database, file)?, &file.display().to_string())
+        answer(self.begin(database, file, 0)?, &file.display().to_string())
     }
 
-    fn begin(&self, database: &str, file: &Path) -> Result<Child> {
-        let child = self.psql(database).arg("-f").arg(file).spawn();
+    fn begin(&self, database: &str, file: &Path, session: u32) -> Result<Child> {
+        let variable = format!("session={session}");
+        let child = self.psql(database).args(["-v", &variable, "-f"]).arg(file).spawn();
         child.context("start psql")
     }
 
@@ -115,14 +119,23 @@ impl Scenario {
     pub fn in_folder(folder: &Path, name: &str) -> Result<Scenario> {
         let names = names(folder)?;
         let file = |name: &str| folder.join(format!("{name}.sql"));
-        let session = format!("{name}.session-");
+        let (session, shared) = (format!("{name}.session-"), format!("{name}.sessions-"));
         let end = format!("{name}.end");
-        let sessions = names.iter().filter(|name| name.starts_with(&session));
+        let mut sessions = Vec::new();
+        for name in &names {
+            let count = match name.strip_prefix(&shared) {
+                Some(count) => count
+                    .parse()
+                    .with_context(|| format!("{name}: no number of sessions"))?,
+                None => usize::from(name.starts_with(&session)),
+            };
+            sessions.extend(vec![file(name); count]);
+        }
         Ok(Scenario {
             name: name.to_owned(),
             settings: settings(&file(name))?,
             folder: folder.to_owned(),
-            sessions: sessions.map(|name| file(name)).collect(),
+            sessions,
             end: names.contains(&end).then(|| file(&end)),
         })
     }
@@ -134,7 +147,10 @@ impl Scenario {
         let prelude = Path::new(env!("CARGO_MANIFEST_DIR")).join("prelude.sql");
         connection.file(name, &prelude)?;
         let mut answers = vec![connection.file(name, &self.folder.join(format!("{name}.sql")))?];
-        let started: Result<Vec<Child>> = self.sessions.iter().map(|file| connection.begin(name, file)).collect();
+        let started: Result<Vec<Child>> = (1..)
+            .zip(&self.sessions)
+            .map(|(number, file)| connection.begin(name, file, number))
+            .collect();
         // All of them are waited for, also after one has failed: none is left running.
         let ended: Vec<Result<String>> = started?
             .into_iter()
@@ -212,7 +228,7 @@ mod tests {
         let scenarios = scenarios().expect("the workload");
         let files: usize = scenarios
             .iter()
-            .map(|scenario| 1 + scenario.sessions.len() + scenario.end.iter().len())
+            .map(|scenario| 1 + scenario.sessions.chunk_by(PathBuf::eq).count() + scenario.end.iter().len())
             .sum();
         assert_eq!(files, names(&folder).expect("its names").len());
     }
