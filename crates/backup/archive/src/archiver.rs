@@ -1,9 +1,9 @@
 //! Keeps an archive up to date, a small step at a time. Any step may fail, and is then taken again.
 //!
 //! Invariants:
-//! - The hold is at or below what the newest list, and the rounds under way beside, leave to be fetched.
-//! - No long round takes a step while an ordinary one is under way.
-//! - If the newest state cannot be restored, the next round is a base.
+//! - The hold is at or below what the newest manifest, and the increments under way beside, leave to be fetched.
+//! - No long increment takes a step while an ordinary one is under way.
+//! - If the newest state cannot be restored, the next increment is a base.
 
 mod maintenance;
 mod manifests;
@@ -18,7 +18,7 @@ use crate::catalog::Catalog;
 use crate::check::Scope;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{List, ObjectName, Round, Snapshot};
+use crate::format::{Increment, Manifest, ObjectName, Snapshot};
 use crate::limits::Limits;
 use crate::objects;
 use crate::plan::Wanted;
@@ -28,16 +28,16 @@ use crate::succession::{Next, Succession};
 use crate::transfer::Transfer;
 use maintenance::Maintenance;
 
-/// While nothing is written, a list says so this often.
+/// While nothing is written, a manifest says so this often.
 const IDLE_US_MAX: u64 = 300_000_000;
 
 /// What an archiver does. The others go on while one of them fails.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Task {
     /// Adds what is new.
-    Round,
-    /// Makes long rounds and further bases beside those.
-    Beside,
+    Increment,
+    /// Makes long increments and further bases beside those.
+    Consolidate,
     /// Removes what nothing names.
     Sweep,
     /// Runs one routine integrity check.
@@ -67,20 +67,20 @@ pub struct Archiver {
     previous: Option<Catalog>,
     revision: u64,
     /// The newest readable manifest. It is below the catalog's number if later ones were lost.
-    stored_list: u64,
+    stored_manifest: u64,
     first_token: Option<u64>,
     /// The number of the newest damage report.
     damage_report: u64,
     has_unwritten_damage: bool,
-    round: Option<Transfer>,
+    increment: Option<Transfer>,
     /// In the order in which they began: their levels fall.
-    beside: Vec<Transfer>,
-    /// A list that may or may not be in the store.
-    offered: Option<List>,
-    /// It has written a list: none of an earlier process can arrive any more.
+    consolidations: Vec<Transfer>,
+    /// A manifest that may or may not be in the store.
+    offered: Option<Manifest>,
+    /// It has written a manifest: none of an earlier process can arrive any more.
     has_written: bool,
-    /// The next round is to have a list even if nothing is new.
-    wants_list: bool,
+    /// The next increment is to have a manifest even if nothing is new.
+    wants_manifest: bool,
     /// Where the floor was told to wait.
     held: Option<Position>,
     maintenance: Maintenance,
@@ -105,15 +105,15 @@ impl Archiver {
             catalog: None,
             previous: None,
             revision: 0,
-            stored_list: 0,
+            stored_manifest: 0,
             first_token: None,
             damage_report: 0,
             has_unwritten_damage: false,
-            round: None,
-            beside: Vec::new(),
+            increment: None,
+            consolidations: Vec::new(),
             offered: None,
             has_written: false,
-            wants_list: false,
+            wants_manifest: false,
             held: None,
             maintenance: Maintenance::default(),
             verification: None,
@@ -139,27 +139,27 @@ impl Archiver {
 
     /// Bytes of a base that is under way, if one is.
     pub fn base_bytes(&self) -> Option<u64> {
-        let mut transfers = self.round.iter().chain(&self.beside);
+        let mut transfers = self.increment.iter().chain(&self.consolidations);
         transfers.find(|one| one.after == Position::ZERO).map(Transfer::bytes)
     }
 
-    /// The next round is to have a list even if nothing is new: somebody wants the store itself to say so.
-    pub fn want_list(&mut self) {
-        self.wants_list = true;
+    /// The next increment is to have a manifest even if nothing is new: somebody wants the store itself to say so.
+    pub fn want_manifest(&mut self) {
+        self.wants_manifest = true;
     }
 
     /// One step of a task: about one object.
     pub fn step(&mut self, task: Task, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
         let stepped = self.settle(store, source).and_then(|()| match task {
-            Task::Round => self.step_round(store, source),
-            Task::Beside => self.step_beside(store, source),
+            Task::Increment => self.step_increment(store, source),
+            Task::Consolidate => self.step_beside(store, source),
             Task::Sweep => self.step_sweep(store, source),
             Task::Check => self.step_check(store, source),
             Task::Verify => self.step_verify(store, source),
         });
         match (&stepped, task) {
-            (Err(ArchiveError::Overtaken { .. }), Task::Round) => {
-                (self.round, self.maintenance.is_swept) = (None, false);
+            (Err(ArchiveError::Overtaken { .. }), Task::Increment) => {
+                (self.increment, self.maintenance.is_swept) = (None, false);
                 self.succession.note_failure();
             }
             (Err(ArchiveError::Overtaken { through, .. }), _) => {
@@ -177,7 +177,7 @@ impl Archiver {
         let Ok(look) = source.look() else { return };
         self.succession.note_failure();
         let is_left = |transfer: &Transfer| transfer.look.volume != look.volume;
-        if self.round.take_if(|transfer| is_left(transfer)).is_some() {
+        if self.increment.take_if(|transfer| is_left(transfer)).is_some() {
             self.maintenance.is_swept = false;
         }
         self.drop_beside(is_left);
@@ -185,8 +185,8 @@ impl Archiver {
 
     /// The next sweep removes what they have uploaded.
     fn drop_beside(&mut self, is_lost: impl Fn(&Transfer) -> bool) {
-        if self.beside.iter().any(&is_lost) {
-            self.beside.retain(|transfer| !is_lost(transfer));
+        if self.consolidations.iter().any(&is_lost) {
+            self.consolidations.retain(|transfer| !is_lost(transfer));
             self.maintenance.is_swept = false;
         }
     }
@@ -196,12 +196,12 @@ impl Archiver {
     }
 
     fn next_number(&self) -> u64 {
-        self.known().list.number + 1
+        self.known().manifest.number + 1
     }
 
-    /// Tells the floor to wait for what lies above `cut`, and for the rounds under way beside.
+    /// Tells the floor to wait for what lies above `cut`, and for the increments under way beside.
     fn hold(&mut self, source: &mut dyn Source, path: &Path, cut: Position) -> Result<(), ArchiveError> {
-        let ends = self.beside.iter().map(|transfer| transfer.through.position.lsn);
+        let ends = self.consolidations.iter().map(|transfer| transfer.through.position.lsn);
         let lowest = ends.fold(cut.lsn, Lsn::min);
         let hold = path.position_of(source.log_needed_from(lowest));
         if self.held != Some(hold) {
@@ -211,30 +211,30 @@ impl Archiver {
         Ok(())
     }
 
-    fn step_round(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
-        if self.round.is_none() {
-            self.round = self.begin_round(source)?;
+    fn step_increment(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
+        if self.increment.is_none() {
+            self.increment = self.begin_increment(source)?;
         }
         let number = self.next_number();
-        let Some(transfer) = &mut self.round else {
+        let Some(transfer) = &mut self.increment else {
             return Ok(Progress::Done);
         };
         transfer.advance(store, source, number, &self.limits)?;
-        let Some(transfer) = self.round.as_ref().filter(|transfer| transfer.is_done()) else {
+        let Some(transfer) = self.increment.as_ref().filter(|transfer| transfer.is_done()) else {
             return Ok(Progress::GoesOn);
         };
         let has_more = transfer.has_more(&self.limits) || self.succession.looks_back();
-        let round = self.finish(transfer, store, source)?;
-        let (path, end) = (round.path.clone(), round.through.position);
-        self.offer(source, Some(round), |_| ())?;
-        (self.round, self.wants_list) = (None, false);
+        let increment = self.finish(transfer, store, source)?;
+        let (path, end) = (increment.path.clone(), increment.through.position);
+        self.offer(source, Some(increment), |_| ())?;
+        (self.increment, self.wants_manifest) = (None, false);
         self.commit(store, source)?;
         self.hold(source, &path, end)?;
         let has_more = has_more || self.known().needs_base();
         Ok(if has_more { Progress::GoesOn } else { Progress::Done })
     }
 
-    fn begin_round(&mut self, source: &mut dyn Source) -> Result<Option<Transfer>, ArchiveError> {
+    fn begin_increment(&mut self, source: &mut dyn Source) -> Result<Option<Transfer>, ArchiveError> {
         if self.held.is_none() && self.known().last().is_none() {
             // Before the look that the first copy begins with.
             let look = source.look()?;
@@ -266,7 +266,7 @@ impl Archiver {
                 "the writer has not begun since the backtrack".to_owned(),
             ));
         }
-        // The first round of a volume reaches that volume's own log: the times begin anew there.
+        // The first increment of a volume reaches that volume's own log: the times begin anew there.
         let beyond = if is_other_volume { start } else { Lsn::ZERO };
         if let Some(mut transfer) = Transfer::begin(source, (look.clone(), seen_us), after, beyond, &self.limits)? {
             transfer.is_at_seam = seam == Some(after.lsn);
@@ -274,7 +274,7 @@ impl Archiver {
         }
         if self.succession.looks_back() {
             self.succession.give_up();
-            return self.begin_round(source);
+            return self.begin_increment(source);
         }
         let Some(last) = last.filter(|last| last.through.position == after) else {
             return Err(ArchiveError::Source(
@@ -284,16 +284,21 @@ impl Archiver {
         if look.is_quiet && look.durable == after.lsn {
             self.quiet_us = seen_us;
         }
-        let is_due = self.wants_list || last.until_us.saturating_add(IDLE_US_MAX) < self.quiet_us;
+        let is_due = self.wants_manifest || last.until_us.saturating_add(IDLE_US_MAX) < self.quiet_us;
         let is_due = is_due || objects::digest(&source.settings()?.encode()) != last.settings.digest;
         Ok(is_due.then(|| Transfer::of(look, seen_us, after, last.through, BTreeMap::new())))
     }
 
-    fn finish(&self, transfer: &Transfer, store: &dyn Store, source: &mut dyn Source) -> Result<Round, ArchiveError> {
+    fn finish(
+        &self,
+        transfer: &Transfer,
+        store: &dyn Store,
+        source: &mut dyn Source,
+    ) -> Result<Increment, ArchiveError> {
         let (last, number, content) = (self.known().last(), self.next_number(), source.settings()?.encode());
-        // A base stands on nothing of earlier rounds.
+        // A base stands on nothing of earlier increments.
         let is_same =
-            |last: &&Round| transfer.after != Position::ZERO && last.settings.digest == objects::digest(&content);
+            |last: &&Increment| transfer.after != Position::ZERO && last.settings.digest == objects::digest(&content);
         let settings = match last.filter(is_same) {
             Some(last) => last.settings.clone(),
             None => objects::write(store, (number, source.random()?), &content)?,
@@ -301,30 +306,33 @@ impl Archiver {
         transfer.finish(store, source, number, (last, settings))
     }
 
-    /// The shortest round goes first, so that chains stay short while a base takes hours.
+    /// The shortest increment goes first, so that chains stay short while a base takes hours.
     fn step_beside(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<Progress, ArchiveError> {
-        if self.round.is_none() {
+        if self.increment.is_none() {
             self.begin_beside(source)?;
         }
-        let may_go_on = |transfer: &Transfer| self.round.is_none() || transfer.level == Round::BASE_LEVEL;
-        let Some(place) = self.beside.iter().rposition(may_go_on) else {
+        let may_go_on = |transfer: &Transfer| self.increment.is_none() || transfer.level == Increment::BASE_LEVEL;
+        let Some(place) = self.consolidations.iter().rposition(may_go_on) else {
             return Ok(Progress::Done);
         };
         let number = self.next_number();
-        self.beside[place].advance(store, source, number, &self.limits)?;
-        if self.beside[place].is_done() {
-            let round = self.finish(&self.beside[place], store, source)?;
-            self.offer(source, Some(round), |_| ())?;
-            self.beside.remove(place);
+        self.consolidations[place].advance(store, source, number, &self.limits)?;
+        if self.consolidations[place].is_done() {
+            let increment = self.finish(&self.consolidations[place], store, source)?;
+            self.offer(source, Some(increment), |_| ())?;
+            self.consolidations.remove(place);
             self.commit(store, source)?;
         }
         Ok(Progress::GoesOn)
     }
 
-    /// It ends where the last round does: the floor waits there, so the later ones can stand on it.
+    /// It ends where the last increment does: the floor waits there, so the later ones can stand on it.
     fn begin_beside(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
         let (catalog, since_us) = (self.known(), source.now_us().saturating_sub(self.keep_us));
-        let under_way = self.beside.last().map(|last| (last.level, last.through.position));
+        let under_way = self
+            .consolidations
+            .last()
+            .map(|last| (last.level, last.through.position));
         let Some((wanted, last)) = catalog
             .wanted_beside(&self.limits, since_us, under_way)
             .zip(catalog.last())
@@ -333,8 +341,8 @@ impl Archiver {
         };
         let look = source.look()?;
         if look.volume == last.volume && !catalog.needs_base() {
-            let transfer = Transfer::beside(source, look, wanted, last.through)?;
-            self.beside.push(transfer);
+            let transfer = Transfer::consolidations(source, look, wanted, last.through)?;
+            self.consolidations.push(transfer);
         }
         Ok(())
     }
@@ -360,7 +368,7 @@ impl Archiver {
             bytes: plan.bytes(),
             plan: object,
         };
-        self.offer(source, None, |list| list.snapshots.push(snapshot.clone()))?;
+        self.offer(source, None, |manifest| manifest.snapshots.push(snapshot.clone()))?;
         self.commit(store, source).map(|()| snapshot)
     }
 
@@ -373,21 +381,23 @@ impl Archiver {
     ) -> Result<(), ArchiveError> {
         self.settle(store, source)?;
         self.known().snapshot(name)?;
-        self.offer(source, None, |list| list.snapshots.retain(|one| one.name != name))?;
+        self.offer(source, None, |manifest| {
+            manifest.snapshots.retain(|one| one.name != name)
+        })?;
         self.commit(store, source)
     }
 
     /// Panics if an invariant does not hold.
     fn check(&self) {
         let Some(catalog) = &self.catalog else {
-            assert!(self.offered.is_none() && self.round.is_none() && self.beside.is_empty());
+            assert!(self.offered.is_none() && self.increment.is_none() && self.consolidations.is_empty());
             return;
         };
-        if let Some(list) = &self.offered {
-            assert_eq!(list.number, catalog.list.number + 1, "lists have no holes");
+        if let Some(manifest) = &self.offered {
+            assert_eq!(manifest.number, catalog.manifest.number + 1, "manifests have no holes");
         }
-        assert!(self.beside.is_sorted_by(|one, next| next.level < one.level));
-        if let (Some(oldest), Some(held)) = (self.beside.first(), self.held) {
+        assert!(self.consolidations.is_sorted_by(|one, next| next.level < one.level));
+        if let (Some(oldest), Some(held)) = (self.consolidations.first(), self.held) {
             assert!(held.lsn <= oldest.through.position.lsn, "the floor waits for it");
         }
     }

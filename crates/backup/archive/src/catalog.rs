@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use timeline::Path;
 use units::{Lsn, Position};
 
+use crate::ancestry::Ancestry;
 use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
-use crate::footing::Footing;
-use crate::format::{List, ObjectName, Round, Snapshot, bytes_of};
+use crate::format::{Increment, Manifest, ObjectName, Snapshot, bytes_of};
 use crate::limits::Limits;
 
-/// The archive as of its newest list.
+/// The archive as of its newest manifest.
 #[derive(Clone, Default, Debug)]
 pub struct Catalog {
-    /// That list, with all rounds that count. Its number is zero where there is none.
-    pub list: List,
-    /// Why lists could not be read. Their rounds are not known.
+    /// That manifest, with all increments that count. Its number is zero where there is none.
+    pub manifest: Manifest,
+    /// Why manifests could not be read. Their increments are not known.
     pub unread: Vec<ArchiveError>,
-    /// The numbers of the rounds that the archiver remembers, but that no readable manifest has.
+    /// The numbers of the increments that the archiver remembers, but that no readable manifest has.
     pub unreachable: BTreeSet<u64>,
-    /// What is known to be lost. Rounds that depend on it are not used.
+    /// What is known to be lost. Increments that depend on it are not used.
     pub damage: Damage,
 }
 
@@ -35,20 +35,20 @@ pub struct Span {
 
 impl Catalog {
     /// Oldest first.
-    pub fn rounds(&self) -> &[Round] {
-        &self.list.rounds
+    pub fn increments(&self) -> &[Increment] {
+        &self.manifest.increments
     }
 
     /// The snapshot of this name.
     pub fn snapshot(&self, name: &str) -> Result<&Snapshot, ArchiveError> {
-        let found = self.list.snapshots.iter().find(|snapshot| snapshot.name == name);
+        let found = self.manifest.snapshots.iter().find(|snapshot| snapshot.name == name);
         found.ok_or_else(|| ArchiveError::NoSnapshot(name.to_owned()))
     }
 
     /// Whether the newest state has been lost, so that the backup has to continue with a new base.
     pub fn needs_base(&self) -> bool {
-        let last = self.rounds().iter().rposition(|round| !round.is_beside());
-        last.is_some_and(|last| !self.footing().is_usable(last))
+        let last = self.increments().iter().rposition(|increment| !increment.is_beside());
+        last.is_some_and(|last| !self.ancestry().is_usable(last))
     }
 
     /// The error that explains why a state cannot be restored.
@@ -61,127 +61,136 @@ impl Catalog {
     /// The catalog as it would be if all lost objects were put back.
     pub(crate) fn assumed_intact(&self) -> Catalog {
         Catalog {
-            list: self.list.clone(),
+            manifest: self.manifest.clone(),
             unread: self.unread.clone(),
             ..Catalog::default()
         }
     }
 
-    /// Bytes of the objects that its rounds name, without the lost ones.
+    /// Bytes of the objects that its increments name, without the lost ones.
     pub fn bytes(&self) -> u64 {
-        let objects = self.rounds().iter().flat_map(Round::objects);
+        let objects = self.increments().iter().flat_map(Increment::objects);
         let objects: BTreeMap<u64, &ObjectName> = objects.map(|object| (object.random, object)).collect();
         bytes_of(objects.into_values().filter(|object| !self.damage.includes(object)))
     }
 
-    /// Which round stands on which.
-    pub(crate) fn footing(&self) -> Footing {
-        Footing::of(self.rounds(), |round| {
-            self.unreachable.contains(&round.number) || round.objects().any(|object| self.damage.includes(object))
+    /// Which increment stands on which.
+    pub(crate) fn ancestry(&self) -> Ancestry {
+        Ancestry::of(self.increments(), |increment| {
+            self.unreachable.contains(&increment.number)
+                || increment.objects().any(|object| self.damage.includes(object))
         })
     }
 
-    /// Each round that can be used, oldest first, with those that it stands on: a restore reads one such chain.
-    pub fn chains(&self) -> Vec<Vec<&Round>> {
-        let footing = self.footing();
-        let chain = |top| footing.chain(top).map(|place| &self.rounds()[place]).collect();
-        footing.whole().map(chain).collect()
+    /// Each increment that can be used, oldest first, with those that it stands on: a restore reads one such chain.
+    pub fn chains(&self) -> Vec<Vec<&Increment>> {
+        let ancestry = self.ancestry();
+        let chain = |top| ancestry.chain(top).map(|place| &self.increments()[place]).collect();
+        ancestry.whole().map(chain).collect()
     }
 
-    /// The catalog without these rounds, and without those that a plan would put on them.
-    pub(crate) fn without(&self, is_lost: impl Fn(&Round) -> bool) -> Catalog {
-        let (rounds, footing, mut kept) = (self.rounds(), self.footing(), BTreeSet::new());
-        let mut places: Vec<usize> = footing.whole().collect();
-        places.sort_by_key(|place| rounds[*place].after);
+    /// The catalog without these increments, and without those that a plan would put on them.
+    pub(crate) fn without(&self, is_lost: impl Fn(&Increment) -> bool) -> Catalog {
+        let (increments, ancestry, mut kept) = (self.increments(), self.ancestry(), BTreeSet::new());
+        let mut places: Vec<usize> = ancestry.whole().collect();
+        places.sort_by_key(|place| increments[*place].after);
         for place in places {
-            if !is_lost(&rounds[place]) && footing.below(place).is_none_or(|below| kept.contains(&below)) {
+            if !is_lost(&increments[place]) && ancestry.below(place).is_none_or(|below| kept.contains(&below)) {
                 kept.insert(place);
             }
         }
         let mut left = self.clone();
-        left.list.rounds = kept.into_iter().map(|place| rounds[place].clone()).collect();
+        left.manifest.increments = kept.into_iter().map(|place| increments[place].clone()).collect();
         left
     }
 
-    /// The last round that went on with the history.
-    pub fn last(&self) -> Option<&Round> {
-        self.rounds().iter().rfind(|round| !round.is_beside())
+    /// The last increment that went on with the history.
+    pub fn last(&self) -> Option<&Increment> {
+        self.increments().iter().rfind(|increment| !increment.is_beside())
     }
 
-    /// The highest cut along this history that can be had: the next round begins there.
+    /// The highest cut along this history that can be had: the next increment begins there.
     pub(crate) fn reach(&self, path: &Path) -> Position {
-        let footing = self.footing();
-        let shared = footing.whole().map(|place| &self.rounds()[place]).filter_map(|round| {
-            let cut = path.position_of(shared_end(round, path));
-            round.covers(cut).then_some(cut)
-        });
+        let ancestry = self.ancestry();
+        let shared = ancestry
+            .whole()
+            .map(|place| &self.increments()[place])
+            .filter_map(|increment| {
+                let cut = path.position_of(shared_end(increment, path));
+                increment.covers(cut).then_some(cut)
+            });
         shared.max().unwrap_or(Position::ZERO)
     }
 
-    /// The times that can be had, in the order of the rounds. What lies between two spans is a gap.
+    /// The times that can be had, in the order of the increments. What lies between two spans is a gap.
     pub fn spans(&self) -> Vec<Span> {
-        let (mut spans, mut before): (Vec<Span>, Option<&Round>) = (Vec::new(), None);
-        let footing = self.footing();
-        let whole = footing.whole().map(|place| &self.rounds()[place]);
-        for round in whole.filter(|round| !round.is_beside()) {
-            let follows = before.is_some_and(|before| match round.begins_us {
-                // A round that was uploaded after a loss may overlap the one before it.
-                _ if before.volume == round.volume && round.covers(before.through.position) => true,
+        let (mut spans, mut before): (Vec<Span>, Option<&Increment>) = (Vec::new(), None);
+        let ancestry = self.ancestry();
+        let whole = ancestry.whole().map(|place| &self.increments()[place]);
+        for increment in whole.filter(|increment| !increment.is_beside()) {
+            let follows = before.is_some_and(|before| match increment.begins_us {
+                // An increment that was uploaded after a loss may overlap the one before it.
+                _ if before.volume == increment.volume && increment.covers(before.through.position) => true,
                 Some(begins_us) => begins_us == before.until_us,
-                None => before.through.position == round.after,
+                None => before.through.position == increment.after,
             });
             match spans.last_mut() {
                 Some(span) if follows => {
-                    span.from_us = span.from_us.min(round.earliest_us);
-                    span.until_us = span.until_us.max(round.until_us);
+                    span.from_us = span.from_us.min(increment.earliest_us);
+                    span.until_us = span.until_us.max(increment.until_us);
                 }
                 _ => spans.push(Span {
-                    from_us: round.earliest_us.max(round.begins_us.unwrap_or(0)),
-                    until_us: round.until_us,
+                    from_us: increment.earliest_us.max(increment.begins_us.unwrap_or(0)),
+                    until_us: increment.until_us,
                 }),
             }
-            before = Some(round);
+            before = Some(increment);
         }
         spans
     }
 
-    /// The number of the oldest round that is needed to have every time from `since_us` on, and the newest cut.
+    /// The number of the oldest increment that is needed to have every time from `since_us` on, and the newest cut.
     pub(crate) fn first_needed(&self, since_us: u64) -> Option<u64> {
-        let (rounds, footing) = (self.rounds(), self.footing());
-        let going_on: Vec<usize> = footing.whole().filter(|place| !rounds[*place].is_beside()).collect();
-        let recent = going_on.iter().position(|place| since_us <= rounds[*place].until_us);
-        // The round before it has the cut of the times up to its first one.
+        let (increments, ancestry) = (self.increments(), self.ancestry());
+        let going_on: Vec<usize> = ancestry
+            .whole()
+            .filter(|place| !increments[*place].is_beside())
+            .collect();
+        let recent = going_on
+            .iter()
+            .position(|place| since_us <= increments[*place].until_us);
+        // The increment before it has the cut of the times up to its first one.
         let oldest = recent.unwrap_or(going_on.len()).saturating_sub(1);
         let mut needed = BTreeSet::new();
         for top in &going_on[oldest..] {
-            for place in footing.chain(*top) {
+            for place in ancestry.chain(*top) {
                 if !needed.insert(place) {
                     break;
                 }
             }
         }
-        needed.first().map(|place| rounds[*place].number)
+        needed.first().map(|place| increments[*place].number)
     }
 
-    /// The level and the beginning of a round that is worth making beside the others, up to the newest cut. `under_way` are the
-    /// level and the end of the last one that is being made: only a lower one may begin, and above it.
+    /// The level and the beginning of an increment that is worth making beside the others, up to the newest cut. `under_way`
+    /// are the level and the end of the last one that is being made: only a lower one may begin, and above it.
     pub(crate) fn wanted_beside(
         &self,
         limits: &Limits,
         since_us: u64,
         under_way: Option<(u32, Position)>,
     ) -> Option<(u32, Position)> {
-        let (rounds, footing) = (self.rounds(), self.footing());
-        let top = footing.ending_at(self.last()?.through.position)?;
-        let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
+        let (increments, ancestry) = (self.increments(), self.ancestry());
+        let top = ancestry.ending_at(self.last()?.through.position)?;
+        let mut chain: Vec<&Increment> = ancestry.chain(top).map(|place| &increments[place]).collect();
         let base = chain.pop()?;
         if under_way.is_none() && wants_base(limits, base, &chain, since_us) {
-            return Some((Round::BASE_LEVEL, Position::ZERO));
+            return Some((Increment::BASE_LEVEL, Position::ZERO));
         }
-        let (level_limit, lowest) = under_way.unwrap_or((Round::BASE_LEVEL, Position::ZERO));
+        let (level_limit, lowest) = under_way.unwrap_or((Increment::BASE_LEVEL, Position::ZERO));
         (1..level_limit).rev().find_map(|level| {
             // It spans none of its own level: so each level has every part of the log once.
-            let is_spanned = |round: &&&Round| round.level < level && lowest <= round.after;
+            let is_spanned = |increment: &&&Increment| increment.level < level && lowest <= increment.after;
             let count = chain.iter().take_while(is_spanned).count();
             limits
                 .is_too_long(count, level)
@@ -189,63 +198,80 @@ impl Catalog {
         })
     }
 
-    /// The list that follows, with the rounds that it stands for.
-    pub(crate) fn next_list(&self, token: u64, round: Option<Round>) -> List {
-        let number = self.list.number + 1;
-        let is_within = |round: &&Round| number - round.number < List::reach(number);
-        let rounds = self.rounds().iter().filter(is_within).cloned();
-        List {
+    /// The manifest that follows, with the increments that it stands for.
+    pub(crate) fn next_manifest(&self, token: u64, increment: Option<Increment>) -> Manifest {
+        let number = self.manifest.number + 1;
+        let is_within = |increment: &&Increment| number - increment.number < Manifest::reach(number);
+        let increments = self.increments().iter().filter(is_within).cloned();
+        Manifest {
             number,
             token,
-            is_of_copies: self.list.is_of_copies,
-            first: self.list.first.max(1),
-            rounds: rounds.chain(round.map(|round| Round { number, ..round })).collect(),
-            snapshots: self.list.snapshots.clone(),
+            is_of_copies: self.manifest.is_of_copies,
+            first: self.manifest.first.max(1),
+            increments: increments
+                .chain(increment.map(|increment| Increment { number, ..increment }))
+                .collect(),
+            snapshots: self.manifest.snapshots.clone(),
         }
     }
 
-    /// The list that follows is in the store.
-    pub(crate) fn advance(&mut self, mut list: List) {
-        assert_eq!(list.number, self.list.number + 1, "lists have no holes");
-        assert!(self.list.first <= list.first, "what has gone does not come back");
+    /// The manifest that follows is in the store.
+    pub(crate) fn advance(&mut self, mut manifest: Manifest) {
+        assert_eq!(manifest.number, self.manifest.number + 1, "manifests have no holes");
+        assert!(
+            self.manifest.first <= manifest.first,
+            "what has gone does not come back"
+        );
         self.unreachable
-            .retain(|number| List::reach(list.number) <= list.number - number);
-        let mut rounds = std::mem::take(&mut self.list.rounds);
-        rounds.extend(list.rounds.pop().filter(|round| round.number == list.number));
-        rounds.retain(|round| list.first <= round.number);
-        self.list = List { rounds, ..list };
+            .retain(|number| Manifest::reach(manifest.number) <= manifest.number - number);
+        let mut increments = std::mem::take(&mut self.manifest.increments);
+        increments.extend(
+            manifest
+                .increments
+                .pop()
+                .filter(|increment| increment.number == manifest.number),
+        );
+        increments.retain(|increment| manifest.first <= increment.number);
+        self.manifest = Manifest { increments, ..manifest };
         self.check();
     }
 
     /// Panics if an invariant does not hold.
     pub(crate) fn check(&self) {
-        let List {
-            first, number, rounds, ..
-        } = &self.list;
+        let Manifest {
+            first,
+            number,
+            increments,
+            ..
+        } = &self.manifest;
         assert!(
-            rounds.is_sorted_by(|one, next| one.number < next.number),
-            "a list brings one round"
+            increments.is_sorted_by(|one, next| one.number < next.number),
+            "a manifest brings one increment"
         );
-        assert!(rounds.iter().all(|round| (*first..=*number).contains(&round.number)));
+        assert!(
+            increments
+                .iter()
+                .all(|increment| (*first..=*number).contains(&increment.number))
+        );
     }
 }
 
-/// Whether another base is worth its bytes: the chain on this one outweighs it or is too long, or only this one keeps the rounds
-/// before `since_us` from going.
-fn wants_base(limits: &Limits, base: &Round, chain: &[&Round], since_us: u64) -> bool {
+/// Whether another base is worth its bytes: the chain on this one outweighs it or is too long, or only this one keeps the
+/// increments before `since_us` from going.
+fn wants_base(limits: &Limits, base: &Increment, chain: &[&Increment], since_us: u64) -> bool {
     let outweighs =
-        base.bytes().max(limits.generation_bytes_min) <= bytes_of(chain.iter().flat_map(|round| &round.data));
+        base.bytes().max(limits.generation_bytes_min) <= bytes_of(chain.iter().flat_map(|increment| &increment.data));
     let is_old = base.until_us < since_us && !chain.is_empty();
-    outweighs || is_old || limits.is_too_long(chain.len(), Round::BASE_LEVEL)
+    outweighs || is_old || limits.is_too_long(chain.len(), Increment::BASE_LEVEL)
 }
 
-/// Up to where `path` has the history that leads to the round's end.
-fn shared_end(round: &Round, path: &Path) -> Lsn {
-    let shared = round.path.branches().iter().rev().find_map(|branch| {
-        let of_round = round.path.visible_end(branch.epoch)?;
-        Some(of_round.min(path.visible_end(branch.epoch)?))
+/// Up to where `path` has the history that leads to the increment's end.
+fn shared_end(increment: &Increment, path: &Path) -> Lsn {
+    let shared = increment.path.branches().iter().rev().find_map(|branch| {
+        let of_increment = increment.path.visible_end(branch.epoch)?;
+        Some(of_increment.min(path.visible_end(branch.epoch)?))
     });
-    shared.unwrap_or(Lsn::ZERO).min(round.through.position.lsn)
+    shared.unwrap_or(Lsn::ZERO).min(increment.through.position.lsn)
 }
 
 #[cfg(test)]
@@ -263,8 +289,8 @@ mod tests {
         }
     }
 
-    fn round(path: &Path, number: u64) -> Round {
-        Round {
+    fn increment(path: &Path, number: u64) -> Increment {
+        Increment {
             number,
             level: 0,
             volume: VolumeId::from_bytes([1; 16]),
@@ -287,7 +313,7 @@ mod tests {
             until_us: number,
             cuts: None,
             settings: ObjectName {
-                list: 1,
+                manifest: 1,
                 random: 1,
                 bytes: 1,
                 digest: [0; 32],
@@ -297,13 +323,13 @@ mod tests {
         }
     }
 
-    /// A search through all rounds for each of those that have lost their footing would take minutes.
+    /// A search through all increments for each of those that have lost their footing would take minutes.
     #[test]
-    fn the_rounds_of_35_days_are_weighed_even_if_half_have_lost_their_footing() {
+    fn the_increments_of_35_days_are_weighed_even_if_half_have_lost_their_footing() {
         let (epoch, parent) = (Epoch::from_raw(1), Position::ZERO);
         let (path, mut catalog) = (Path::new(vec![Branch { epoch, parent }]).unwrap(), Catalog::default());
         let numbers = (1..=100_000).filter(|number| *number != 50_000);
-        catalog.list.rounds = numbers.map(|number| round(&path, number)).collect();
+        catalog.manifest.increments = numbers.map(|number| increment(&path, number)).collect();
         assert_eq!(catalog.reach(&path), end(49_999));
         assert_eq!(catalog.first_needed(0), Some(1));
         assert_eq!(catalog.wanted_beside(&Limits::default(), 0, None), None);

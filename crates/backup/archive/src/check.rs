@@ -10,9 +10,9 @@ use object_store::Store;
 
 use crate::catalog::Catalog;
 use crate::error::ArchiveError;
-use crate::format::{List, ObjectName, Plan, Round};
+use crate::format::{Increment, Manifest, ObjectName, Plan};
 use crate::limits::Limits;
-use crate::lists::{self, Newest};
+use crate::manifests::{self, Newest};
 use crate::objects::{self, read_each, tolerate_loss};
 use crate::plan::Wanted;
 
@@ -51,7 +51,7 @@ pub(crate) struct Findings {
     /// What a restore would find.
     pub(crate) stored: Catalog,
     /// The store has a later manifest than the one that was checked.
-    pub(crate) has_later_list: bool,
+    pub(crate) has_later_manifest: bool,
     /// The random numbers of the objects that each snapshot needs, by that of its plan.
     snapshots: BTreeMap<u64, Vec<u64>>,
     named: BTreeMap<u64, ObjectName>,
@@ -68,18 +68,24 @@ struct Selection {
 
 impl Check {
     pub(crate) fn run(mut self, store: &dyn Store) -> Result<Findings, ArchiveError> {
-        let (list, damage_report) = (self.catalog.list.number, self.damage_report);
-        let stored = Catalog::load_at(store, Newest { list, damage_report })?;
+        let (manifest, damage_report) = (self.catalog.manifest.number, self.damage_report);
+        let stored = Catalog::load_at(
+            store,
+            Newest {
+                manifest,
+                damage_report,
+            },
+        )?;
         let keyed = |object: &ObjectName| (object.random, object.clone());
         let mut named: BTreeMap<_, _> = self
             .catalog
-            .rounds()
+            .increments()
             .iter()
-            .flat_map(Round::objects)
+            .flat_map(Increment::objects)
             .map(keyed)
             .collect();
         let (mut snapshots, mut lost, mut intact) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
-        for snapshot in &self.catalog.list.snapshots {
+        for snapshot in &self.catalog.manifest.snapshots {
             let plan = tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))?;
             let needed = || plan.iter().flat_map(Plan::objects).chain([&snapshot.plan]);
             named.extend(needed().map(keyed));
@@ -112,11 +118,11 @@ impl Check {
                 }
             }
         }
-        let has_later_list = store.get(&List::name(list + 1))?.is_some();
+        let has_later_manifest = store.get(&Manifest::name(manifest + 1))?.is_some();
         Ok(Findings {
             check: self,
             stored,
-            has_later_list,
+            has_later_manifest,
             snapshots,
             named,
             lost,
@@ -187,36 +193,38 @@ fn has_length(store: &dyn Store, object: &ObjectName) -> Result<bool, ArchiveErr
 impl Findings {
     /// Updates the archiver's catalog. What has expired since the check began is no loss.
     pub(crate) fn apply(self, catalog: &mut Catalog) {
-        let first = catalog.list.first;
+        let first = catalog.manifest.first;
         let numbers = |of: &Catalog| -> BTreeSet<u64> {
-            let numbers = of.rounds().iter().map(|round| round.number);
+            let numbers = of.increments().iter().map(|increment| increment.number);
             numbers.filter(|number| first <= *number).collect()
         };
         catalog.unreachable = &numbers(&self.check.catalog) - &numbers(&self.stored);
         // These are in manifests that were lost when the archiver started, and have been put back.
         let returned = &numbers(&self.stored) - &numbers(catalog);
-        let rounds = &mut catalog.list.rounds;
-        rounds.extend(
+        let increments = &mut catalog.manifest.increments;
+        increments.extend(
             self.stored
-                .list
-                .rounds
+                .manifest
+                .increments
                 .into_iter()
-                .filter(|round| returned.contains(&round.number)),
+                .filter(|increment| returned.contains(&increment.number)),
         );
-        rounds.sort_by_key(|round| round.number);
+        increments.sort_by_key(|increment| increment.number);
         catalog.unread = self.stored.unread;
-        catalog.unread.retain(|lost| Some(first) <= lists::number_of_lost(lost));
+        catalog
+            .unread
+            .retain(|lost| Some(first) <= manifests::number_of_lost(lost));
 
-        let plans = || catalog.list.snapshots.iter().map(|snapshot| &snapshot.plan);
+        let plans = || catalog.manifest.snapshots.iter().map(|snapshot| &snapshot.plan);
         let objects_of = |plan: &ObjectName| {
             let randoms = self.snapshots.get(&plan.random).into_iter().flatten();
             randoms.map(|random| &self.named[random])
         };
         let needed = catalog
-            .list
-            .rounds
+            .manifest
+            .increments
             .iter()
-            .flat_map(Round::objects)
+            .flat_map(Increment::objects)
             .chain(plans().flat_map(objects_of));
         let damage = &mut catalog.damage;
         damage.faults.retain(|fault| !self.intact.contains(&fault.name));

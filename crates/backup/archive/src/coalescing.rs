@@ -1,4 +1,4 @@
-//! Puts small rounds together on their way into a new volume: storage nodes sync for every pass, however small.
+//! Puts small increments together on their way into a new volume: storage nodes sync for every pass, however small.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +13,13 @@ const RUNS_MAX: usize = 512;
 
 /// The parts of a plan go in, in their order, and parts with the same versions come out. No pass begins amid another of its group.
 #[derive(Default)]
-pub struct Gathering {
+pub struct Coalescer {
     waiting: BTreeMap<GroupId, Vec<Part>>,
     /// Groups with a pass that has begun and not ended.
     open: BTreeSet<GroupId>,
 }
 
-impl Gathering {
+impl Coalescer {
     /// What is to be given now.
     pub fn add(&mut self, part: Part) -> Option<Part> {
         let is_whole = part.from == VersionCursor::default() && part.next.is_none();
@@ -81,12 +81,12 @@ mod tests {
 
     #[test]
     fn every_byte_comes_out_once_with_its_group_and_an_open_pass_is_no_end() {
-        let (mut gathering, sizes) = (Gathering::default(), [10, 4000, BYTES_MAX + 1, 70]);
+        let (mut coalescer, sizes) = (Coalescer::default(), [10, 4000, BYTES_MAX + 1, 70]);
         let size = |at: usize| sizes[if at.is_multiple_of(500) { 2 } else { at % 2 }];
         let mut given: Vec<Part> = (0..3000)
-            .filter_map(|at| gathering.add(part(at as u32 % 3, size(at), false)))
+            .filter_map(|at| coalescer.add(part(at as u32 % 3, size(at), false)))
             .collect();
-        given.extend(gathering.finish().unwrap());
+        given.extend(coalescer.finish().unwrap());
         assert!(given.len() < 30);
         assert!(
             given
@@ -99,8 +99,8 @@ mod tests {
             (0..3000).map(size).sum::<usize>()
         );
 
-        let mut gathering = Gathering::default();
-        assert!(gathering.add(part(0, sizes[3], true)).is_some());
-        assert_eq!(gathering.finish(), None);
+        let mut coalescer = Coalescer::default();
+        assert!(coalescer.add(part(0, sizes[3], true)).is_some());
+        assert_eq!(coalescer.finish(), None);
     }
 }

@@ -12,7 +12,7 @@ pub enum ArchiveError {
     /// The cluster does not do its part.
     #[error("{0}")]
     Source(String),
-    /// An object that a list names is not there.
+    /// An object that a manifest names is not there.
     #[error("{0} is missing in the store")]
     Missing(String),
     /// An object is not as it was written.
@@ -34,16 +34,16 @@ pub enum ArchiveError {
         /// Its version.
         found: u8,
     },
-    /// This directory did not write the newest list.
-    #[error("the store holds another cluster's archive, or one that a copy of this directory has written to")]
+    /// This directory did not write the newest manifest.
+    #[error("the store holds another cluster's backup, or one that a copy of this directory has written to")]
     Foreign,
     /// The store overwrites objects.
-    #[error("the store does not honour If-None-Match: it would let one list overwrite another")]
+    #[error("the store does not honour If-None-Match: it would let one manifest overwrite another")]
     Overwrites,
-    /// Storage nodes have folded what a round was to fetch.
-    #[error("old versions up to {floor} were folded while those up to {through} were uploaded")]
+    /// Storage nodes have folded what an increment was to fetch.
+    #[error("page versions up to {floor} were garbage-collected while those up to {through} were being uploaded")]
     Overtaken {
-        /// The round's end.
+        /// The increment's end.
         through: Lsn,
         /// Where old versions begin.
         floor: Lsn,
@@ -66,19 +66,19 @@ pub enum ArchiveError {
     #[error("the store does not list {0} yet")]
     Unlisted(String),
     /// A plan has left the archive since it was made.
-    #[error("the backup has given that state up just now")]
+    #[error("that state has just expired from the backup")]
     GivenUp,
     /// No snapshot has that name.
     #[error("there is no snapshot {0}")]
     NoSnapshot(String),
     /// One has that name.
-    #[error("there is a snapshot {0} already")]
+    #[error("the snapshot {0} already exists")]
     SnapshotExists(String),
     /// There is no room for one more.
-    #[error("an archive has at most {0} snapshots")]
+    #[error("a backup repository has at most {0} snapshots")]
     TooManySnapshots(usize),
     /// The store signs no URLs.
-    #[error("a folder has no links")]
+    #[error("a snapshot in a folder cannot be shared by link")]
     NoLinks,
 }
 
@@ -89,15 +89,15 @@ impl ArchiveError {
             ArchiveError::Store(error) => error.hint(),
             ArchiveError::Source(_) => "`borealis status` shows which daemons answer",
             ArchiveError::Missing(_) | ArchiveError::Damaged { .. } => {
-                "`borealis backup verify` says which seconds can be had without it"
+                "`borealis backup verify` shows which times can be restored without it"
             }
             ArchiveError::Version { .. } => "use the build that wrote it",
-            ArchiveError::Foreign => "name a prefix or a folder that is empty",
+            ArchiveError::Foreign => "name an empty prefix or folder",
             ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
-            ArchiveError::Overtaken { .. } => "it begins anew; a larger --backlog gives it more time",
-            ArchiveError::Empty => "check the URL; `borealis backup` shows how far the first copy is",
+            ArchiveError::Overtaken { .. } => "the upload starts again; a larger --backlog gives it more time",
+            ArchiveError::Empty => "check the URL; `borealis backup` shows the progress of the first base backup",
             ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => {
-                "name one that it has, or leave --at away for the newest"
+                "name a restorable time, or omit --at for the newest state"
             }
             ArchiveError::Unlisted(_) => "try again, or restore with --fetch-first",
             ArchiveError::NoSnapshot(_) => "`borealis snapshot list` shows them",

@@ -18,11 +18,11 @@ pub struct Cut {
     pub at_us: u64,
 }
 
-/// An object that a list or a plan names.
+/// An object that a manifest or a plan names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ObjectName {
-    /// The number of the list that was to come next when it was written.
-    pub list: u64,
+    /// The number of the manifest that was to come next when it was written.
+    pub manifest: u64,
     /// Tells it from all others.
     pub random: u64,
     /// Its length.
@@ -50,11 +50,11 @@ pub struct Shape {
 
 /// The versions of all groups that lead from one cut to another. A *base* begins at [`Position::ZERO`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Round {
-    /// The list that brought it.
+pub struct Increment {
+    /// The manifest that brought it.
     pub number: u64,
-    /// Zero: it goes on with the history. Others are made beside those, and add no time: a *long* round spans rounds of lower
-    /// levels, and one of [`Round::BASE_LEVEL`] all of them.
+    /// Zero: it goes on with the history. Others are made beside those, and add no time: a *long* increment spans increments of
+    /// lower levels, and one of [`Increment::BASE_LEVEL`] all of them.
     pub level: u32,
     /// The volume that it was read from.
     pub volume: VolumeId,
@@ -70,8 +70,9 @@ pub struct Round {
     pub lowest: Lsn,
     /// The lowest time of its cuts.
     pub earliest_us: u64,
-    /// The first time that it has, where the round before it does not lead up to that; `None`: no time is missing between them.
-    /// Nor is any if it is that round's [`Round::until_us`]: so the first round of a volume follows the last of the one before.
+    /// The first time that it has, where the increment before it does not lead up to that; `None`: no time is missing between them.
+    /// Nor is any if it is that increment's [`Increment::until_us`]: so the first increment of a volume follows the last of the
+    /// one before.
     pub begins_us: Option<u64>,
     /// Every commit that was acknowledged by this time is at or below its end.
     pub until_us: u64,
@@ -98,17 +99,17 @@ pub struct Snapshot {
 
 /// The archive as of one change.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct List {
+pub struct Manifest {
     /// As in its name; the first is 1.
     pub number: u64,
-    /// Random: by it a directory knows the lists that it wrote.
+    /// Random: by it a directory knows the manifests that it wrote.
     pub token: u64,
     /// The archive has only copies of snapshots, and belongs to no cluster.
     pub is_of_copies: bool,
-    /// Lists and rounds of lower numbers count no more.
+    /// Manifests and increments of lower numbers count no more.
     pub first: u64,
-    /// Those that came with the last [`List::reach`] lists, oldest first.
-    pub rounds: Vec<Round>,
+    /// Those that came with the last [`Manifest::reach`] manifests, oldest first.
+    pub increments: Vec<Increment>,
     /// All that there are.
     pub snapshots: Vec<Snapshot>,
 }
@@ -139,7 +140,7 @@ pub struct Share {
     pub links: Vec<String>,
 }
 
-/// The cuts of a round: the end of each, and its time. Their epochs follow from the round's path.
+/// The cuts of an increment: the end of each, and its time. Their epochs follow from the increment's path.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Cuts(pub Vec<(Lsn, u64)>);
 
@@ -156,20 +157,20 @@ impl ObjectName {
 
     /// Its name in the store.
     pub fn text(&self) -> String {
-        ObjectName::text_of(self.list, self.random)
+        ObjectName::text_of(self.manifest, self.random)
     }
 
     /// The name in the store of the one with these numbers.
-    pub fn text_of(list: u64, random: u64) -> String {
-        format!("{}/{list:012}-{random:016x}", ObjectName::FOLDER)
+    pub fn text_of(manifest: u64, random: u64) -> String {
+        format!("{}/{manifest:012}-{random:016x}", ObjectName::FOLDER)
     }
 }
 
-impl Round {
-    /// The level of a base that is made beside the rounds.
+impl Increment {
+    /// The level of a base that is made beside the increments.
     pub const BASE_LEVEL: u32 = 4;
 
-    /// Whether it ends where an earlier round does, and has no other cut.
+    /// Whether it ends where an earlier increment does, and has no other cut.
     pub fn is_beside(&self) -> bool {
         0 < self.level
     }
@@ -179,7 +180,7 @@ impl Round {
         self.after == Position::ZERO
     }
 
-    /// Whether it leads up to this cut from [`Round::after`].
+    /// Whether it leads up to this cut from [`Increment::after`].
     pub fn covers(&self, cut: Position) -> bool {
         self.after < cut && cut <= self.through.position && self.lowest <= cut.lsn && self.path.sees(cut)
     }
@@ -198,30 +199,31 @@ impl Round {
         let (after, through) = (self.after, self.through.position);
         let rises = after <= through && after.lsn <= through.lsn && self.lowest <= through.lsn;
         let is_seen = self.path.sees(through) && (self.is_base() || self.path.sees(after));
-        rises && through != Position::ZERO && is_seen && self.level <= Round::BASE_LEVEL
+        rises && through != Position::ZERO && is_seen && self.level <= Increment::BASE_LEVEL
     }
 }
 
-impl List {
+impl Manifest {
     /// The folder of all of them.
     pub(crate) const FOLDER: &str = "lists";
 
     /// The name of the one with this number.
     pub fn name(number: u64) -> String {
-        format!("{}/{number:012}", List::FOLDER)
+        format!("{}/{number:012}", Manifest::FOLDER)
     }
 
-    /// For how many lists one stands, itself included: so a reader needs a few dozen of any number.
+    /// For how many manifests one stands, itself included: so a reader needs a few dozen of any number.
     pub fn reach(number: u64) -> u64 {
         let reaches = [4096, 256, 16].into_iter();
         reaches.filter(|reach| number.is_multiple_of(*reach)).max().unwrap_or(1)
     }
 
     fn is_sound(&self) -> bool {
-        let is_own =
-            |round: &Round| round.number <= self.number && self.number - round.number < List::reach(self.number);
-        let rises = self.rounds.is_sorted_by(|one, next| one.number < next.number);
-        (1..=self.number).contains(&self.first) && self.number < 1 << 39 && rises && self.rounds.iter().all(is_own)
+        let is_own = |increment: &Increment| {
+            increment.number <= self.number && self.number - increment.number < Manifest::reach(self.number)
+        };
+        let rises = self.increments.is_sorted_by(|one, next| one.number < next.number);
+        (1..=self.number).contains(&self.first) && self.number < 1 << 39 && rises && self.increments.iter().all(is_own)
     }
 }
 
@@ -262,16 +264,16 @@ pub(crate) fn bytes_of<'a>(objects: impl IntoIterator<Item = &'a ObjectName>) ->
 }
 
 layout! { struct Cut { position, at_us } }
-layout! { struct ObjectName { list, random, bytes, digest, head } }
+layout! { struct ObjectName { manifest, random, bytes, digest, head } }
 layout! { struct Shape { engine, group_blocks, stripe_blocks, has_tails, groups_count } if Shape::is_sound }
 layout! {
-    struct Round {
+    struct Increment {
         number, level, volume, shape, path, after, through, lowest, earliest_us, begins_us, until_us, cuts, settings,
         data
-    } if Round::is_sound
+    } if Increment::is_sound
 }
 layout! { struct Snapshot { name, at_us, bytes, plan } }
-layout! { struct List { number, token, is_of_copies, first, rounds, snapshots } if List::is_sound }
+layout! { struct Manifest { number, token, is_of_copies, first, increments, snapshots } if Manifest::is_sound }
 layout! { struct Plan { shape, path, cut, epoch_max, settings, data } if Plan::is_sound }
 layout! { struct Share { plan, links } if Share::is_sound }
 layout! { struct Settings { files } }
@@ -306,4 +308,4 @@ macro_rules! kinds {
     )*};
 }
 
-kinds! { 1 => List, 2 => Parts, 3 => Cuts, 4 => Settings, 5 => Plan, 6 => Share }
+kinds! { 1 => Manifest, 2 => Parts, 3 => Cuts, 4 => Settings, 5 => Plan, 6 => Share }

@@ -1,8 +1,8 @@
 //! What keeps a sweep from the objects that a restore is still to read, wherever that restore runs.
 //!
 //! Invariants:
-//! - A restore sees its lease listed, and then its plan still named. A sweep writes the list that gives objects up, and then looks
-//!   for leases. So the restore is refused, or the sweep removes nothing.
+//! - A restore sees its lease listed, and then its plan still named. A sweep writes the manifest that gives objects up, and
+//!   then looks for leases. So the restore is refused, or the sweep removes nothing.
 //! - A renewal removes no earlier lease: a listing beside it misses none.
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use object_store::Store;
 use crate::catalog::Catalog;
 use crate::error::ArchiveError;
 use crate::expiring::{self, LEASES};
-use crate::format::{ObjectName, Plan, Round};
+use crate::format::{Increment, ObjectName, Plan};
 use crate::objects;
 
 /// For how many days at least a lease lasts beyond its last renewal.
@@ -58,10 +58,10 @@ impl Lease {
 pub fn require_kept(store: &dyn Store, plan: &Plan) -> Result<(), ArchiveError> {
     let catalog = Catalog::load(store)?;
     let mut unnamed: BTreeSet<String> = plan.objects().map(ObjectName::text).collect();
-    for name in catalog.rounds().iter().flat_map(Round::objects) {
+    for name in catalog.increments().iter().flat_map(Increment::objects) {
         unnamed.remove(&name.text());
     }
-    for snapshot in &catalog.list.snapshots {
+    for snapshot in &catalog.manifest.snapshots {
         if unnamed.is_empty() {
             break;
         }

@@ -3,13 +3,13 @@
 /// The simulator has smaller ones, so that short histories reach every level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Rounds that a chain has for each level. With one more, a round of the next level spans them.
-    pub rounds_per_level: usize,
-    /// What the rounds on a base weigh at least before another base is worth it.
+    /// Increments that a chain has for each level. With one more, an increment of the next level spans them.
+    pub increments_per_level: usize,
+    /// What the increments on a base weigh at least before another base is worth it.
     pub generation_bytes_min: u64,
     /// An object takes no further part once it has so many bytes.
     pub object_bytes: usize,
-    /// A round takes no further flushes once it has so many cuts: they are in memory.
+    /// An increment takes no further flushes once it has so many cuts: they are in memory.
     pub cuts_max: usize,
     /// A routine check reads no further object once it has read this many bytes.
     pub check_bytes: u64,
@@ -20,7 +20,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
-            rounds_per_level: 15,
+            increments_per_level: 15,
             generation_bytes_min: 256 << 20,
             object_bytes: 8 << 20,
             cuts_max: 1 << 20,
@@ -31,8 +31,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether so many rounds below a level are too many for a chain.
+    /// Whether so many increments below a level are too many for a chain.
     pub(crate) fn is_too_long(&self, count: usize, level: u32) -> bool {
-        level as usize * self.rounds_per_level < count
+        level as usize * self.increments_per_level < count
     }
 }

@@ -7,7 +7,7 @@ use object_store::Store;
 use crate::catalog::Catalog;
 use crate::damage::{Damage, Fault};
 use crate::error::ArchiveError;
-use crate::format::List;
+use crate::format::Manifest;
 use crate::objects::{damaged, decode, present, tolerate_loss};
 use crate::ownership::Ownership;
 
@@ -17,7 +17,7 @@ const PROBES_MAX: usize = 32;
 /// The numbers of the newest manifest and the newest damage report in a store; zero where there is none.
 #[derive(Clone, Copy)]
 pub(crate) struct Newest {
-    pub(crate) list: u64,
+    pub(crate) manifest: u64,
     pub(crate) damage_report: u64,
 }
 
@@ -25,34 +25,37 @@ impl Newest {
     /// Finds them by listing the store.
     pub(crate) fn listed(store: &dyn Store, ownership: &Ownership) -> Result<Newest, ArchiveError> {
         let highest = |folder| store.list(folder).map(|names| numbers(&names).max().unwrap_or(0));
-        let mut list = highest(List::FOLDER)?;
-        if list < ownership.list && store.get(&List::name(ownership.list))?.is_some() {
-            list = ownership.list;
+        let mut manifest = highest(Manifest::FOLDER)?;
+        if manifest < ownership.manifest && store.get(&Manifest::name(ownership.manifest))?.is_some() {
+            manifest = ownership.manifest;
         }
         Ok(Newest {
-            list: count_up(store, List::name, list)?,
+            manifest: count_up(store, Manifest::name, manifest)?,
             damage_report: count_up(store, Damage::name, highest(Damage::FOLDER)?)?,
         })
     }
 
     /// Finds them without a listing, if the store is as this directory left it.
     pub(crate) fn remembered(store: &dyn Store, ownership: &Ownership) -> Result<Newest, ArchiveError> {
-        let (list, has) = (ownership.list, |number| {
-            store.get(&List::name(number)).map(|list| list.is_some())
+        let (manifest, has) = (ownership.manifest, |number| {
+            store.get(&Manifest::name(number)).map(|manifest| manifest.is_some())
         });
-        if list == 0 || has(list + 1)? || !has(list)? {
+        if manifest == 0 || has(manifest + 1)? || !has(manifest)? {
             return Newest::listed(store, ownership);
         }
         let damage_report = count_up(store, Damage::name, ownership.damage_report)?;
-        Ok(Newest { list, damage_report })
+        Ok(Newest {
+            manifest,
+            damage_report,
+        })
     }
 }
 
 impl Catalog {
-    /// The archive in a store. A lost manifest costs its own round and the rounds that depend on it, no more.
+    /// The archive in a store. A lost manifest costs its own increment and the increments that depend on it, no more.
     pub fn load(store: &dyn Store) -> Result<Catalog, ArchiveError> {
         let catalog = Catalog::load_at(store, Newest::listed(store, &Ownership::default())?)?;
-        match (catalog.list.number, catalog.unread.first()) {
+        match (catalog.manifest.number, catalog.unread.first()) {
             (0, Some(lost)) => Err(lost.clone()),
             _ => Ok(catalog),
         }
@@ -62,12 +65,12 @@ impl Catalog {
     pub(crate) fn load_own(store: &dyn Store, newest: Newest, ownership: &Ownership) -> Result<Catalog, ArchiveError> {
         let catalog = Catalog::load_at(store, newest)?;
         // The author of a corrupt manifest can be told only by its number.
-        let is_accounted_for = match catalog.list.number {
-            0 => newest.list == 0 || newest.list == ownership.list,
-            _ if !ownership.wrote(&catalog.list) => return Err(ArchiveError::Foreign),
+        let is_accounted_for = match catalog.manifest.number {
+            0 => newest.manifest == 0 || newest.manifest == ownership.manifest,
+            _ if !ownership.wrote(&catalog.manifest) => return Err(ArchiveError::Foreign),
             readable => {
-                let has_offered_next = ownership.tokens.last() != Some(&catalog.list.token);
-                newest.list <= ownership.list.max(readable + u64::from(has_offered_next))
+                let has_offered_next = ownership.tokens.last() != Some(&catalog.manifest.token);
+                newest.manifest <= ownership.manifest.max(readable + u64::from(has_offered_next))
             }
         };
         match catalog.unread.first() {
@@ -78,21 +81,21 @@ impl Catalog {
 
     /// The archive as a reader finds it who starts from these objects.
     pub(crate) fn load_at(store: &dyn Store, newest: Newest) -> Result<Catalog, ArchiveError> {
-        let (mut catalog, mut older, mut number) = (Catalog::default(), Vec::new(), newest.list);
+        let (mut catalog, mut older, mut number) = (Catalog::default(), Vec::new(), newest.manifest);
         let mut listed: Option<BTreeSet<u64>> = None;
-        while catalog.list.first.max(1) <= number {
+        while catalog.manifest.first.max(1) <= number {
             match tolerate_loss(read(store, number))? {
-                Ok(mut list) => {
-                    older.push(std::mem::take(&mut list.rounds));
-                    if catalog.list.number == 0 {
-                        catalog.list = list;
+                Ok(mut manifest) => {
+                    older.push(std::mem::take(&mut manifest.increments));
+                    if catalog.manifest.number == 0 {
+                        catalog.manifest = manifest;
                     }
-                    number -= List::reach(number);
+                    number -= Manifest::reach(number);
                 }
                 Err(lost) => {
                     catalog.unread.push(lost);
                     if catalog.unread.len() == PROBES_MAX {
-                        listed = Some(numbers(&store.list(List::FOLDER)?).collect());
+                        listed = Some(numbers(&store.list(Manifest::FOLDER)?).collect());
                     }
                     number = match &listed {
                         Some(listed) => listed.range(..number).next_back().copied().unwrap_or(0),
@@ -101,8 +104,8 @@ impl Catalog {
                 }
             }
         }
-        let (rounds, first) = (older.into_iter().rev().flatten(), catalog.list.first);
-        catalog.list.rounds = rounds.filter(|round| first <= round.number).collect();
+        let (increments, first) = (older.into_iter().rev().flatten(), catalog.manifest.first);
+        catalog.manifest.increments = increments.filter(|increment| first <= increment.number).collect();
         catalog.damage = Damage::read(store, newest.damage_report)?;
         catalog.check();
         Ok(catalog)
@@ -138,11 +141,11 @@ pub(crate) fn count_up(store: &dyn Store, name: fn(u64) -> String, mut number: u
     Ok(number)
 }
 
-pub(crate) fn read(store: &dyn Store, number: u64) -> Result<List, ArchiveError> {
-    let name = List::name(number);
-    let list: List = decode(&name, present(store, &name)?)?;
-    match list.number == number {
-        true => Ok(list),
-        false => Err(damaged(&name, "it has the number of another list")),
+pub(crate) fn read(store: &dyn Store, number: u64) -> Result<Manifest, ArchiveError> {
+    let name = Manifest::name(number);
+    let manifest: Manifest = decode(&name, present(store, &name)?)?;
+    match manifest.number == number {
+        true => Ok(manifest),
+        false => Err(damaged(&name, "it has the number of another manifest")),
     }
 }

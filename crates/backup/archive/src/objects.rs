@@ -20,14 +20,14 @@ pub(crate) fn digest(content: &[u8]) -> [u8; 32] {
     Sha256::digest(content).into()
 }
 
-/// Writes an object before the list of this number. After an error it may be there: no list names it, and it is swept.
+/// Writes an object before the manifest of this number. After an error it may be there: no manifest names it, and it is swept.
 pub(crate) fn write(
     store: &dyn Store,
-    (list, random): (u64, u64),
+    (manifest, random): (u64, u64),
     content: &Bytes,
 ) -> Result<ObjectName, ArchiveError> {
     let name = ObjectName {
-        list,
+        manifest,
         random,
         bytes: content.len() as u64,
         digest: digest(content),
@@ -84,7 +84,7 @@ pub fn read_outlines(
         .ok_or_else(|| damaged(&name.text(), "it is named as one without versions"))?;
     let object = Origin {
         archive,
-        list: name.list,
+        list: name.manifest,
         random: name.random,
         offset: 0,
     };

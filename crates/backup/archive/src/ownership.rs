@@ -4,7 +4,7 @@
 //! to recognize all older manifests. A later one must match exactly: a directory that was put back to an earlier state
 //! reuses epochs that the archive has with other log.
 
-use crate::format::List;
+use crate::format::Manifest;
 
 const RUN_MASK: u64 = u64::MAX << 32;
 /// Earlier runs whose manifests are recognized.
@@ -16,16 +16,17 @@ pub struct Ownership {
     /// One token of each earlier run, then those of the manifests that may be the newest.
     pub tokens: Vec<u64>,
     /// The number of the newest manifest that the store has acknowledged; zero if unknown.
-    pub list: u64,
+    pub manifest: u64,
     /// The number of the newest damage report that the store has acknowledged.
     pub damage_report: u64,
 }
 
 impl Ownership {
     /// Whether this directory wrote the manifest.
-    pub(crate) fn wrote(&self, list: &List) -> bool {
-        let is_older = list.number <= self.list && self.tokens.iter().any(|own| is_same_run(*own, list.token));
-        !list.is_of_copies && (is_older || self.tokens.contains(&list.token))
+    pub(crate) fn wrote(&self, manifest: &Manifest) -> bool {
+        let is_older =
+            manifest.number <= self.manifest && self.tokens.iter().any(|own| is_same_run(*own, manifest.token));
+        !manifest.is_of_copies && (is_older || self.tokens.contains(&manifest.token))
     }
 
     /// Adds the token of the manifest that follows the one with the token `newest`.
@@ -52,25 +53,25 @@ fn is_same_run(one: u64, other: u64) -> bool {
 mod tests {
     use super::*;
 
-    fn list(run: u64, number: u64) -> List {
+    fn manifest(run: u64, number: u64) -> Manifest {
         let token = token_of_run(run << 32, number);
-        List {
+        Manifest {
             number,
             token,
-            ..List::default()
+            ..Manifest::default()
         }
     }
 
     #[test]
     fn older_manifests_are_recognized_by_their_run_and_newer_ones_are_not() {
-        let (mut ownership, own) = (Ownership::default(), |number| list(1 + number / 100, number));
+        let (mut ownership, own) = (Ownership::default(), |number| manifest(1 + number / 100, number));
         for number in 1..250 {
             ownership.add(own(number - 1).token, own(number).token);
-            ownership.list = number;
+            ownership.manifest = number;
         }
         assert_eq!(ownership.tokens.len(), 5);
         assert!((1..250).all(|number| ownership.wrote(&own(number))));
         assert!(!ownership.wrote(&own(250)), "the directory was put back");
-        assert!(!ownership.wrote(&list(9, 20)), "another directory wrote it");
+        assert!(!ownership.wrote(&manifest(9, 20)), "another directory wrote it");
     }
 }

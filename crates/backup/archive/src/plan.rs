@@ -6,10 +6,10 @@ use object_store::Store;
 use timeline::{Doubt, Passage};
 use units::Lsn;
 
+use crate::ancestry::Ancestry;
 use crate::catalog::Catalog;
 use crate::error::ArchiveError;
-use crate::footing::Footing;
-use crate::format::{Cut, Cuts, Plan, Round};
+use crate::format::{Cut, Cuts, Increment, Plan};
 use crate::objects::{content, read};
 
 /// Which state of the volume.
@@ -52,51 +52,51 @@ impl Catalog {
         if let Wanted::Snapshot(name) = wanted {
             return Ok((read(store, &self.snapshot(name)?.plan)?, None));
         }
-        let (footing, rounds) = (self.footing(), self.rounds());
+        let (ancestry, increments) = (self.ancestry(), self.increments());
         let nothing = || self.first_loss();
         let last = self.last().ok_or_else(nothing)?;
-        let holder = |cut| footing.whole().find(|place| rounds[*place].covers(cut));
+        let holder = |cut| ancestry.whole().find(|place| increments[*place].covers(cut));
         let found = match *wanted {
             Wanted::Time(at_us) => {
                 self.require_time(at_us)?;
-                cut_of_time(&self.cuts_around(store, &footing, at_us)?, at_us, last.until_us)
+                cut_of_time(&self.cuts_around(store, &ancestry, at_us)?, at_us, last.until_us)
             }
             Wanted::Lsn(lsn) => {
                 holder(last.path.position_of(lsn)).ok_or(ArchiveError::NotThere(lsn))?;
                 let fits = |cut: &Cut| cut.position.lsn <= lsn && last.path.sees(cut.position);
-                self.last_cut(store, &footing, |round| round.after.lsn < lsn, fits)?
+                self.last_cut(store, &ancestry, |increment| increment.after.lsn < lsn, fits)?
                     .map(|cut| (cut, None))
             }
             _ => Some((last.through, None)),
         };
         let (cut, doubt) = found.ok_or_else(nothing)?;
         let top = holder(cut.position).ok_or_else(nothing)?;
-        let mut chain: Vec<&Round> = footing.chain(top).map(|place| &rounds[place]).collect();
+        let mut chain: Vec<&Increment> = ancestry.chain(top).map(|place| &increments[place]).collect();
         chain.reverse();
         // Settings change without any log: those of the time that was asked for count, not those of its cut.
-        let is_then = |round: &&Round| match *wanted {
-            Wanted::Time(_) if self.damage.includes(&round.settings) => false,
-            Wanted::Time(at_us) => round.through.position == cut.position && round.until_us <= at_us,
-            _ => *wanted == Wanted::Newest && round.number == last.number,
+        let is_then = |increment: &&Increment| match *wanted {
+            Wanted::Time(_) if self.damage.includes(&increment.settings) => false,
+            Wanted::Time(at_us) => increment.through.position == cut.position && increment.until_us <= at_us,
+            _ => *wanted == Wanted::Newest && increment.number == last.number,
         };
         let mut plan = Plan {
-            shape: rounds[top].shape.clone(),
-            path: rounds[top].path.clone(),
+            shape: increments[top].shape.clone(),
+            path: increments[top].path.clone(),
             cut,
             epoch_max: cut.position.epoch,
-            settings: rounds
+            settings: increments
                 .iter()
-                .filter(|round| !round.is_beside())
+                .filter(|increment| !increment.is_beside())
                 .rfind(is_then)
-                .unwrap_or(&rounds[top])
+                .unwrap_or(&increments[top])
                 .settings
                 .clone(),
             data: Vec::new(),
         };
-        for round in chain {
-            plan.shape.groups_count = plan.shape.groups_count.max(round.shape.groups_count);
-            plan.epoch_max = plan.epoch_max.max(round.through.position.epoch);
-            plan.data.extend_from_slice(&round.data);
+        for increment in chain {
+            plan.shape.groups_count = plan.shape.groups_count.max(increment.shape.groups_count);
+            plan.epoch_max = plan.epoch_max.max(increment.through.position.epoch);
+            plan.data.extend_from_slice(&increment.data);
         }
         Ok((plan, doubt))
     }
@@ -116,44 +116,47 @@ impl Catalog {
         })
     }
 
-    /// All cuts of the rounds in which the clock has passed a time, and the ends of the others, lowest first.
-    fn cuts_around(&self, store: &dyn Store, footing: &Footing, at_us: u64) -> Result<Vec<Cut>, ArchiveError> {
+    /// All cuts of the increments in which the clock has passed a time, and the ends of the others, lowest first.
+    fn cuts_around(&self, store: &dyn Store, ancestry: &Ancestry, at_us: u64) -> Result<Vec<Cut>, ArchiveError> {
         let mut cuts = Vec::new();
-        for round in footing.whole().map(|place| &self.rounds()[place]) {
-            if (round.earliest_us..round.until_us).contains(&at_us) {
-                cuts.extend(cuts_of(store, round)?);
+        for increment in ancestry.whole().map(|place| &self.increments()[place]) {
+            if (increment.earliest_us..increment.until_us).contains(&at_us) {
+                cuts.extend(cuts_of(store, increment)?);
                 continue;
             }
-            // Its first and last time tell how far the clock has moved from round to round.
-            if !round.is_beside() && round.after != round.through.position {
-                let at_us = round.earliest_us;
-                cuts.push(Cut { at_us, ..round.through });
+            // Its first and last time tell how far the clock has moved from increment to increment.
+            if !increment.is_beside() && increment.after != increment.through.position {
+                let at_us = increment.earliest_us;
+                cuts.push(Cut {
+                    at_us,
+                    ..increment.through
+                });
             }
-            cuts.push(round.through);
+            cuts.push(increment.through);
         }
         cuts.sort_by_key(|cut| cut.position);
         Ok(cuts)
     }
 
-    /// The highest cut that fits. Only the cuts of rounds that may have a higher one are read.
+    /// The highest cut that fits. Only the cuts of increments that may have a higher one are read.
     fn last_cut(
         &self,
         store: &dyn Store,
-        footing: &Footing,
-        may_have: impl Fn(&Round) -> bool,
+        ancestry: &Ancestry,
+        may_have: impl Fn(&Increment) -> bool,
         fits: impl Fn(&Cut) -> bool,
     ) -> Result<Option<Cut>, ArchiveError> {
-        let whole = footing.whole().map(|place| &self.rounds()[place]);
-        let mut rounds: Vec<&Round> = whole.filter(|round| may_have(round)).collect();
-        rounds.sort_by_key(|round| Reverse(round.through.position));
+        let whole = ancestry.whole().map(|place| &self.increments()[place]);
+        let mut increments: Vec<&Increment> = whole.filter(|increment| may_have(increment)).collect();
+        increments.sort_by_key(|increment| Reverse(increment.through.position));
         let mut best: Option<Cut> = None;
-        for round in rounds {
-            if best.is_some_and(|best| round.through.position <= best.position) {
+        for increment in increments {
+            if best.is_some_and(|best| increment.through.position <= best.position) {
                 break;
             }
-            let found = match fits(&round.through) {
-                true => Some(round.through),
-                false => cuts_of(store, round)?.into_iter().rfind(&fits),
+            let found = match fits(&increment.through) {
+                true => Some(increment.through),
+                false => cuts_of(store, increment)?.into_iter().rfind(&fits),
             };
             best = best.into_iter().chain(found).max_by_key(|cut| cut.position);
         }
@@ -162,14 +165,14 @@ impl Catalog {
 }
 
 /// Lowest first, with its end.
-fn cuts_of(store: &dyn Store, round: &Round) -> Result<Vec<Cut>, ArchiveError> {
-    let cuts = round.cuts.as_ref().map(|name| read(store, name)).transpose()?;
+fn cuts_of(store: &dyn Store, increment: &Increment) -> Result<Vec<Cut>, ArchiveError> {
+    let cuts = increment.cuts.as_ref().map(|name| read(store, name)).transpose()?;
     let Cuts(cuts) = cuts.unwrap_or_default();
     let cuts = cuts.into_iter().map(|(end, at_us)| Cut {
-        position: round.path.position_of(end),
+        position: increment.path.position_of(end),
         at_us,
     });
-    Ok(cuts.chain([round.through]).collect())
+    Ok(cuts.chain([increment.through]).collect())
 }
 
 /// The one of these cuts that a time means, in an archive that ends at `end_us`.

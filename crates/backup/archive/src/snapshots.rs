@@ -8,20 +8,34 @@ use crate::catalog::Catalog;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::expiring::{self, SHARES};
-use crate::format::{List, ObjectName, Plan, Share, Snapshot};
+use crate::format::{Manifest, ObjectName, Plan, Share, Snapshot};
 use crate::objects::{self, damaged, decode, is_made, present, read_each};
 
-/// Snapshots of one archive: every list names all of them.
+/// Snapshots of one archive: every manifest names all of them.
 pub const SNAPSHOTS_MAX: usize = 256;
 
-/// Refuses a name that a further snapshot cannot have.
-pub(crate) fn require_room(catalog: &Catalog, name: &str) -> Result<(), ArchiveError> {
+/// Refuses a name that an additional snapshot cannot have.
+pub fn require_room(catalog: &Catalog, name: &str) -> Result<(), ArchiveError> {
     if catalog.snapshot(name).is_ok() {
         return Err(ArchiveError::SnapshotExists(name.to_owned()));
     }
-    match catalog.list.snapshots.len() < SNAPSHOTS_MAX {
+    match catalog.manifest.snapshots.len() < SNAPSHOTS_MAX {
         true => Ok(()),
         false => Err(ArchiveError::TooManySnapshots(SNAPSHOTS_MAX)),
+    }
+}
+
+/// Refuses a repository that cannot take a copy of this snapshot.
+pub fn require_destination(catalog: &Catalog, snapshot: &Snapshot) -> Result<(), ArchiveError> {
+    if let Some(lost) = catalog.unread.first() {
+        return Err(lost.clone());
+    }
+    if 0 < catalog.manifest.number && !catalog.manifest.is_of_copies {
+        return Err(ArchiveError::Foreign);
+    }
+    match catalog.manifest.snapshots.contains(snapshot) {
+        true => Ok(()),
+        false => require_room(catalog, &snapshot.name),
     }
 }
 
@@ -35,24 +49,16 @@ pub fn copy_snapshot(
 ) -> Result<(), ArchiveError> {
     let plan: Plan = objects::read(from, &snapshot.plan)?;
     let mut catalog = Catalog::load(to)?;
-    if let Some(lost) = catalog.unread.first() {
-        return Err(lost.clone());
-    }
-    if 0 < catalog.list.number && !catalog.list.is_of_copies {
-        return Err(ArchiveError::Foreign);
-    }
-    let is_listed = catalog.list.snapshots.contains(snapshot);
-    if !is_listed {
-        require_room(&catalog, &snapshot.name)?;
-    }
-    if catalog.list.number == 0 {
+    require_destination(&catalog, snapshot)?;
+    let is_listed = catalog.manifest.snapshots.contains(snapshot);
+    if catalog.manifest.number == 0 {
         // Before any object: no cluster may take the store for its own, and sweep it.
         add(to, &mut catalog, None)?;
     }
     let there: BTreeSet<String> = to.list(ObjectName::FOLDER)?.into_iter().collect();
     let copy = |name: &ObjectName| match there.contains(&name.text()) {
         true => objects::content(to, name).map(drop),
-        false => objects::write(to, (name.list, name.random), &objects::content(from, name)?).map(drop),
+        false => objects::write(to, (name.manifest, name.random), &objects::content(from, name)?).map(drop),
     };
     let (names, mut bytes): (Vec<ObjectName>, u64) = (plan.objects().chain([&snapshot.plan]).cloned().collect(), 0);
     for (name, copied) in read_each(&names, copy) {
@@ -67,13 +73,13 @@ pub fn copy_snapshot(
 }
 
 fn add(store: &dyn Store, catalog: &mut Catalog, snapshot: Option<Snapshot>) -> Result<(), ArchiveError> {
-    let mut list = catalog.next_list(0, None);
-    list.is_of_copies = true;
-    list.snapshots.extend(snapshot);
-    if !is_made(store, &List::name(list.number), &list.encode())? {
+    let mut manifest = catalog.next_manifest(0, None);
+    manifest.is_of_copies = true;
+    manifest.snapshots.extend(snapshot);
+    if !is_made(store, &Manifest::name(manifest.number), &manifest.encode())? {
         return Err(ArchiveError::Foreign);
     }
-    catalog.advance(list);
+    catalog.advance(manifest);
     Ok(())
 }
 

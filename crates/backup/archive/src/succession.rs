@@ -1,4 +1,5 @@
-//! Which volume the next round reads. After a backtrack that is first the rest of each one that was left, so that no time is missing.
+//! Which volume the next increment reads. After a backtrack that is first the rest of each one that was left, so that no time
+//! is missing.
 //!
 //! Invariant: a left volume that does not answer holds the present one up only for some attempts. Then the archive has a gap.
 
@@ -7,16 +8,16 @@ use std::collections::BTreeMap;
 use units::{Lsn, VolumeId};
 
 use crate::error::ArchiveError;
-use crate::format::Round;
+use crate::format::Increment;
 use crate::source::{Look, Source};
 
-/// Rounds of a left volume that may fail while the present one answers.
+/// Increments of a left volume that may fail while the present one answers.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// What the next round reads.
+/// What the next increment reads.
 pub(crate) struct Next {
     pub(crate) look: Look,
-    /// Where that volume's own log begins, if the last round has all of the volume before it.
+    /// Where that volume's own log begins, if the last increment has all of the volume before it.
     pub(crate) seam: Option<Lsn>,
 }
 
@@ -29,8 +30,8 @@ pub(crate) struct Succession {
 }
 
 impl Succession {
-    /// Looks at the volume that goes on from the `last` round.
-    pub(crate) fn next(&mut self, source: &mut dyn Source, last: Option<&Round>) -> Result<Next, ArchiveError> {
+    /// Looks at the volume that goes on from the `last` increment.
+    pub(crate) fn next(&mut self, source: &mut dyn Source, last: Option<&Increment>) -> Result<Next, ArchiveError> {
         self.at_hand = None;
         let (present, mut seam) = (source.look()?, None);
         let Some(last) = last.filter(|last| last.volume != present.volume) else {
@@ -55,12 +56,12 @@ impl Succession {
         Ok(Next { look: present, seam })
     }
 
-    /// Whether the volume of the last look was left: another round follows its last one at once.
+    /// Whether the volume of the last look was left: another increment follows its last one at once.
     pub(crate) fn looks_back(&self) -> bool {
         self.at_hand.is_some()
     }
 
-    /// A round has failed, though the present volume answers.
+    /// An increment has failed, though the present volume answers.
     pub(crate) fn note_failure(&mut self) {
         if let Some(volume) = self.at_hand.take() {
             *self.failures.entry(volume).or_default() += 1;

@@ -9,19 +9,19 @@ use crate::damage::Damage;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::expiring::{self, LEASES, SHARES};
-use crate::format::{List, ObjectName, Plan, Round, Share};
+use crate::format::{Increment, Manifest, ObjectName, Plan, Share};
 use crate::leases::{self, Leased};
-use crate::{lists, objects};
+use crate::{manifests, objects};
 
 /// What a sweep finds.
 pub(crate) enum Found {
     /// These may be removed, the last one first, if the archiver itself wrote the store's newest manifest.
-    Garbage { names: Vec<String>, newest_list: u64 },
+    Garbage { names: Vec<String>, newest_manifest: u64 },
     /// Nothing may: a restore still reads.
     Lease(Leased),
 }
 
-/// `under_way` are objects that a later list is to name.
+/// `under_way` are objects that a later manifest is to name.
 pub(crate) fn look(
     store: &dyn Store,
     catalog: &Catalog,
@@ -32,15 +32,15 @@ pub(crate) fn look(
     if let Some(leased) = leases::longest(&leases, now_us) {
         return Ok(Found::Lease(leased));
     }
-    let list = &catalog.list;
-    let of_rounds = catalog.rounds().iter().flat_map(Round::objects);
-    let mut named: BTreeSet<String> = of_rounds.chain(under_way).map(ObjectName::text).collect();
+    let manifest = &catalog.manifest;
+    let of_increments = catalog.increments().iter().flat_map(Increment::objects);
+    let mut named: BTreeSet<String> = of_increments.chain(under_way).map(ObjectName::text).collect();
     // A lost manifest or plan may be put back, so the objects that it may name are kept.
-    let mut uncertain = vec![list.first..=catalog.unread_numbers().max().unwrap_or(0)];
-    for snapshot in &list.snapshots {
+    let mut uncertain = vec![manifest.first..=catalog.unread_numbers().max().unwrap_or(0)];
+    for snapshot in &manifest.snapshots {
         match objects::tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))? {
             Ok(plan) => named.extend(plan.objects().chain([&snapshot.plan]).map(ObjectName::text)),
-            Err(_) => uncertain.push(1..=snapshot.plan.list),
+            Err(_) => uncertain.push(1..=snapshot.plan.manifest),
         }
     }
     let is_over = |name: &String| expiring::end_us(name).is_some_and(|end_us| end_us < now_us);
@@ -52,32 +52,32 @@ pub(crate) fn look(
         }
     }
     let mut garbage = store.list(ObjectName::FOLDER)?;
-    // An object that was written after the newest list may be another archiver's, whose list is still to come.
-    let is_known = |(number, _)| number <= list.number && !uncertain.iter().any(|range| range.contains(&number));
+    // An object that was written after the newest manifest may be another archiver's, whose manifest is still to come.
+    let is_known = |(number, _)| number <= manifest.number && !uncertain.iter().any(|range| range.contains(&number));
     garbage.retain(|name| expiring::numbers(name).is_some_and(is_known) && !named.contains(name));
-    let listed = store.list(List::FOLDER)?;
-    // Readers count up from the last list that the store names: that one stays, and so do all that lead from it to the newest.
-    let last_listed = lists::numbers(&listed).max().unwrap_or(0);
-    garbage.extend(below(listed, list.first.min(last_listed)));
+    let listed = store.list(Manifest::FOLDER)?;
+    // Readers count up from the last manifest that the store names: that one stays, and so do all that lead from it to the newest.
+    let last_listed = manifests::numbers(&listed).max().unwrap_or(0);
+    garbage.extend(below(listed, manifest.first.min(last_listed)));
     let reports = store.list(Damage::FOLDER)?;
-    let last_report = lists::numbers(&reports).max().unwrap_or(0);
+    let last_report = manifests::numbers(&reports).max().unwrap_or(0);
     garbage.extend(below(reports, last_report));
     garbage.extend(leases.into_iter().filter(is_over).chain(over));
     // Manifests are removed oldest first, so that one without a successor is always the newest.
     garbage.sort_by(|one, other| other.cmp(one));
-    let newest_list = lists::count_up(store, List::name, last_listed)?;
-    if newest_list < list.number {
+    let newest_manifest = manifests::count_up(store, Manifest::name, last_listed)?;
+    if newest_manifest < manifest.number {
         // A store that went back in time may still need what has expired since.
-        objects::present(store, &List::name(list.number))?;
+        objects::present(store, &Manifest::name(manifest.number))?;
     }
     Ok(Found::Garbage {
         names: garbage,
-        newest_list,
+        newest_manifest,
     })
 }
 
 fn below(names: Vec<String>, first_kept: u64) -> impl Iterator<Item = String> {
     names
         .into_iter()
-        .filter(move |name| lists::number_of(name).is_some_and(|number| number < first_kept))
+        .filter(move |name| manifests::number_of(name).is_some_and(|number| number < first_kept))
 }

@@ -1,7 +1,7 @@
-//! One round on its way from the storage nodes to the store. After an error it goes on where it was.
+//! One increment on its way from the storage nodes to the store. After an error it goes on where it was.
 //!
-//! Invariant: no copy that gave a part had folded anything that the round's end needs. So every version of the round is there, or
-//! an image within the round that stands for it, whichever copies gave the parts.
+//! Invariant: no copy that gave a part had folded anything that the increment's end needs. So every version of the increment is
+//! there, or an image within the increment that stands for it, whichever copies gave the parts.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use wire_format::message::VersionCursor;
 
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{Cut, Cuts, ObjectName, Round, bytes_of};
+use crate::format::{Cut, Cuts, Increment, ObjectName, bytes_of};
 use crate::limits::Limits;
 use crate::objects;
 use crate::parts::{Part, Parts};
 use crate::source::{Look, Source};
 
-/// A round that is being fetched and uploaded.
+/// An increment that is being fetched and uploaded.
 pub(crate) struct Transfer {
     pub(crate) look: Look,
     /// The clock before the look.
@@ -25,7 +25,7 @@ pub(crate) struct Transfer {
     pub(crate) level: u32,
     pub(crate) after: Position,
     pub(crate) through: Cut,
-    /// It begins with its volume's own log, and the round before it ends with that of the volume before.
+    /// It begins with its volume's own log, and the increment before it ends with that of the volume before.
     pub(crate) is_at_seam: bool,
     cuts: Vec<(Lsn, u64)>,
     /// The highest floor that a copy has told.
@@ -110,8 +110,8 @@ impl Transfer {
         }
     }
 
-    /// For a round beside the others, up to where one of them ends.
-    pub(crate) fn beside(
+    /// For an increment beside the others, up to where one of them ends.
+    pub(crate) fn consolidations(
         source: &mut dyn Source,
         look: Look,
         (level, after): (u32, Position),
@@ -152,12 +152,12 @@ impl Transfer {
         self.ends.is_empty() && self.fetched.parts.is_empty()
     }
 
-    /// Fetches and uploads one object, before the list of this number.
+    /// Fetches and uploads one object, before the manifest of this number.
     pub(crate) fn advance(
         &mut self,
         store: &dyn Store,
         source: &mut dyn Source,
-        list: u64,
+        manifest: u64,
         limits: &Limits,
     ) -> Result<(), ArchiveError> {
         while let Some((&group, &end)) = self.ends.first_key_value()
@@ -183,22 +183,22 @@ impl Transfer {
             });
         }
         if !self.fetched.parts.is_empty() {
-            let name = (list, source.random()?);
+            let name = (manifest, source.random()?);
             self.data.push(objects::write_parts(store, name, &self.fetched)?);
             self.fetched.parts.clear();
         }
         Ok(())
     }
 
-    /// The round, once all versions are in the store. `before` is the last one that went on with the history.
+    /// The increment, once all versions are in the store. `before` is the last one that went on with the history.
     pub(crate) fn finish(
         &self,
         store: &dyn Store,
         source: &mut dyn Source,
-        list: u64,
-        (before, settings): (Option<&Round>, ObjectName),
-    ) -> Result<Round, ArchiveError> {
-        assert!(self.is_done(), "a list names only what is there");
+        manifest: u64,
+        (before, settings): (Option<&Increment>, ObjectName),
+    ) -> Result<Increment, ArchiveError> {
+        assert!(self.is_done(), "a manifest names only what is there");
         let (
             Transfer {
                 look, after, through, ..
@@ -217,8 +217,8 @@ impl Transfer {
         let is_own = |cut: &&(Lsn, u64)| is_same_volume || look.path.position_of(cut.0).epoch == through.position.epoch;
         let follows = is_exact && is_same_volume && before.is_some_and(|before| before.through.position == *after);
         let has_all = look.is_quiet && look.durable == end;
-        let mut round = Round {
-            number: list,
+        let mut increment = Increment {
+            number: manifest,
             level: self.level,
             volume: look.volume,
             shape: look.shape.clone(),
@@ -240,9 +240,9 @@ impl Transfer {
             data: self.data.clone(),
         };
         if 1 < cuts.len() {
-            let name = (list, source.random()?);
-            round.cuts = Some(objects::write(store, name, &Cuts(cuts).encode())?);
+            let name = (manifest, source.random()?);
+            increment.cuts = Some(objects::write(store, name, &Cuts(cuts).encode())?);
         }
-        Ok(round)
+        Ok(increment)
     }
 }

@@ -8,14 +8,14 @@ use object_store::{Creation, Store, StoreError};
 use crate::catalog::{Catalog, Span};
 use crate::damage::Fault;
 use crate::error::ArchiveError;
-use crate::format::{ObjectName, Plan, Round, bytes_of};
-use crate::lists::Newest;
+use crate::format::{Increment, ObjectName, Plan, bytes_of};
+use crate::manifests::Newest;
 use crate::objects::{self, read_each, tolerate_loss};
 use crate::ownership::Ownership;
 
 /// What an archive is good for.
 #[derive(Clone, Debug)]
-pub struct Verdict {
+pub struct Verification {
     /// The newest state and all snapshots can be restored, and the damage report already has every fault.
     pub is_sound: bool,
     /// Objects that were read.
@@ -31,9 +31,13 @@ pub struct Verdict {
 }
 
 /// Compares every object with its digest, and tells how many bytes of how many are read.
-pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u64)) -> Result<Verdict, ArchiveError> {
+pub fn verify(
+    store: &dyn Store,
+    catalog: &Catalog,
+    tell: &mut dyn FnMut(u64, u64),
+) -> Result<Verification, ArchiveError> {
     let mut of_snapshots = Vec::new();
-    for snapshot in &catalog.list.snapshots {
+    for snapshot in &catalog.manifest.snapshots {
         let mut names = vec![snapshot.plan.clone()];
         // A lost plan is read again below, and reported there.
         if let Ok(plan) = tolerate_loss(objects::read::<Plan>(store, &snapshot.plan))? {
@@ -41,7 +45,7 @@ pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u6
         }
         of_snapshots.push((snapshot.name.clone(), names));
     }
-    let named = catalog.rounds().iter().flat_map(Round::objects);
+    let named = catalog.increments().iter().flat_map(Increment::objects);
     let named = named.chain(of_snapshots.iter().flat_map(|(_, names)| names));
     let named: BTreeMap<String, ObjectName> = named.map(|name| (name.text(), name.clone())).collect();
     let names: Vec<ObjectName> = named.into_values().collect();
@@ -59,9 +63,9 @@ pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u6
     let is_reported = |fault: Fault| catalog.damage.fault(&fault.name).is_some();
     let mut confirmed = catalog.clone();
     confirmed.damage.faults.retain(|fault| lost.contains(&fault.name));
-    let left = confirmed.without(|round| round.objects().any(is_lost));
+    let left = confirmed.without(|increment| increment.objects().any(is_lost));
     of_snapshots.retain(|(_, names)| names.iter().any(is_lost));
-    Ok(Verdict {
+    Ok(Verification {
         is_sound: faults.iter().filter_map(Fault::of).all(is_reported)
             && of_snapshots.is_empty()
             && !confirmed.needs_base(),
@@ -73,10 +77,15 @@ pub fn verify(store: &dyn Store, catalog: &Catalog, tell: &mut dyn FnMut(u64, u6
     })
 }
 
+/// Refuses a store that holds the repository of another directory. It only reads.
+pub fn require_own(store: &dyn Store, ownership: &Ownership) -> Result<(), ArchiveError> {
+    Catalog::load_own(store, Newest::listed(store, ownership)?, ownership).map(drop)
+}
+
 /// Whether a directory may write its archive here. The answer says why objects cannot be removed, if so:
 /// an archive can do without, but grows.
 pub fn probe(store: &dyn Store, ownership: &Ownership, random: u64) -> Result<Option<StoreError>, ArchiveError> {
-    Catalog::load_own(store, Newest::listed(store, ownership)?, ownership)?;
+    require_own(store, ownership)?;
     let name = format!("{}/{:012}-{random:016x}", ObjectName::FOLDER, 0);
     store.create(&name, &Bytes::from("first"))?;
     let second = store.create(&name, &Bytes::from("second"))?;

@@ -112,13 +112,13 @@ impl StoreError {
     pub fn hint(&self) -> &'static str {
         self.hint.unwrap_or(match self.trouble {
             Trouble::Busy => "the store is overloaded or failing: check its health and its request limits",
-            Trouble::Away => "see whether the store runs, and whether this host reaches it and trusts its certificate",
+            Trouble::Away => "check that the store is running, and that this host reaches it and trusts its certificate",
             Trouble::Denied => {
                 "check the credentials or the link, this host's clock, and the rights to read, write, list and delete there"
             }
-            Trouble::NoPlace => "make the bucket or mount the folder, or correct the URL",
-            Trouble::Full => "make room in the store",
-            Trouble::Access => "`borealis backup to --help` says how a store is reached",
+            Trouble::NoPlace => "create the bucket or mount the folder, or correct the URL",
+            Trouble::Full => "free space in the store",
+            Trouble::Access => "`borealis backup to --help` explains how a store is reached",
         })
     }
 }

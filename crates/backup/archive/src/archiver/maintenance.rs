@@ -124,9 +124,9 @@ impl Archiver {
         source: &mut dyn Source,
     ) -> Result<Outcome, ArchiveError> {
         let catalog = self.catalog.as_mut().expect("every step begins by reading it");
-        let checked = &findings.check.catalog.list;
-        if checked.number == catalog.list.number
-            && (findings.has_later_list || findings.stored.list.token != checked.token)
+        let checked = &findings.check.catalog.manifest;
+        if checked.number == catalog.manifest.number
+            && (findings.has_later_manifest || findings.stored.manifest.token != checked.token)
         {
             self.close();
             return self.settle(store, source).map(|()| Outcome::Outdated);
@@ -135,14 +135,14 @@ impl Archiver {
             return Ok(Outcome::Outdated);
         }
         let has_new_snapshot = catalog
-            .list
+            .manifest
             .snapshots
             .iter()
             .any(|one| !checked.snapshots.contains(one));
-        let (damage, unreachable, rounds_count) = (
+        let (damage, unreachable, increments_count) = (
             catalog.damage.clone(),
             catalog.unreachable.clone(),
-            catalog.rounds().len(),
+            catalog.increments().len(),
         );
         self.has_unwritten_damage = findings.stored.damage != damage;
         findings.apply(catalog);
@@ -152,11 +152,11 @@ impl Archiver {
             .rollback
             .take_if(|rollback| rollback.noticed_us < since_us);
         self.has_unwritten_damage |= catalog.damage != damage;
-        let has_more_rounds = rounds_count < catalog.rounds().len();
-        let has_changed = has_more_rounds || catalog.damage != damage || catalog.unreachable != unreachable;
+        let has_more_increments = increments_count < catalog.increments().len();
+        let has_changed = has_more_increments || catalog.damage != damage || catalog.unreachable != unreachable;
         if has_changed {
             // The check has examined neither of these.
-            self.maintenance.is_checked &= !has_more_rounds && !has_new_snapshot;
+            self.maintenance.is_checked &= !has_more_increments && !has_new_snapshot;
             self.note_changed_damage();
         }
         self.write_damage_report(store, source)?;
@@ -173,8 +173,8 @@ impl Archiver {
         (self.maintenance.sweep, self.maintenance.is_swept) = (None, false);
         self.maintenance.garbage.clear();
         if self.known().needs_base() {
-            self.round.take_if(|transfer| transfer.after != Position::ZERO);
-            self.beside.clear();
+            self.increment.take_if(|transfer| transfer.after != Position::ZERO);
+            self.consolidations.clear();
         }
     }
 
@@ -183,7 +183,7 @@ impl Archiver {
         if !self.maintenance.is_swept && self.maintenance.sweep.is_none() && self.has_written {
             self.begin_sweep(source.now_us());
         }
-        let (number, state) = (self.known().list.number, &mut self.maintenance);
+        let (number, state) = (self.known().manifest.number, &mut self.maintenance);
         if state.sweep.is_some() {
             match Pending::poll(&mut state.sweep).inspect_err(|_| state.is_swept = false)? {
                 None => return Ok(Progress::Waits),
@@ -192,7 +192,7 @@ impl Archiver {
                     return Ok(Progress::Done);
                 }
                 // An archiver that was suspended knows nothing of what later manifests name.
-                Some(Found::Garbage { newest_list, .. }) if number < newest_list => {
+                Some(Found::Garbage { newest_manifest, .. }) if number < newest_manifest => {
                     return Err(self.reopen(store, source));
                 }
                 Some(Found::Garbage { names, .. }) => (state.garbage, state.leased) = (names, None),
@@ -212,7 +212,7 @@ impl Archiver {
         if !self.maintenance.garbage.is_empty() {
             return;
         }
-        let transfers = self.round.iter().chain(&self.beside);
+        let transfers = self.increment.iter().chain(&self.consolidations);
         let under_way: Vec<_> = transfers.flat_map(|transfer| transfer.data.clone()).collect();
         let catalog = self.known().clone();
         let (scan, pending) = Scan::new(move |store| sweep::look(store, &catalog, &under_way, now_us));

@@ -12,8 +12,8 @@ use crate::catalog::Catalog;
 use crate::damage::{Damage, Rollback};
 use crate::envelope::Object;
 use crate::error::ArchiveError;
-use crate::format::{List, Round};
-use crate::lists::{self, Newest};
+use crate::format::{Increment, Manifest};
+use crate::manifests::{self, Newest};
 use crate::objects::{is_made, tolerate_loss};
 use crate::ownership::{Ownership, token_of_run};
 use crate::source::Source;
@@ -25,7 +25,8 @@ impl Archiver {
             self.open(store, source)?;
         }
         self.write_damage_report(store, source)?;
-        if self.offered.is_none() && (self.stored_list == 0 || self.stored_list < self.known().list.number) {
+        if self.offered.is_none() && (self.stored_manifest == 0 || self.stored_manifest < self.known().manifest.number)
+        {
             self.offer(source, None, |_| ())?;
         }
         self.commit(store, source)
@@ -39,31 +40,33 @@ impl Archiver {
         };
         let mut catalog = Catalog::load_own(store, newest, &ownership)?;
         let (stored_damage, previous) = (catalog.damage.clone(), self.previous.take());
-        (self.stored_list, self.damage_report) =
-            (catalog.list.number, newest.damage_report.max(ownership.damage_report));
-        let written = newest.list.max(ownership.list);
-        if catalog.list.number < written {
-            match catalog.list.number {
-                0 => catalog.list.first = written + 1,
-                _ if newest.list < written => catalog.unread.push(ArchiveError::Missing(List::name(written))),
+        (self.stored_manifest, self.damage_report) = (
+            catalog.manifest.number,
+            newest.damage_report.max(ownership.damage_report),
+        );
+        let written = newest.manifest.max(ownership.manifest);
+        if catalog.manifest.number < written {
+            match catalog.manifest.number {
+                0 => catalog.manifest.first = written + 1,
+                _ if newest.manifest < written => catalog.unread.push(ArchiveError::Missing(Manifest::name(written))),
                 _ => {}
             }
-            catalog.list.number = written;
+            catalog.manifest.number = written;
             if let Some(previous) = previous {
                 // Snapshots do not vanish silently: the next check marks those that have lost objects.
-                (catalog.list.snapshots, catalog.damage) = (previous.list.snapshots, previous.damage);
+                (catalog.manifest.snapshots, catalog.damage) = (previous.manifest.snapshots, previous.damage);
             }
         }
-        if newest.list < ownership.list {
+        if newest.manifest < ownership.manifest {
             catalog.damage.rollback = Some(Rollback {
                 noticed_us: source.now_us(),
-                found: newest.list,
-                written: ownership.list,
+                found: newest.manifest,
+                written: ownership.manifest,
             });
         }
         catalog.damage.add(&catalog.unread);
         self.has_unwritten_damage = catalog.damage != stored_damage || newest.damage_report < self.damage_report;
-        self.maintenance.cursor = catalog.list.token;
+        self.maintenance.cursor = catalog.manifest.token;
         self.catalog = Some(catalog);
         self.revision += 1;
         Ok(())
@@ -74,7 +77,7 @@ impl Archiver {
         *self = Archiver {
             previous: self.catalog.take(),
             revision: self.revision + 1,
-            wants_list: self.wants_list,
+            wants_manifest: self.wants_manifest,
             verification: self.verification.take(),
             ..Archiver::with_limits(self.keep_us, self.limits)
         };
@@ -83,7 +86,7 @@ impl Archiver {
     /// The store has a manifest that this archiver did not write. The error says whose it is.
     pub(super) fn reopen(&mut self, store: &dyn Store, source: &mut dyn Source) -> ArchiveError {
         self.close();
-        let late = || ArchiveError::Source("a list of an earlier backup process has arrived late".to_owned());
+        let late = || ArchiveError::Source("a manifest of an earlier backup process has arrived late".to_owned());
         self.settle(store, source).err().unwrap_or_else(late)
     }
 
@@ -107,35 +110,35 @@ impl Archiver {
     pub(super) fn offer(
         &mut self,
         source: &mut dyn Source,
-        round: Option<Round>,
-        change: impl FnOnce(&mut List),
+        increment: Option<Increment>,
+        change: impl FnOnce(&mut Manifest),
     ) -> Result<(), ArchiveError> {
         let random = source.random()?;
         let token = token_of_run(*self.first_token.get_or_insert(random), random);
         let catalog = self.known();
-        let mut list = catalog.next_list(token, round.clone());
-        // Only with a round that goes on, and counting it: after a backtrack the one under way may stand on any other.
-        if let Some(round) = round.filter(|round| !round.is_beside()) {
+        let mut manifest = catalog.next_manifest(token, increment.clone());
+        // Only with an increment that goes on, and counting it: after a backtrack the one under way may stand on any other.
+        if let Some(increment) = increment.filter(|increment| !increment.is_beside()) {
             let mut then = catalog.clone();
-            then.list.rounds.push(round);
-            list.first = list
+            then.manifest.increments.push(increment);
+            manifest.first = manifest
                 .first
                 .max(first_kept(&then, source.now_us().saturating_sub(self.keep_us)));
         }
-        change(&mut list);
-        update_ownership(source, |ownership| ownership.add(catalog.list.token, token))?;
-        self.offered = Some(list);
+        change(&mut manifest);
+        update_ownership(source, |ownership| ownership.add(catalog.manifest.token, token))?;
+        self.offered = Some(manifest);
         Ok(())
     }
 
     /// Writes the manifest that was offered, if there is one.
     pub(super) fn commit(&mut self, store: &dyn Store, source: &mut dyn Source) -> Result<(), ArchiveError> {
-        let (Some(list), Some(catalog)) = (&self.offered, &mut self.catalog) else {
+        let (Some(manifest), Some(catalog)) = (&self.offered, &mut self.catalog) else {
             return Ok(());
         };
-        if 0 < self.stored_list {
-            match tolerate_loss(lists::read(store, self.stored_list))? {
-                Ok(stored) if stored.token == catalog.list.token => {}
+        if 0 < self.stored_manifest {
+            match tolerate_loss(manifests::read(store, self.stored_manifest))? {
+                Ok(stored) if stored.token == catalog.manifest.token => {}
                 Ok(_) => return Err(self.reopen(store, source)),
                 Err(lost) => {
                     self.close();
@@ -143,17 +146,17 @@ impl Archiver {
                 }
             }
         }
-        if !is_made(store, &List::name(list.number), &list.encode())? {
+        if !is_made(store, &Manifest::name(manifest.number), &manifest.encode())? {
             return Err(self.reopen(store, source));
         }
-        update_ownership(source, |ownership| ownership.list = list.number)?;
-        if catalog.list.first < list.first || list.snapshots.len() < catalog.list.snapshots.len() {
+        update_ownership(source, |ownership| ownership.manifest = manifest.number)?;
+        if catalog.manifest.first < manifest.first || manifest.snapshots.len() < catalog.manifest.snapshots.len() {
             self.maintenance.is_swept = false;
             // The damage report may name what has just expired.
             self.maintenance.is_checked &= catalog.damage.faults.is_empty();
         }
-        catalog.advance(list.clone());
-        (self.stored_list, self.revision) = (list.number, self.revision + 1);
+        catalog.advance(manifest.clone());
+        (self.stored_manifest, self.revision) = (manifest.number, self.revision + 1);
         (self.offered, self.has_written) = (None, true);
         Ok(())
     }
@@ -165,18 +168,18 @@ fn update_ownership(source: &mut dyn Source, change: impl FnOnce(&mut Ownership)
     source.keep_ownership(&ownership)
 }
 
-/// The number of the oldest manifest to keep. Damage does not make rounds expire early, since the lost objects may be put back.
+/// The number of the oldest manifest to keep. Damage does not make increments expire early, since the lost objects may be put back.
 fn first_kept(catalog: &Catalog, since_us: u64) -> u64 {
     let mut first = catalog.first_needed(since_us).unwrap_or(0);
     if !catalog.damage.faults.is_empty() {
         first = first.min(catalog.assumed_intact().first_needed(since_us).unwrap_or(0));
     }
-    // The times of a lost manifest are unknown, so it expires with the rounds that follow it, up to the next base.
+    // The times of a lost manifest are unknown, so it expires with the increments that follow it, up to the next base.
     let is_recent = |lost: &u64| {
         let next_base = catalog
-            .rounds()
+            .increments()
             .iter()
-            .find(|round| *lost < round.number && round.is_base());
+            .find(|increment| *lost < increment.number && increment.is_base());
         next_base.is_none_or(|base| since_us <= base.until_us)
     };
     catalog.unread_numbers().filter(is_recent).fold(first, u64::min)
