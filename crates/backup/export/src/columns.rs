@@ -6,14 +6,14 @@
 const DECIMAL_DIGITS_MAX: i32 = 38;
 
 /// A column of a file.
-pub(super) struct Column {
-    pub(super) name: String,
-    pub(super) kind: Kind,
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
 }
 
 /// A type of Parquet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Boolean,
     Integer16,
     Integer32,
@@ -30,7 +30,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// For a type as `format_type` names it.
-    pub(super) fn of(name: &str) -> Kind {
+    pub(crate) fn of(name: &str) -> Kind {
         match name {
             "boolean" => Kind::Boolean,
             "smallint" => Kind::Integer16,
@@ -46,7 +46,7 @@ impl Kind {
     }
 
     /// The condition under which a value of this column has none in Parquet's type, if there are such values.
-    pub(super) fn misfit(self, column: &str) -> Option<String> {
+    pub(crate) fn misfit(self, column: &str) -> Option<String> {
         match self {
             Kind::Date => Some(format!("NOT isfinite({column})")),
             // Microseconds since 1970 end thirty years before those since 2000.
@@ -57,7 +57,7 @@ impl Kind {
     }
 
     /// What is selected for this column.
-    pub(super) fn expression(self, column: &str) -> String {
+    pub(crate) fn expression(self, column: &str) -> String {
         match self {
             Kind::Decimal { scale, .. } => format!("round({column} * 1e{scale})::text"),
             // As CSV has it: a cast changes some types, and IS NULL is true of a row of NULLs.

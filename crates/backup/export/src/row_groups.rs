@@ -13,7 +13,7 @@ use parquet::file::properties::WriterProperties;
 use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::types::Type;
 
-use super::columns::{Column, Kind};
+use crate::columns::{Column, Kind};
 
 /// The signature, no flags, and no extension.
 const HEADER: &[u8; 19] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
@@ -32,7 +32,7 @@ struct Values {
 }
 
 /// Cuts the rows into files of about so many bytes before compression. All but the last go to `put`.
-pub(super) fn split(
+pub(crate) fn split(
     mut rows: impl Read,
     columns: &[Column],
     file_bytes: usize,
