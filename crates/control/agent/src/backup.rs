@@ -1,32 +1,26 @@
-//! A cluster's backup begins, changes and ends. The agent does it, since it is the user that the backup process will be.
+//! Starts, changes and stops a cluster's backup. The agent does this because it runs as the user of the backup process.
 
-use std::fs::DirBuilder;
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use object_store::Location;
+use anyhow::{Context, Result};
+use control_api::{Error, error, require};
 
-use super::orders::{self, Shared};
-use backup_service::{NAME, config, explain, random, ways};
-use cluster_config::layout::{Layout, Stage};
-use cluster_config::surface::backup::{ArchiveWay, BackupSettings};
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::order::Answer;
+use super::requests::{self, Shared};
+use backup_service::{NAME, config, repository, sources};
+use cluster_config::backup::{BackupSettings, RestoreSource};
+use cluster_config::daemon::Kind;
+use cluster_config::layout::Stage;
 
-/// How long the process may take for its last round.
+/// How long the process may take for its last incremental backup.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// Nothing changes unless the store can take the archive. The answer is a warning, or empty.
-pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<Answer> {
+/// Nothing changes unless the store can hold the backup repository. The result may be a warning.
+pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<Option<String>> {
     let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
-    ensure!(
-        stage == Stage::Ready,
-        "the cluster is being made or removed\nhint:  `borealis cluster list` shows how it is"
-    );
+    require!(stage == Stage::Ready, InvalidState, "the cluster is being created or removed";
+        "`borealis cluster list` shows its state");
     let (own, wanted) = (layout.clone(), settings.clone());
-    let warning = ask_store(move || try_store(&own, &wanted)).await?;
+    let warning = ask_store(move || repository::prepare(&own, &wanted)).await?;
     end_process(agent).await?;
     let stored = config::store(&layout, &settings);
     let mut agent = agent.borrow_mut();
@@ -35,14 +29,14 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<An
     if config::exists(&layout)? && !agent.components.iter().any(|one| one.kind == Kind::Backup) {
         agent.add(Kind::Backup, NAME);
     }
-    stored.map(|()| Answer::Done(warning))
+    stored.map(|()| warning)
 }
 
-/// The storage nodes run as the agent does: they get a way only if it leads the agent to the archive.
-pub(super) async fn keep_way(agent: &Shared, way: ArchiveWay) -> Result<Answer> {
+/// The storage nodes run as the agent's user, so they get a source only if the agent can read from it.
+pub(super) async fn keep_source(agent: &Shared, source: RestoreSource) -> Result<()> {
     let home = agent.borrow().layout.home();
-    ask_store(move || ways::keep(&home, &way)).await?;
-    Ok(Answer::Done(String::new()))
+    ask_store(move || sources::keep(&home, &source)).await?;
+    Ok(())
 }
 
 /// On a thread that the agent's end does not wait for.
@@ -52,63 +46,31 @@ async fn ask_store<T: Send + 'static>(ask: impl FnOnce() -> Result<T> + Send + '
     told.await?
 }
 
-fn try_store(layout: &Layout, settings: &BackupSettings) -> Result<String> {
-    if let Location::Folder(folder) = &settings.location {
-        ensure!(
-            !settings.location.is_inside(layout.home().directory()),
-            "{} would be lost together with the cluster\nhint:  name a folder on another disk",
-            folder.display()
-        );
-        match DirBuilder::new().mode(0o700).create(folder) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                let hint =
-                    "make the folder, and give it to the user who runs the cluster (postgres, where root started it)";
-                return Err(anyhow!("make {}: {error}\nhint:  {hint}", folder.display()));
-            }
-            _ => {}
-        }
-    }
-    let store = (settings.location.open(&settings.access)).map_err(|error| explain(error.into()))?;
-    let ownership = || config::ownership(layout, &settings.location);
-    let mut probed = archive::probe(&*store, &ownership()?, random()?);
-    if probed == Err(archive::ArchiveError::Foreign) {
-        // The backup process may have written a list since its tokens were read.
-        probed = archive::probe(&*store, &ownership()?, random()?);
-    }
-    let kept = probed.map_err(explain)?;
-    Ok(kept.map_or(String::new(), |error| {
-        format!("old objects will stay in the store: {error}")
-    }))
-}
-
-/// The archive stays as it is.
-pub(super) async fn end(agent: &Shared) -> Result<Answer> {
+/// The backup repository is left unchanged.
+pub(super) async fn end(agent: &Shared) -> Result<()> {
     let layout = agent.borrow().layout.clone();
-    ensure!(
-        config::exists(&layout)?,
-        "{} has no backup\nhint:  `borealis backup to URL` begins one",
-        layout.name()
-    );
+    if !config::exists(&layout)? {
+        return Err(config::missing(&layout).into());
+    }
     // First the process, which would set the hold again.
     end_process(agent).await?;
     let released = layout.control().set_backup_hold(None).await;
     let released = released
-        .context("the backup goes on")
+        .context(error!(
+            Unavailable,
+            "the backup continues, because its WAL hold cannot be released"
+        ))
         .and_then(|()| config::remove(&layout));
     let mut agent = agent.borrow_mut();
     if let Err(error) = released {
         agent.add(Kind::Backup, NAME);
-        return Err(anyhow!(
-            "{error:#}\nhint:  `borealis status` shows whether the control process runs"
-        ));
+        let hint = "`borealis status` shows whether the control process runs";
+        return Err(Error::from(error).or_hint(hint).into());
     }
     agent.cluster.stopped.retain(|name| name != NAME);
     agent.cluster.metrics.remove(NAME);
     agent.store();
-    Ok(Answer::Done(format!(
-        "{} is not backed up any more; the store keeps what it has",
-        layout.name()
-    )))
+    Ok(())
 }
 
 /// Ends the backup process, if there is one, and forgets it.
@@ -125,7 +87,7 @@ async fn end_process(agent: &Shared) -> Result<()> {
         });
     if let Some(process) = running {
         process.signal(rustix::process::Signal::CONT)?;
-        orders::end(process, STOP_LIMIT).await?;
+        requests::end(process, STOP_LIMIT).await?;
     }
     let mut agent = agent.borrow_mut();
     // The agent collects its child.

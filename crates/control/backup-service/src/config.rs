@@ -6,17 +6,18 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use archive::Ownership;
+use control_api::{Error, error};
 use object_store::Location;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use cluster_config::backup::BackupSettings;
 use cluster_config::files::remove_file;
 use cluster_config::layout::Layout;
 use cluster_config::place::Place;
 use cluster_config::setup::write_secret;
-use cluster_config::surface::backup::BackupSettings;
 
 /// A value, and the directory that it was written in.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +35,7 @@ pub struct Config {
     pub is_of_original: bool,
 }
 
-/// The tokens of the lists that this directory wrote last, by the URLs of their stores. See also [`numbers_key`].
+/// The tokens of the manifests that this directory wrote last, by the URLs of their stores. See also [`numbers_key`].
 type Tokens = BTreeMap<String, Vec<u64>>;
 
 fn settings_file(layout: &Layout) -> PathBuf {
@@ -52,16 +53,21 @@ pub(super) fn read_secret<T: DeserializeOwned>(path: &Path) -> Result<Option<T>>
         text => text.with_context(|| format!("read {}", path.display()))?,
     };
     // The parser's own words may quote a secret.
-    let unfit = |error: serde_json::Error| anyhow!("{}, line {}, cannot be understood", path.display(), error.line());
+    let unfit = |error: serde_json::Error| {
+        error!(
+            InvalidConfiguration,
+            "{}, line {}, cannot be understood",
+            path.display(),
+            error.line()
+        )
+        .into()
+    };
     serde_json::from_slice(&text).map(Some).map_err(unfit)
 }
 
 /// Writes a file that only its owner reads.
 pub(super) fn write_durably(path: &Path, value: &impl Serialize) -> Result<()> {
-    write_secret(path, &serde_json::to_string_pretty(value)?)?;
-    let folder = path.parent().context("a file has a folder")?;
-    let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
-    synced.with_context(|| format!("sync {}", folder.display()))
+    write_secret(path, &serde_json::to_string_pretty(value)?)
 }
 
 /// The value in a file, and whether it was written in another directory.
@@ -94,8 +100,12 @@ pub fn load(layout: &Layout) -> Result<Option<Config>> {
 
 /// The same, where there has to be one.
 pub fn require(layout: &Layout) -> Result<Config> {
-    let name = layout.name();
-    load(layout)?.with_context(|| format!("{name} has no backup\nhint:  `borealis backup to URL` begins one"))
+    Ok(load(layout)?.ok_or_else(|| missing(layout))?)
+}
+
+/// The error for a cluster that has no backup.
+pub fn missing(layout: &Layout) -> Error {
+    error!(NotFound, "{} has no backup", layout.name(); "`borealis backup to URL` starts one")
 }
 
 /// The cluster has this backup from now on.
@@ -124,7 +134,7 @@ pub fn ownership(layout: &Layout, location: &Location) -> Result<Ownership> {
     let mut numbers = all.remove(&numbers_key(location)).into_iter().flatten();
     Ok(Ownership {
         tokens: all.remove(&location.to_string()).unwrap_or_default(),
-        list: numbers.next().unwrap_or(0),
+        manifest: numbers.next().unwrap_or(0),
         damage_report: numbers.next().unwrap_or(0),
     })
 }
@@ -133,6 +143,6 @@ pub fn ownership(layout: &Layout, location: &Location) -> Result<Ownership> {
 pub fn keep_ownership(layout: &Layout, location: &Location, ownership: &Ownership) -> Result<()> {
     let mut all = all_tokens(layout)?;
     all.insert(location.to_string(), ownership.tokens.clone());
-    all.insert(numbers_key(location), vec![ownership.list, ownership.damage_report]);
+    all.insert(numbers_key(location), vec![ownership.manifest, ownership.damage_report]);
     write(layout, &tokens_file(layout), all)
 }

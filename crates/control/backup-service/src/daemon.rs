@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
+use control_api::error;
 use jiff::Timestamp;
 use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -14,24 +15,26 @@ use tokio::time::timeout;
 use units::Lsn;
 
 use super::jobs::Job;
+use super::protocol::{Reply, Request};
 use super::worker::{Told, Worker};
 use super::{NAME, config, metrics};
-use cluster_config::asking::instance_status;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::surface::backup::{Question, Reply, Report, Time};
+use cluster_config::probe::instance_status;
+use control_api::backups::Report;
+use control_api::time::Time;
 
 /// Between two looks at the writer.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// How long the last round may take when the process is asked to end.
-const LAST_ROUND_LIMIT: Duration = Duration::from_secs(3);
-/// Of a question, which may name a million lost objects.
-const QUESTION_BYTES_MAX: u64 = 64 << 20;
-const QUESTION_LIMIT: Duration = Duration::from_secs(5);
+/// How long the last increment may take when the process is asked to end.
+const LAST_INCREMENT_LIMIT: Duration = Duration::from_secs(3);
+/// Of a request, which may name a million lost objects.
+const REQUEST_BYTES_MAX: u64 = 64 << 20;
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Questions that wait for the worker.
 const JOBS_MAX: usize = 16;
 
-/// The way to the worker, and what is known without it.
+/// The channel to the worker, and what is known without it.
 #[derive(Clone)]
 struct Desk {
     jobs: mpsc::SyncSender<Job>,
@@ -60,10 +63,13 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
         ended = ended => ended.context("the thread that writes the archive has ended")??,
         _ = stop.wait_for(|stop| *stop) => {}
     }
-    let last = timeout(LAST_ROUND_LIMIT, desk.answer(Question::Upload)).await;
-    let last = last.unwrap_or_else(|_| Err("it takes too long".to_owned()));
-    if let Err(why) = last {
-        tracing::warn!(why, "backup.end: the last commits wait for the next start");
+    let last = timeout(LAST_INCREMENT_LIMIT, desk.answer(Request::Upload)).await;
+    let last = last.unwrap_or_else(|_| Err(error!(Timeout, "the upload takes too long")));
+    if let Err(error) = last {
+        tracing::warn!(
+            why = error.message,
+            "backup.end: the last commits wait for the next start"
+        );
     }
     Ok(())
 }
@@ -71,7 +77,7 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
 async fn watch_writer(layout: &Layout, note: watch::Sender<Option<Lsn>>) {
     let durable = async || {
         let cluster = Cluster::load(layout).ok()?;
-        let status = instance_status(layout, &cluster.writer()?.name).await?;
+        let status = instance_status(layout, &cluster.writer()?.name).await.ok()?;
         status.durable_lsn?.parse().ok()
     };
     loop {
@@ -94,21 +100,21 @@ async fn accept(listener: &UnixListener, desk: &Desk) -> Result<()> {
 impl Desk {
     async fn converse(&self, stream: UnixStream) -> Result<()> {
         let ((reader, mut writer), mut line) = (stream.into_split(), String::new());
-        let mut reader = BufReader::new(reader.take(QUESTION_BYTES_MAX));
-        timeout(QUESTION_LIMIT, reader.read_line(&mut line)).await??;
+        let mut reader = BufReader::new(reader.take(REQUEST_BYTES_MAX));
+        timeout(REQUEST_LIMIT, reader.read_line(&mut line)).await??;
         let reply = self.answer(serde_json::from_str(&line)?).await;
         Ok(writer.write_all(&serde_json::to_vec(&reply)?).await?)
     }
 
-    async fn answer(&self, question: Question) -> Reply {
+    async fn answer(&self, request: Request) -> Reply {
         let work = async {
-            let (job, done) = Job::new(question.clone());
-            let busy = |_| anyhow!("{JOBS_MAX} questions wait for the backup process\nhint:  try again later");
+            let (job, done) = Job::new(request.clone());
+            let busy = |_| error!(Busy, "{JOBS_MAX} requests are waiting for the backup process"; "try again later");
             self.jobs.try_send(job).map_err(busy)?;
             done.await?
         };
-        if !matches!(question, Question::Report) {
-            work.await.map_err(|error| format!("{error:#}"))?;
+        if !matches!(request, Request::Report) {
+            work.await?;
         }
         Ok(self.report())
     }

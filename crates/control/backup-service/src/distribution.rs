@@ -1,15 +1,16 @@
-//! The unborn copies of a restore get their parts: many at once, so that every storage node has work all the time.
+//! Sends a restore's page versions to the new segments, in batches that keep every storage node busy.
 //!
-//! Invariant: a copy counts as filled only if it has taken every part of its group, in order. One that has missed a part is asked no
-//! more, and copies its peers once they have begun.
+//! Invariant: a copy counts as filled only if it has taken every part of its group, in order. One that has missed a part is
+//! asked no more, and copies its peers once they have begun.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::Result;
 use archive::Part;
 use compute::fork::Forking;
 use compute::state::said;
+use control_api::{error, fail, require};
 use tokio::task::JoinSet;
 use units::{ByteCount, GroupId, SegmentId};
 use volume::fork::FILLED_COPIES_MIN;
@@ -25,8 +26,8 @@ const BYTES_MAX: usize = 16 << 20;
 /// How long a node may take for its share of them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(60);
 
-/// See the module.
-pub(super) struct Giving<'a> {
+/// The segments of one restore, and the requests that are not sent to them yet.
+pub(super) struct Distributor<'a> {
     layout: &'a Layout,
     /// Those that have taken everything so far.
     copies: BTreeMap<GroupId, Vec<Member>>,
@@ -35,20 +36,23 @@ pub(super) struct Giving<'a> {
     waiting_bytes: usize,
     /// What each node is still to fetch by itself.
     lacking: BTreeMap<String, u64>,
+    /// A message for each time that segments have dropped out.
+    warnings: Vec<String>,
 }
 
-impl<'a> Giving<'a> {
-    pub(super) fn new(layout: &'a Layout, unborn: Vec<(GroupId, Member)>) -> Giving<'a> {
+impl<'a> Distributor<'a> {
+    pub(super) fn new(layout: &'a Layout, unborn: Vec<(GroupId, Member)>) -> Distributor<'a> {
         let mut copies: BTreeMap<GroupId, Vec<Member>> = BTreeMap::new();
         for (group, copy) in unborn {
             copies.entry(group).or_default().push(copy);
         }
-        Giving {
+        Distributor {
             layout,
             copies,
             waiting: Vec::new(),
             waiting_bytes: 0,
             lacking: BTreeMap::new(),
+            warnings: Vec::new(),
         }
     }
 
@@ -71,7 +75,9 @@ impl<'a> Giving<'a> {
 
     fn add(&mut self, group: GroupId, lacking: u64, request: impl Fn(SegmentId) -> Request) -> Result<()> {
         let copies = self.copies.get(&group);
-        for copy in copies.context("the backup names a group that it does not have")? {
+        for copy in
+            copies.ok_or_else(|| error!(Corruption, "the backup names a protection group that it does not have"))?
+        {
             *self.lacking.entry(copy.node.clone()).or_default() += lacking;
             self.waiting.push((copy.clone(), request(copy.segment)));
         }
@@ -86,23 +92,23 @@ impl<'a> Giving<'a> {
         }
     }
 
-    /// Sends the rest. Answers with the copies that are filled.
-    pub(super) async fn finish(mut self, forking: &mut Forking<'_>) -> Result<Vec<Member>> {
+    /// Sends the rest. Returns the segments that are filled, and the warnings.
+    pub(super) async fn finish(mut self, forking: &mut Forking<'_>) -> Result<(Vec<Member>, Vec<String>)> {
         self.send(forking).await?;
-        Ok(self.copies.into_values().flatten().collect())
+        Ok((self.copies.into_values().flatten().collect(), self.warnings))
     }
 
     async fn send(&mut self, forking: &mut Forking<'_>) -> Result<()> {
         self.require_room().await?;
         self.waiting_bytes = 0;
         // Tasks first run in the order in which they were spawned: a connection gets its requests in theirs.
-        let mut giving = JoinSet::new();
+        let mut calls = JoinSet::new();
         for (copy, request) in self.waiting.drain(..) {
             let link = forking.link(&copy);
-            giving.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
+            calls.spawn_local(async move { (tokio::time::timeout(ANSWER_LIMIT, link.call(request)).await, copy) });
         }
         let mut refusals = BTreeMap::new();
-        for (answer, copy) in giving.join_all().await {
+        for (answer, copy) in calls.join_all().await {
             let why = match answer {
                 Ok(Ok(Response::SegmentFilled)) => continue,
                 Ok(Ok(other)) => format!("{}: {}", copy.node, said(other)),
@@ -117,12 +123,13 @@ impl<'a> Giving<'a> {
                 .collect();
             let why = Vec::from_iter(why).join("; ");
             copies.retain(|copy| !refusals.contains_key(&copy.segment));
-            ensure!(
-                FILLED_COPIES_MIN <= copies.len(),
-                "too few copies of group {group} take the data ({why})"
-            );
+            require!(FILLED_COPIES_MIN <= copies.len(), Unavailable,
+                "too few segments of protection group {group} accept the data ({why})";
+                "`borealis storage list` shows the storage nodes");
             if !why.is_empty() {
-                eprintln!("warning: {why}; it gets group {group} from the others later");
+                self.warnings.push(format!(
+                    "{why}; its segment of protection group {group} is repaired from its peers later"
+                ));
             }
         }
         Ok(())
@@ -136,9 +143,8 @@ impl<'a> Giving<'a> {
             let needed = DISK_FREE_BYTES_MIN + self.lacking.get(&node.name).unwrap_or(&0);
             if is_filled && 0 < node.disk_total_bytes && free < needed {
                 let (name, free, needed) = (node.name, ByteCount(free), ByteCount(needed));
-                bail!(
-                    "{name} has only {free} left, and needs at least {needed}\nhint:  make room, or restore on another host with `borealis up --restore`"
-                );
+                fail!(LimitExceeded, "{name} has only {free} left, and needs at least {needed}";
+                    "free disk space, or restore on another host with `borealis up --restore`");
             }
         }
         Ok(())

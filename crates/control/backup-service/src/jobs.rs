@@ -7,7 +7,7 @@ use archive::{ArchiveError, Scope};
 use tokio::sync::oneshot;
 
 use super::explain;
-use cluster_config::surface::backup::Question;
+use super::protocol::Request;
 
 /// For how long a request may fail before the client is told: a writer may be starting.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -16,7 +16,7 @@ const UPLOADS_MAX: u32 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// It needs a round that begins after it was received.
+    /// It needs an increment that begins after it was received.
     Queued,
     Uploading,
     /// It waits for the checks of earlier requests.
@@ -26,10 +26,10 @@ pub(super) enum Stage {
 
 /// A request that takes work.
 pub(super) struct Job {
-    pub(super) question: Question,
+    pub(super) request: Request,
     pub(super) stage: Stage,
-    /// The number of the round that has its commits.
-    pub(super) round: Option<u64>,
+    /// The number of the increment that has its commits.
+    pub(super) increment: Option<u64>,
     stage_began: Instant,
     uploads_count: u32,
     done: oneshot::Sender<Result<()>>,
@@ -37,16 +37,16 @@ pub(super) struct Job {
 
 impl Job {
     /// The job, and the channel on which its outcome arrives.
-    pub(super) fn new(question: Question) -> (Job, oneshot::Receiver<Result<()>>) {
+    pub(super) fn new(request: Request) -> (Job, oneshot::Receiver<Result<()>>) {
         let (done, outcome) = oneshot::channel();
-        let stage = match question {
-            Question::Recheck(_) => Stage::Uploaded,
+        let stage = match request {
+            Request::Recheck(_) => Stage::Uploaded,
             _ => Stage::Queued,
         };
         let job = Job {
-            question,
+            request,
             stage,
-            round: None,
+            increment: None,
             stage_began: Instant::now(),
             uploads_count: 0,
             done,
@@ -56,11 +56,11 @@ impl Job {
 
     /// What has to be checked before it succeeds.
     pub(super) fn scope(&self) -> Option<Scope> {
-        match &self.question {
-            Question::Round => Some(Scope::Sample),
-            Question::CreateSnapshot(_) => Some(Scope::Newest),
-            Question::Recheck(names) => Some(Scope::Objects(names.clone())),
-            Question::Report | Question::Upload | Question::RemoveSnapshot(_) => None,
+        match &self.request {
+            Request::UploadAndCheck => Some(Scope::Sample),
+            Request::CreateSnapshot(_) => Some(Scope::Newest),
+            Request::Recheck(names) => Some(Scope::Objects(names.clone())),
+            Request::Report | Request::Upload | Request::RemoveSnapshot(_) => None,
         }
     }
 

@@ -1,7 +1,7 @@
-//! The leases of this directory's restores. Each has a file among the secrets, with the way to its store: that outlives the restore's
-//! own way, so that the lease can be given up.
+//! The leases of this directory's restores. Each has a file among the secrets, with a copy of the restore's `BackupSource`.
+//! That file outlives the restore's own, so that the lease can be released.
 //!
-//! Invariant: a lease is renewed for as long as its restore's way is there, by every storage node that runs.
+//! Invariant: a lease is renewed for as long as its restore's source file exists, by every storage node that runs.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -12,10 +12,11 @@ use archive::{ArchiveError, LEASE_DAYS, Lease};
 use object_store::Store;
 
 use super::config::{read_secret, write_durably};
+use super::explain;
 use super::restore_files::RestoreFile;
+use cluster_config::backup::BackupSource;
 use cluster_config::files::remove_file;
 use cluster_config::layout::Layout;
-use cluster_config::surface::backup::Way;
 
 /// Between two looks at the files.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -34,14 +35,17 @@ fn now_us() -> u64 {
     compute::system::now_us().unsigned_abs()
 }
 
-/// Takes the lease of a restore whose way is kept.
-pub(super) fn take(home: &Layout, archive: u64, way: &Way, store: &dyn Store) -> Result<()> {
-    write_durably(&RestoreFile::Lease.path(home, archive), way)?;
+/// Takes the lease of a restore whose source is kept.
+pub(super) fn take(home: &Layout, archive: u64, source: &BackupSource, store: &dyn Store) -> Result<()> {
+    write_durably(&RestoreFile::Lease.path(home, archive), source)?;
     let (lease, began) = (lease(home, archive)?, Instant::now());
     loop {
         match lease.renew(store, now_us()) {
             Err(ArchiveError::Unlisted(_)) if began.elapsed() < LISTING_LIMIT => std::thread::sleep(POLL),
-            taken => return taken.context("it takes no lease, so its backup may remove what is not fetched yet"),
+            taken => {
+                let consequence = "the store accepts no lease, so its backup may delete data that is not fetched yet";
+                return taken.map_err(explain).context(consequence);
+            }
         }
     }
 }
@@ -63,10 +67,10 @@ fn look(home: &Layout, renewed_at: &mut BTreeMap<u64, Instant>) -> Result<()> {
     for archive in archives {
         let lease = lease(home, archive)?;
         let open = |file: RestoreFile| -> Result<Option<Box<dyn Store>>> {
-            let way: Option<Way> = read_secret(&file.path(home, archive))?;
-            Ok(way.map(|way| way.open()).transpose()?)
+            let source: Option<BackupSource> = read_secret(&file.path(home, archive))?;
+            Ok(source.map(|source| source.open()).transpose()?)
         };
-        if !RestoreFile::Way.path(home, archive).try_exists()? {
+        if !RestoreFile::Source.path(home, archive).try_exists()? {
             let release = |store: Option<Box<dyn Store>>| Ok(store.map_or(Ok(()), |store| lease.release(&*store))?);
             if let Err(error) = open(RestoreFile::Lease).and_then(release) {
                 tracing::warn!("restore.release: the lease stays in the store until it is over: {error:#}");
@@ -76,7 +80,7 @@ fn look(home: &Layout, renewed_at: &mut BTreeMap<u64, Instant>) -> Result<()> {
             renewed_at.insert(archive, Instant::now());
             let renew =
                 |store: Option<Box<dyn Store>>| Ok(store.map_or(Ok(()), |store| lease.renew(&*store, now_us()))?);
-            if let Err(error) = open(RestoreFile::Way).and_then(renew) {
+            if let Err(error) = open(RestoreFile::Source).and_then(renew) {
                 tracing::warn!("restore.renew: the lease ends {LEASE_DAYS} days after its last renewal: {error:#}");
             }
         }

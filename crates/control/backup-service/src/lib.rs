@@ -1,28 +1,27 @@
-//! A cluster's continuous backup: the daemon that keeps its archive, and the way back from one (`docs/operate/backup-and-pitr.md`).
+//! A cluster's continuous backup: the daemon that writes its backup repository, and the restore of a volume from one.
 
 pub mod config;
 pub mod daemon;
-pub mod filling;
-mod giving;
+mod distribution;
+mod error;
 mod jobs;
 mod leases;
 pub mod metrics;
 mod nodes;
-pub mod questions;
+pub mod protocol;
 pub mod report;
+pub mod repository;
+pub mod restore;
 mod restore_files;
-pub mod ways;
+pub mod sources;
 mod worker;
 
-/// What the daemon is called.
+pub use error::{error_code, explain};
+
+/// The daemon's name.
 pub const NAME: &str = "backup";
 
-/// The error, and what to do about it.
-pub fn explain(error: archive::ArchiveError) -> anyhow::Error {
-    anyhow::anyhow!("{error}\nhint:  {}", error.hint())
-}
-
-/// A number that nobody has drawn before.
+/// A random number from the operating system.
 pub fn random() -> anyhow::Result<u64> {
     getrandom::u64().map_err(|error| anyhow::anyhow!("random bytes: {error}"))
 }

@@ -1,4 +1,4 @@
-//! The cluster as an archiver's source: its storage nodes, its control process and its directory. No connection is kept: questions
+//! The cluster as an archiver's source: its storage nodes, its control process and its directory. No connection is kept: requests
 //! are rare or large.
 
 use std::collections::BTreeMap;
@@ -17,12 +17,13 @@ use wire_format::log::Flushes;
 use wire_format::message::{SegmentStatus, VersionCursor, Versions};
 use wire_format::{Request, Response};
 
-use super::{config, metrics, ways};
-use cluster_config::asking::{ask_node, ask_node_within, credentials, descriptor};
+use super::{config, metrics, sources};
+use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::{ask_node, ask_node_within, credentials, descriptor};
 use cluster_config::settings_bundle::Purpose;
-use cluster_config::surface::backup::{BackupSettings, OmittedFile};
+use control_api::backups::OmittedFile;
 
 /// Bytes of versions that are asked for at once.
 const PART_BYTES_MAX: u32 = 4 << 20;
@@ -82,7 +83,7 @@ impl Nodes {
 
     /// Whether a restore in this directory may still read from the store. In doubt it does.
     pub(super) fn is_restored_from(&self) -> bool {
-        let leads = ways::any_leads_to(&self.layout.home(), &self.settings.location);
+        let leads = sources::any_leads_to(&self.layout.home(), &self.settings.location);
         leads.unwrap_or_else(|error| {
             tracing::warn!("backup.sweep: old objects stay: {error:#}");
             true
@@ -130,7 +131,7 @@ impl Nodes {
                 return Ok(descriptor);
             }
         }
-        bail!("the history that a backtrack left is not kept any more")
+        bail!("the timeline that a backtrack abandoned is no longer kept")
     }
 
     fn known(&self) -> Result<&VolumeDescriptor> {
@@ -156,8 +157,8 @@ impl Nodes {
         });
         for (name, answer) in asked.collect::<Vec<_>>() {
             match self.runtime.block_on(answer)? {
-                Some(status) => statuses.extend(status.segments),
-                None => drop(self.answering.remove(&name)),
+                Ok(status) => statuses.extend(status.segments),
+                Err(_) => drop(self.answering.remove(&name)),
             }
         }
         statuses.retain(|status| status.group == GroupId::LEAD && status.vouches && !status.copying);
@@ -253,10 +254,10 @@ impl Nodes {
     fn call(&mut self, node: &str, requests: &[Request]) -> Option<Vec<Response>> {
         let asked = ask_node_within(ANSWER_LIMIT, &self.credentials, *self.answering.get(node)?, requests);
         let responses = self.runtime.block_on(asked);
-        if responses.is_none() {
+        if responses.is_err() {
             self.answering.remove(node);
         }
-        responses
+        responses.ok()
     }
 
     /// Asks one full copy after the other, until one gives what `useful` takes. Groups begin with different ones.
@@ -278,23 +279,26 @@ impl Nodes {
                 None => refusals.push(format!("{} does not answer", copy.node)),
             }
         }
-        bail!("no copy of group {group} gives its part ({})", refusals.join("; "))
+        bail!(
+            "no segment of protection group {group} returns its page versions ({})",
+            refusals.join("; ")
+        )
     }
 
     fn last_batches(&mut self, cut: Lsn) -> Result<BTreeMap<GroupId, Lsn>> {
         let (descriptor, mut ends) = (self.known()?.clone(), BTreeMap::new());
         let path = descriptor.path()?;
-        let mut questions: BTreeMap<&str, Vec<Request>> = BTreeMap::new();
+        let mut requests: BTreeMap<&str, Vec<Request>> = BTreeMap::new();
         for copy in descriptor.listed() {
             let (segment, path) = (copy.segment, path.clone());
-            let of_node = questions.entry(&copy.node).or_default();
+            let of_node = requests.entry(&copy.node).or_default();
             of_node.push(Request::TellReach { segment, path, cut });
         }
         let mut told = BTreeMap::new();
-        for (node, questions) in questions {
-            for asked in questions.chunks(QUESTIONS_MAX) {
-                for (question, answer) in asked.iter().zip(self.call(node, asked).unwrap_or_default()) {
-                    if let (Some(segment), Response::Reach { last, .. }) = (question.segment(), answer) {
+        for (node, requests) in requests {
+            for asked in requests.chunks(QUESTIONS_MAX) {
+                for (request, answer) in asked.iter().zip(self.call(node, asked).unwrap_or_default()) {
+                    if let (Some(segment), Response::Reach { last, .. }) = (request.segment(), answer) {
                         told.insert(segment, last);
                     }
                 }

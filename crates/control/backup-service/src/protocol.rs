@@ -1,42 +1,108 @@
-//! Asking the backup process.
+//! The backup process's socket: one line of JSON for a request, and JSON up to the end of the stream for its reply.
 
-use std::io::{Read, Write};
+use std::collections::BTreeSet;
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
-
+use anyhow::{Context, Result};
 use cluster_config::layout::Layout;
-use cluster_config::surface::backup::{Question, Reply, Report};
+use control_api::backups::Report;
+use control_api::{Error, ErrorCode};
+use serde::{Deserialize, Serialize};
 
-/// How long it may take to tell what it knows, and to do something: a round may have a backlog to upload.
-const REPORT_LIMIT: Duration = Duration::from_secs(2);
-const WORK_LIMIT: Duration = Duration::from_secs(600);
-/// Work waits so long for a process that is starting, with these pauses.
-const START_LIMIT: Duration = Duration::from_secs(3);
-const START_PAUSE: Duration = Duration::from_millis(20);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// An incremental backup may have a backlog to upload.
+const WORK_TIMEOUT: Duration = Duration::from_secs(600);
+/// A request for work waits this long for a process that is starting.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const START_POLL: Duration = Duration::from_millis(20);
 
-/// How things are once it has done that.
-pub fn ask(layout: &Layout, question: &Question) -> Result<Report> {
-    let (limit, deadline) = match question {
-        Question::Report => (REPORT_LIMIT, Instant::now()),
-        _ => (WORK_LIMIT, Instant::now() + START_LIMIT),
+/// What the backup process can be asked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    /// Only report.
+    Report,
+    /// Upload everything that was committed by now.
+    Upload,
+    /// Upload, and check a sample of the objects that a restore would read.
+    #[serde(rename = "round")]
+    UploadAndCheck,
+    /// Upload, check all of those objects, and keep the state under this name.
+    CreateSnapshot(String),
+    /// Remove the snapshot of this name.
+    RemoveSnapshot(String),
+    /// Read the manifests and these objects again.
+    Recheck(BTreeSet<String>),
+}
+
+/// The state after the request, or why it failed.
+pub(crate) type Reply = Result<Report, Error>;
+
+/// The error in a reply. The process of an earlier release sends text.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum ReceivedError {
+    Typed(Error),
+    Text(String),
+}
+
+/// Sends a request, and returns the state after it.
+pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
+    let (timeout, deadline) = match request {
+        Request::Report => (REPORT_TIMEOUT, Instant::now()),
+        _ => (WORK_TIMEOUT, Instant::now() + START_TIMEOUT),
     };
     let connect = || loop {
         match UnixStream::connect(layout.status_socket(super::NAME)) {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(START_PAUSE),
+            Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL),
             connected => return connected,
         }
     };
-    let converse = || -> Result<Reply> {
+    let exchange = || -> Result<Reply> {
         let mut stream = connect()?;
-        stream.set_read_timeout(Some(limit))?;
-        stream.write_all(format!("{}\n", serde_json::to_string(question)?).as_bytes())?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
         let mut text = String::new();
         stream.read_to_string(&mut text)?;
-        serde_json::from_str(&text).context("it has ended")
+        decode(&text)
     };
-    let hint = "`borealis up` or `borealis start backup` starts it, `borealis logs backup` shows what it does";
-    let reply = converse().map_err(|error| anyhow!("the backup process does not answer: {error}\nhint:  {hint}"))?;
-    reply.map_err(anyhow::Error::msg)
+    Ok(exchange().map_err(|cause| unanswered(&cause))??)
+}
+
+fn decode(text: &str) -> Result<Reply> {
+    let reply: Result<Report, ReceivedError> = serde_json::from_str(text).context("it has exited")?;
+    Ok(reply.map_err(|error| match error {
+        ReceivedError::Typed(error) => error,
+        ReceivedError::Text(text) => Error::from_text(ErrorCode::Internal, &text),
+    }))
+}
+
+fn unanswered(cause: &anyhow::Error) -> Error {
+    let code = match cause.downcast_ref::<std::io::Error>().map(std::io::Error::kind) {
+        Some(ErrorKind::WouldBlock | ErrorKind::TimedOut) => ErrorCode::Timeout,
+        Some(ErrorKind::PermissionDenied) => ErrorCode::PermissionDenied,
+        _ => ErrorCode::Unavailable,
+    };
+    Error::new(code, format!("the backup process does not answer: {cause}"))
+        .with_hint("`borealis up` or `borealis start backup` starts it, and `borealis logs backup` shows its log")
+}
+
+#[cfg(test)]
+mod tests {
+    use control_api::error;
+
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_its_code_and_the_process_of_an_earlier_release_is_understood() {
+        let typed = error!(NotFound, "there is no snapshot a"; "list them");
+        let sent = serde_json::to_string(&Reply::Err(typed.clone())).unwrap();
+        assert_eq!(decode(&sent).unwrap().unwrap_err(), typed);
+
+        let earlier = decode(r#"{"Err": "it failed\nhint:  retry"}"#).unwrap();
+        assert_eq!(earlier.unwrap_err(), error!(Internal, "it failed"; "retry"));
+        assert_eq!(serde_json::to_value(Request::UploadAndCheck).unwrap(), "round");
+    }
 }

@@ -1,9 +1,10 @@
 //! Turns what a catalog knows about damage into what users are shown.
 
-use archive::{Catalog, Rollback};
+use archive::Catalog;
 use jiff::Timestamp;
 
-use cluster_config::surface::backup::{Damage, Report, Time, Trouble, WentBack};
+use control_api::backups::{Damage, Failure, Report, Rollback, Span};
+use control_api::time::Time;
 
 /// Lost objects that a report names. `backup verify` names the others, too.
 const EXAMPLES_MAX: usize = 3;
@@ -25,14 +26,22 @@ pub(super) fn update_losses(report: &mut Report, catalog: &Catalog) {
     (report.damage, report.went_back) = (damage, went_back);
 }
 
+/// A restorable period, in the form of results.
+pub fn span(span: archive::Span) -> Span {
+    Span {
+        from: Time::of_micros(span.from_us),
+        until: Time::of_micros(span.until_us),
+    }
+}
+
 /// `None` unless the store has lost its newest manifests within the retention period.
-pub fn went_back(catalog: &Catalog) -> Option<WentBack> {
-    let Rollback {
+pub fn went_back(catalog: &Catalog) -> Option<Rollback> {
+    let archive::Rollback {
         noticed_us,
         found,
         written,
     } = catalog.damage.rollback?;
-    Some(WentBack {
+    Some(Rollback {
         noticed_at: Time::of_micros(noticed_us),
         found_manifest: found,
         written_manifest: written,
@@ -40,12 +49,12 @@ pub fn went_back(catalog: &Catalog) -> Option<WentBack> {
 }
 
 /// The backup counts as failing while its newest state cannot be restored.
-pub(super) fn trouble(catalog: &Catalog, before: Option<Trouble>) -> Option<Trouble> {
-    has_lost_newest(catalog).then(|| Trouble {
+pub(super) fn trouble(catalog: &Catalog, before: Option<Failure>) -> Option<Failure> {
+    has_lost_newest(catalog).then(|| Failure {
         task: "restore of the newest state".to_owned(),
         since: before.map_or(Time(Timestamp::now()), |before| before.since),
         error: catalog.first_loss().to_string(),
-        hint: "a new base copy is made automatically; make sure that no lifecycle rule deletes objects there"
+        hint: "a new base backup is made automatically; make sure that no lifecycle rule deletes objects there"
             .to_owned(),
     })
 }
@@ -53,7 +62,7 @@ pub(super) fn trouble(catalog: &Catalog, before: Option<Trouble>) -> Option<Trou
 fn damage(catalog: &Catalog) -> Option<Damage> {
     let faults = &catalog.damage.faults;
     let snapshots = catalog
-        .list
+        .manifest
         .snapshots
         .iter()
         .filter(|snapshot| catalog.damage.affects(snapshot));

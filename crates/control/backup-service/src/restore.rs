@@ -1,23 +1,25 @@
-//! A new volume out of an archive: a fork whose copies are filled with the objects of a plan, or with the outlines of the large ones.
+//! Restores a volume from a backup repository: a fork whose copies are filled with the objects of a plan, or with the outlines
+//! of the large ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
-use archive::{ArchiveError, Gathering, ObjectName, Parts, Plan, Settings, read, read_each, read_outlines};
+use anyhow::{Context, Result};
+use archive::{ArchiveError, Coalescer, ObjectName, Parts, Plan, Settings, read, read_each, read_outlines};
 use compute::fork::Forking;
+use control_api::error;
 use object_store::Store;
 use tokio::sync::mpsc;
 use units::{GroupId, SegmentId, VolumeId};
-use volume::descriptor::{TimelineDescriptor, Seal};
+use volume::descriptor::{Seal, TimelineDescriptor};
 use volume::placement::StorageNode;
 use volume::retention::WINDOW_USUAL;
 use volume::{SegmentKinds, VolumeDescriptor, creation, growth};
 use wire_format::versions::Outline;
 
-use super::giving::Giving;
-use super::{explain, ways};
+use super::distribution::Distributor;
+use super::{explain, sources};
 use cluster_config::engine_name::EngineName;
 use cluster_config::engines::{self, Files};
 use cluster_config::layout::{Cluster, Layout};
@@ -27,15 +29,23 @@ const NODES_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(50);
 /// An object up to this length is fetched at once: it takes no longer than its head, and small ones make one layer together.
 const SMALL_OBJECT_BYTES: u64 = 1 << 20;
-/// So are this many bytes of the newest rounds: every read looks into every round.
+/// So are this many bytes of the newest increments: every read looks into every increment.
 const NEWEST_BYTES_MAX: u64 = 64 << 20;
 
 /// What a restore is made of.
-pub struct Filling {
+pub struct VolumeRestore {
     /// Where the objects are.
     pub store: Arc<dyn Store>,
     /// Which they are.
     pub plan: Plan,
+}
+
+/// The outcome of [`VolumeRestore::fill`].
+pub struct Filled {
+    /// The size of the objects that the storage nodes fetch in the background.
+    pub left_bytes: u64,
+    /// A message for each storage node that missed data.
+    pub warnings: Vec<String>,
 }
 
 /// What has come of an object.
@@ -44,7 +54,7 @@ enum Fetched {
     Head(Vec<(GroupId, Outline)>),
 }
 
-impl Filling {
+impl VolumeRestore {
     /// The engine, and its settings files of that time.
     pub fn settings(&self) -> Result<(EngineName, Files)> {
         let Settings { files } = read(&*self.store, &self.plan.settings).map_err(explain)?;
@@ -58,7 +68,7 @@ impl Filling {
         let engine = &self.plan.shape.engine;
         cluster_config::engine_name::engine_of(engine).with_context(|| {
             let (name, version) = (engine.name(), engine.major_version());
-            format!("the backup is one of {name} {version}\nhint:  use the build that wrote it")
+            error!(Unsupported, "the backup was made by {name} {version}"; "use the build that wrote it")
         })
     }
 
@@ -67,53 +77,56 @@ impl Filling {
         !staying(&self.plan.data).is_empty()
     }
 
-    /// Makes the volume of the cluster that `forking` works for, and tells how many bytes of the plan are done with. With the number by
-    /// which the storage nodes reach the `archive`, they fetch the large objects by themselves. Answers how many bytes those are.
+    /// Makes the volume of the cluster that `forking` works for, and tells how many bytes of the plan are done with. With the
+    /// number by which the storage nodes reach the `archive`, they fetch the large objects in the background.
     pub async fn fill(
         &self,
         (layout, forking): (&Layout, &mut Forking<'_>),
         archive: Option<u64>,
         tell: &mut dyn FnMut(u64),
-    ) -> Result<u64> {
+    ) -> Result<Filled> {
         if let Some(archive) = archive {
-            ways::require_kept(&layout.home(), archive, &*self.store, &self.plan)?;
+            sources::require_kept(&layout.home(), archive, &*self.store, &self.plan)?;
         }
         let cut = self.plan.cut.position;
         let mut fork = forking.prepare(&self.place(layout).await?, cut).await?;
-        let mut giving = Giving::new(layout, fork.unborn());
-        let (mut objects, mut gathering) = (self.download(archive), Gathering::default());
+        let mut distributor = Distributor::new(layout, fork.unborn());
+        let (mut objects, mut coalescer) = (self.download(archive), Coalescer::default());
         let (mut bytes, mut left_bytes) = (0, 0);
         for name in &self.plan.data {
             let object = objects.recv().await.context("the download has ended")?;
             match object.map_err(explain)? {
                 Fetched::Whole(Parts { parts }) => {
-                    let mut due = parts.into_iter().filter_map(|part| gathering.add(part));
-                    due.try_for_each(|part| giving.add_part(&part))?;
+                    let mut due = parts.into_iter().filter_map(|part| coalescer.add(part));
+                    due.try_for_each(|part| distributor.add_part(&part))?;
                 }
                 Fetched::Head(outlines) => {
                     for (group, outline) in outlines {
-                        gathering.pass_by(group, outline.next.is_some());
-                        giving.add_outline(group, &outline)?;
+                        coalescer.pass_by(group, outline.next.is_some());
+                        distributor.add_outline(group, &outline)?;
                     }
                     left_bytes += name.bytes;
                 }
             }
-            giving.go_on(forking).await?;
+            distributor.go_on(forking).await?;
             bytes += name.bytes;
             tell(bytes);
         }
-        for part in gathering
-            .finish()
-            .context("the backup ends amid the versions of a group")?
-        {
-            giving.add_part(&part)?;
-            giving.go_on(forking).await?;
+        for part in coalescer.finish().ok_or_else(|| {
+            error!(
+                Corruption,
+                "the backup has only a part of a protection group's page versions"
+            )
+        })? {
+            distributor.add_part(&part)?;
+            distributor.go_on(forking).await?;
         }
-        for copy in giving.finish(forking).await? {
+        let (copies, warnings) = distributor.finish(forking).await?;
+        for copy in copies {
             fork.filled(copy.segment, engines::of(self.engine()?).log_needed_from(cut.lsn));
         }
         forking.adopt(fork, None).await?;
-        Ok(left_bytes)
+        Ok(Filled { left_bytes, warnings })
     }
 
     /// The objects in their order, read ahead by another thread until nobody takes them.
@@ -165,7 +178,7 @@ impl Filling {
         for number in 0..shape.groups_count {
             let on = |nodes| growth::next_group(&like, nodes, None, || [SegmentId::from_bytes([0; 16]); _]);
             let mut group = on(&living).or_else(|| on(&all)).ok_or_else(|| {
-                anyhow!("a zone has fewer than two storage nodes with room\nhint:  `borealis storage list` shows them")
+                error!(LimitExceeded, "a zone has fewer than two storage nodes with free space"; "`borealis storage list` shows them")
             })?;
             group.group = number;
             like.groups.truncate(number as usize);
@@ -180,7 +193,7 @@ fn staying(objects: &[ObjectName]) -> BTreeSet<String> {
     let mut newest_bytes = 0;
     let is_among_newest = |object: &&ObjectName| {
         newest_bytes += object.bytes;
-        newest_bytes <= NEWEST_BYTES_MAX && objects[0].list != object.list
+        newest_bytes <= NEWEST_BYTES_MAX && objects[0].manifest != object.manifest
     };
     let older = objects.iter().rev().skip_while(is_among_newest);
     let large = older.filter(|object| SMALL_OBJECT_BYTES < object.bytes);
@@ -204,9 +217,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_whole_copy_stays_in_the_archive_and_so_do_large_rounds_before_the_newest() {
-        let object = |(random, (list, mebibytes)): (u64, (u64, u64))| ObjectName {
-            list,
+    fn the_whole_copy_stays_in_the_archive_and_so_do_large_increments_before_the_newest() {
+        let object = |(random, (manifest, mebibytes)): (u64, (u64, u64))| ObjectName {
+            manifest,
             random,
             bytes: mebibytes << 20,
             digest: [0; 32],

@@ -1,4 +1,4 @@
-//! The files that a restore has among the directory's secrets while it reads from its store. Each holds a `Way`.
+//! The files that a restore has among the directory's secrets while it reads from its store. Each holds a `BackupSource`.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use cluster_config::layout::Layout;
 #[derive(Clone, Copy)]
 pub(super) enum RestoreFile {
     /// For the storage nodes, until they have everything.
-    Way,
+    Source,
     /// Until the lease is given up.
     Lease,
 }
@@ -18,7 +18,7 @@ pub(super) enum RestoreFile {
 impl RestoreFile {
     fn prefix(self) -> &'static str {
         match self {
-            RestoreFile::Way => "restore-",
+            RestoreFile::Source => "restore-",
             RestoreFile::Lease => "lease-",
         }
     }

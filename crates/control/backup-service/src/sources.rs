@@ -1,4 +1,5 @@
-//! How the storage nodes reach the archives that restores have left data in: one file for each restore, among the directory's secrets.
+//! How the storage nodes reach the archives that restores have left data in: one file for each restore, among the directory's
+//! secrets.
 //!
 //! Invariant: a file is there before a layer names its number, and goes only when no node lacks anything.
 
@@ -18,42 +19,52 @@ use wire_format::versions::Origin;
 use super::config::{read_secret, write_durably};
 use super::restore_files::RestoreFile;
 use super::{explain, leases};
+use cluster_config::backup::{BackupSource, RestoreSource};
 use cluster_config::files::remove_file;
 use cluster_config::layout::Layout;
-use cluster_config::surface::backup::{ArchiveWay, Way};
 
-/// Keeps a way, if it leads this user to the object that it names, and the store takes a lease. A link's share stands for one.
-pub fn keep(home: &Layout, ArchiveWay { archive, way, object }: &ArchiveWay) -> Result<()> {
-    let (store, file) = (way.open()?, RestoreFile::Way.path(home, *archive));
-    let found = store.get_range(object, 0..1)?;
-    found.ok_or_else(|| ArchiveError::Missing(object.clone()))?;
-    write_durably(&file, way)?;
-    match way {
-        Way::Store { .. } => {
-            leases::take(home, *archive, way, &*store).or_else(|error| remove_file(&file).and(Err(error)))
+/// Stores a source, if this user can read the object that it names and the store accepts a lease. A share link needs no lease.
+pub fn keep(
+    home: &Layout,
+    RestoreSource {
+        archive,
+        source,
+        object,
+    }: &RestoreSource,
+) -> Result<()> {
+    let (store, file) = (
+        source.open().map_err(explain)?,
+        RestoreFile::Source.path(home, *archive),
+    );
+    let found = store.get_range(object, 0..1).map_err(|error| explain(error.into()))?;
+    found.ok_or_else(|| explain(ArchiveError::Missing(object.clone())))?;
+    write_durably(&file, source)?;
+    match source {
+        BackupSource::Store { .. } => {
+            leases::take(home, *archive, source, &*store).or_else(|error| remove_file(&file).and(Err(error)))
         }
-        Way::Link { .. } => Ok(()),
+        BackupSource::Link { .. } => Ok(()),
     }
 }
 
-/// Refuses a plan that the archive has given up before its way was kept. From then on no sweep removes an object of it.
+/// Refuses a plan that the archive has given up before its source was kept. From then on no sweep removes an object of it.
 pub(super) fn require_kept(home: &Layout, archive: u64, store: &dyn Store, plan: &Plan) -> Result<()> {
-    match read_secret(&RestoreFile::Way.path(home, archive))? {
-        Some(Way::Link { .. }) => Ok(()),
+    match read_secret(&RestoreFile::Source.path(home, archive))? {
+        Some(BackupSource::Link { .. }) => Ok(()),
         _ => archive::require_kept(store, plan).map_err(explain),
     }
 }
 
-/// The files of all ways.
+/// The files of all sources.
 pub fn files(home: &Layout) -> Result<Vec<PathBuf>> {
-    RestoreFile::Way.paths(home)
+    RestoreFile::Source.paths(home)
 }
 
 /// Whether a restore may still read from this store. A link may lead anywhere.
 pub(super) fn any_leads_to(home: &Layout, store: &Location) -> Result<bool> {
     for file in files(home)? {
         match read_secret(&file)? {
-            Some(Way::Store { location, .. }) if location != *store => {}
+            Some(BackupSource::Store { location, .. }) if location != *store => {}
             Some(_) => return Ok(true),
             None => {}
         }
@@ -86,8 +97,8 @@ impl NodeArchives {
         self.stores.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn way(&self, archive: u64) -> Result<Way> {
-        let file = RestoreFile::Way.path(&self.home, archive);
+    fn source(&self, archive: u64) -> Result<BackupSource> {
+        let file = RestoreFile::Source.path(&self.home, archive);
         read_secret(&file)?.with_context(|| format!("{} is missing", file.display()))
     }
 
@@ -95,7 +106,7 @@ impl NodeArchives {
         if let Some(store) = self.stores().get(&archive) {
             return Ok(store.clone());
         }
-        let store: Arc<dyn Store> = self.way(archive)?.open()?.into();
+        let store: Arc<dyn Store> = self.source(archive)?.open()?.into();
         self.stores().insert(archive, store.clone());
         Ok(store)
     }
@@ -103,7 +114,8 @@ impl NodeArchives {
 
 impl storage_node::Archives for NodeArchives {
     fn name(&self, archive: u64) -> String {
-        self.way(archive).map_or("its store".to_owned(), |way| way.name())
+        self.source(archive)
+            .map_or("its store".to_owned(), |source| source.name())
     }
 
     fn read(&self, from: Origin, bytes: u64) -> Result<Bytes, String> {
@@ -125,7 +137,7 @@ impl storage_node::Archives for NodeArchives {
         match DISK_FREE_BYTES_MIN <= disk.free_bytes {
             true => Ok(()),
             false => Err(format!(
-                "only {free} are left on the disk: fetching goes on above {needed}, which are kept for commits"
+                "only {free} are left on the disk: fetching resumes above {needed}, which are kept for commits"
             )),
         }
     }

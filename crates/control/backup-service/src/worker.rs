@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use archive::{ArchiveError, Archiver, Catalog, Leased, Progress, Task};
+use control_api::error;
 use jiff::Timestamp;
 use object_store::Store;
 use tokio::sync::watch;
@@ -15,16 +16,18 @@ use units::Lsn;
 use super::config::Config;
 use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
+use super::protocol::Request;
 use super::{explain, metrics, report};
 use cluster_config::layout::Layout;
-use cluster_config::surface::backup::{Question, Report, Sparing, Time, Trouble};
+use control_api::backups::{DeferredCleanup, Failure, Report};
+use control_api::time::Time;
 
-/// Log that begins a round before its time.
-pub const ROUND_LOG_BYTES: u64 = 64 << 20;
+/// Log that begins an increment before its time.
+pub const INCREMENT_LOG_BYTES: u64 = 64 << 20;
 /// Between two looks at whether something is due.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
-/// Before a round that failed goes on, and before a long upload does.
-const ROUND_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Before an increment that failed goes on, and before a long upload does.
+const INCREMENT_RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Between two looks at a scan that a client waits for.
 const SCAN_POLL: Duration = Duration::from_millis(5);
@@ -37,13 +40,19 @@ const CHECK_PAUSE_FACTOR: u32 = 10;
 const SPARING_PAUSE: Duration = Duration::from_secs(2);
 /// Scans that a lease or an error puts off grow rarer up to this: each asks the store, and either may stay for days.
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
-const TASKS: [Task; 5] = [Task::Round, Task::Verify, Task::Beside, Task::Sweep, Task::Check];
+const TASKS: [Task; 5] = [
+    Task::Increment,
+    Task::Verify,
+    Task::Consolidate,
+    Task::Sweep,
+    Task::Check,
+];
 
 /// What the worker tells.
 #[derive(Default)]
 pub(super) struct Told {
     pub(super) report: Report,
-    /// Where the last round ends.
+    /// Where the last increment ends.
     end: Option<Lsn>,
 }
 
@@ -61,15 +70,15 @@ pub(super) struct Worker {
     nodes: Nodes,
     every: Duration,
     due: BTreeMap<Task, Instant>,
-    /// When the round began that has not ended.
-    round_began: Option<Instant>,
+    /// When the increment began that has not ended.
+    increment_began: Option<Instant>,
     /// Since when a lease or an error postpones a task.
     postponed_since: BTreeMap<Task, Instant>,
     check_began: Option<Instant>,
     jobs: Vec<Job>,
-    troubles: BTreeMap<Task, Trouble>,
+    troubles: BTreeMap<Task, Failure>,
     /// Why the newest state cannot be restored.
-    unrestorable: Option<Trouble>,
+    unrestorable: Option<Failure>,
     /// The revision of the catalog that was published last.
     published: u64,
     tell: watch::Sender<Told>,
@@ -95,8 +104,8 @@ impl Worker {
                 .into(),
             nodes,
             every: Duration::from_secs(settings.every_seconds),
-            due: [(Task::Round, Instant::now())].into(),
-            round_began: None,
+            due: [(Task::Increment, Instant::now())].into(),
+            increment_began: None,
             postponed_since: BTreeMap::new(),
             check_began: None,
             jobs: Vec::new(),
@@ -117,7 +126,7 @@ impl Worker {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
-            let is_behind = Some(ROUND_LOG_BYTES) <= worker.tell.borrow().lag_bytes(*durable.borrow());
+            let is_behind = Some(INCREMENT_LOG_BYTES) <= worker.tell.borrow().lag_bytes(*durable.borrow());
             worker.schedule(is_behind);
             for task in TASKS {
                 if worker.due.get(&task).is_some_and(|at| *at <= Instant::now()) {
@@ -130,8 +139,8 @@ impl Worker {
     /// Starts the tasks that cannot wait for their regular time.
     fn schedule(&mut self, is_behind: bool) {
         let now = Instant::now();
-        if self.round_began.is_none() && (is_behind || self.job_in(Stage::Queued).is_some()) {
-            self.due.insert(Task::Round, now);
+        if self.increment_began.is_none() && (is_behind || self.job_in(Stage::Queued).is_some()) {
+            self.due.insert(Task::Increment, now);
         }
         if self.archiver.wants_check() && !self.postponed_since.contains_key(&Task::Check) {
             self.due.insert(Task::Check, now);
@@ -156,11 +165,11 @@ impl Worker {
                 self.due.insert(task, Instant::now() + SPARING_PAUSE);
                 return;
             }
-            Task::Round if self.round_began.is_none() => {
-                self.round_began = Some(Instant::now());
+            Task::Increment if self.increment_began.is_none() => {
+                self.increment_began = Some(Instant::now());
                 for job in self.jobs.iter_mut().filter(|job| job.stage == Stage::Queued) {
                     job.enter(Stage::Uploading);
-                    self.archiver.want_list();
+                    self.archiver.want_manifest();
                 }
             }
             Task::Check if self.check_began.is_none() => self.check_began = Some(Instant::now()),
@@ -181,14 +190,14 @@ impl Worker {
             Task::Sweep => self.note_sparing(self.archiver.leased().map(for_lease)),
             // What the check has found to be lost is uploaded again at once.
             Task::Check | Task::Verify if revision != self.archiver.revision() => {
-                self.due.insert(Task::Round, Instant::now());
+                self.due.insert(Task::Increment, Instant::now());
             }
             _ => {}
         }
         let pause = match stepped {
             Ok(Progress::GoesOn) => Some(Duration::ZERO),
             Ok(Progress::Waits) => Some(if task == Task::Verify { SCAN_POLL } else { IDLE_PAUSE }),
-            // No round need come when the lease ends.
+            // No increment need come when the lease ends.
             Ok(Progress::Done) if task == Task::Sweep && self.archiver.leased().is_some() => Some(self.postpone(task)),
             Ok(Progress::Done) => self.finish(task),
             Err(error) => self.fail(task, &error),
@@ -204,11 +213,11 @@ impl Worker {
         self.postponed_since.remove(&task);
         let elapsed = |began: &mut Option<Instant>| began.take().map_or(Duration::ZERO, |began| began.elapsed());
         match task {
-            Task::Round => {
-                self.due.entry(Task::Beside).or_insert_with(Instant::now);
+            Task::Increment => {
+                self.due.entry(Task::Consolidate).or_insert_with(Instant::now);
                 self.due.entry(Task::Sweep).or_insert_with(Instant::now);
                 self.advance_uploaded_jobs();
-                Some(self.every.saturating_sub(elapsed(&mut self.round_began)))
+                Some(self.every.saturating_sub(elapsed(&mut self.increment_began)))
             }
             Task::Check => {
                 let regular = (self.every * INTERVALS_PER_CHECK).min(CHECK_PAUSE_MAX);
@@ -218,16 +227,16 @@ impl Worker {
                 self.advance_checked_job();
                 None
             }
-            Task::Beside | Task::Sweep => None,
+            Task::Consolidate | Task::Sweep => None,
         }
     }
 
     /// Returns the pause before the task is retried, if it is.
     fn fail(&mut self, task: Task, error: &ArchiveError) -> Option<Duration> {
         let stages: &[Stage] = match task {
-            Task::Round => &[Stage::Queued, Stage::Uploading],
+            Task::Increment => &[Stage::Queued, Stage::Uploading],
             Task::Verify => &[Stage::Checking],
-            Task::Beside => return Some(RETRY_PAUSE),
+            Task::Consolidate => return Some(RETRY_PAUSE),
             Task::Sweep => return Some(self.postpone(task)),
             Task::Check => {
                 self.check_began = None;
@@ -238,7 +247,7 @@ impl Worker {
             .jobs
             .extract_if(.., |job| stages.contains(&job.stage) && job.is_overdue());
         overdue.for_each(|job| job.fail(error.clone()));
-        (task == Task::Round || self.job_in(Stage::Checking).is_some()).then_some(ROUND_RETRY_PAUSE)
+        (task == Task::Increment || self.job_in(Stage::Checking).is_some()).then_some(INCREMENT_RETRY_PAUSE)
     }
 
     fn postpone(&mut self, task: Task) -> Duration {
@@ -247,25 +256,25 @@ impl Worker {
     }
 
     /// The log has each reason once.
-    fn note_sparing(&self, sparing: Option<Sparing>) {
+    fn note_sparing(&self, sparing: Option<DeferredCleanup>) {
         self.tell.send_modify(|Told { report, .. }| {
-            if let Some(Sparing { why, .. }) = sparing.as_ref().filter(|_| sparing != report.sparing) {
-                tracing::info!("backup.sweep: old objects stay: {why}");
+            if let Some(DeferredCleanup { why, .. }) = sparing.as_ref().filter(|_| sparing != report.sparing) {
+                tracing::info!("backup.sweep: expired objects are kept: {why}");
             }
             report.sparing = sparing;
         });
     }
 
-    /// The number of the newest round, if it can be restored.
-    fn restorable_round(&self) -> Option<u64> {
+    /// The number of the newest increment, if it can be restored.
+    fn restorable_increment(&self) -> Option<u64> {
         let last = self.archiver.catalog()?.last()?;
         self.unrestorable.is_none().then_some(last.number)
     }
 
     fn advance_uploaded_jobs(&mut self) {
-        let round = self.restorable_round();
+        let increment = self.restorable_increment();
         while let Some(index) = self.job_in(Stage::Uploading) {
-            self.jobs[index].round = round;
+            self.jobs[index].increment = increment;
             match self.jobs[index].scope() {
                 Some(_) => self.jobs[index].enter(Stage::Uploaded),
                 None => self.complete_job(index),
@@ -278,7 +287,7 @@ impl Worker {
         let Some(index) = self.job_in(Stage::Checking) else {
             return;
         };
-        if self.jobs[index].round <= self.restorable_round() {
+        if self.jobs[index].increment <= self.restorable_increment() {
             self.complete_job(index);
         } else if self.jobs[index].may_upload_again() {
             self.jobs[index].enter(Stage::Queued);
@@ -290,10 +299,10 @@ impl Worker {
 
     fn complete_job(&mut self, index: usize) {
         let (job, store) = (self.jobs.remove(index), &*self.store);
-        let done = match &job.question {
-            Question::CreateSnapshot(name) => self.archiver.create_snapshot(name, store, &mut self.nodes).map(drop),
-            Question::RemoveSnapshot(name) => self.archiver.remove_snapshot(name, store, &mut self.nodes),
-            Question::Report | Question::Upload | Question::Round | Question::Recheck(_) => Ok(()),
+        let done = match &job.request {
+            Request::CreateSnapshot(name) => self.archiver.create_snapshot(name, store, &mut self.nodes).map(drop),
+            Request::RemoveSnapshot(name) => self.archiver.remove_snapshot(name, store, &mut self.nodes),
+            Request::Report | Request::Upload | Request::UploadAndCheck | Request::Recheck(_) => Ok(()),
         };
         self.publish();
         job.end(done.map_err(explain));
@@ -302,8 +311,8 @@ impl Worker {
     /// The log has each trouble once, however often a step meets it.
     fn note(&mut self, task: Task, error: Option<&ArchiveError>) {
         let name = match task {
-            Task::Round => "upload",
-            Task::Beside => "long upload or new whole copy",
+            Task::Increment => "upload",
+            Task::Consolidate => "consolidation or new base backup",
             Task::Sweep => "removal of old objects",
             Task::Check => "integrity check",
             // The client that waits for it gets the error.
@@ -315,7 +324,7 @@ impl Worker {
                 if before.as_ref().is_none_or(|before| before.hint != error.hint()) {
                     tracing::warn!(task = name, %error, "backup.fail");
                 }
-                let trouble = Trouble {
+                let trouble = Failure {
                     task: name.to_owned(),
                     since: before.map_or(Time(Timestamp::now()), |before| before.since),
                     error: error.to_string(),
@@ -330,7 +339,7 @@ impl Worker {
 
     fn publish(&mut self) {
         let catalog = self.archiver.catalog();
-        let number = catalog.map(|catalog| catalog.list.number);
+        let number = catalog.map(|catalog| catalog.manifest.number);
         let is_new = self.published != self.archiver.revision();
         self.published = self.archiver.revision();
         self.tell.send_modify(|Told { report, end }| {
@@ -339,16 +348,16 @@ impl Worker {
                 self.unrestorable = catalog.and_then(|catalog| report::trouble(catalog, before));
                 catalog.inspect(|catalog| report::update_losses(report, catalog));
                 let spans = catalog.iter().flat_map(|catalog| catalog.spans());
-                report.spans = spans.map(Into::into).collect();
+                report.spans = spans.map(report::span).collect();
                 report.bytes = catalog.map_or(0, |catalog| catalog.bytes());
-                report.snapshots = catalog.map_or(0, |catalog| catalog.list.snapshots.len());
+                report.snapshots = catalog.map_or(0, |catalog| catalog.manifest.snapshots.len());
                 *end = catalog.and_then(|catalog| Some(catalog.last()?.through.position.lsn));
             }
-            // Earlier rounds may have later times, of a clock that was set back since: those are still to come.
-            if let Some((last, round)) = report.spans.last_mut().zip(catalog.and_then(Catalog::last))
+            // Earlier increments may have later times, of a clock that was set back since: those are still to come.
+            if let Some((last, increment)) = report.spans.last_mut().zip(catalog.and_then(Catalog::last))
                 && self.unrestorable.is_none()
             {
-                last.until = Time::of_micros(round.until_us.max(self.archiver.quiet_us()));
+                last.until = Time::of_micros(increment.until_us.max(self.archiver.quiet_us()));
             }
             report.is_read = Some(0) < number;
             report.base_bytes = self.archiver.base_bytes();
@@ -360,11 +369,11 @@ impl Worker {
 }
 
 /// A restore in this directory is over only when every storage node has said so, the `silent` ones too.
-fn for_own_restore(silent: &[String]) -> Sparing {
+fn for_own_restore(silent: &[String]) -> DeferredCleanup {
     let (why, hint) = match silent.join(", ") {
         names if names.is_empty() => (
             "a restore in this directory still reads from the store".to_owned(),
-            "`borealis status --cluster NAME` shows how far it is, `borealis cluster list` whether one is unfinished",
+            "`borealis status --cluster NAME` shows its progress, and `borealis cluster list` shows unfinished restores",
         ),
         names => (
             format!("a restore in this directory may still need them, and there is no answer from {names}"),
@@ -372,26 +381,27 @@ fn for_own_restore(silent: &[String]) -> Sparing {
         ),
     };
     let hint = hint.to_owned();
-    Sparing { why, hint }
+    DeferredCleanup { why, hint }
 }
 
-fn for_lease(Leased { name, until_us }: &Leased) -> Sparing {
+fn for_lease(Leased { name, until_us }: &Leased) -> DeferredCleanup {
     let until = Time::of_micros(*until_us).0.strftime("%F %R UTC");
-    Sparing {
+    DeferredCleanup {
         why: format!("a restore has a lease on them, until {until} unless it is renewed"),
         hint: format!(
-            "it gives the lease up when it has everything; if its directory is gone, delete {name} in the store"
+            "the restore releases the lease when it has fetched all data; if its directory is gone, delete {name} in the store"
         ),
     }
 }
 
 /// In a copy of a directory the store is never opened, and the writer keeps nothing for it.
 fn refuse_all(nodes: &Nodes, queue: Receiver<Job>, tell: &watch::Sender<Told>) -> Result<()> {
-    let error = "this directory is a copy, or was moved to another file system: the archive is its original's";
-    let hint = "`borealis backup to URL` with another URL gives it one of its own, `borealis backup off` ends this";
+    let error =
+        "this directory is a copy, or was moved to another file system: the backup repository belongs to the original";
+    let hint = "`borealis backup to URL` with another URL gives it its own repository, and `borealis backup off` stops the attempts";
     tracing::warn!("backup.refuse: {error}");
     tell.send_modify(|told| {
-        told.report.troubles = vec![Trouble {
+        told.report.troubles = vec![Failure {
             task: "upload".to_owned(),
             since: Time(Timestamp::now()),
             error: error.to_owned(),
@@ -400,10 +410,10 @@ fn refuse_all(nodes: &Nodes, queue: Receiver<Job>, tell: &watch::Sender<Told>) -
     });
     while let Err(error) = nodes.release() {
         tracing::debug!("backup.release: {error:#}");
-        std::thread::sleep(ROUND_RETRY_PAUSE);
+        std::thread::sleep(INCREMENT_RETRY_PAUSE);
     }
     queue
         .iter()
-        .for_each(|job| job.end(Err(anyhow!("{error}\nhint:  {hint}"))));
+        .for_each(|job| job.end(Err(error!(InvalidState, "{error}"; "{hint}").into())));
     Ok(())
 }

@@ -1,0 +1,83 @@
+//! Checks that a store can hold a cluster's backup repository, before the cluster's settings name it.
+
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use anyhow::Result;
+use archive::{ArchiveError, Ownership};
+use cluster_config::backup::BackupSettings;
+use cluster_config::layout::Layout;
+use control_api::{Error, ErrorCode, require};
+use object_store::{Location, Store};
+
+use super::{config, explain, random};
+
+/// Makes the checks that need no write. Returns the store, unless it is a folder that does not exist yet.
+pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<dyn Store>>> {
+    if let Some(folder) = folder(layout, settings)?
+        && !folder.try_exists().map_err(|error| cannot_create(folder, &error))?
+    {
+        let parent = std::fs::metadata(folder.parent().unwrap_or(folder));
+        return Ok(parent.map(|_| None).map_err(|error| cannot_create(folder, &error))?);
+    }
+    let store = open(settings)?;
+    with_ownership(layout, settings, |ownership| archive::require_own(&*store, ownership))?;
+    Ok(Some(store))
+}
+
+/// Creates a missing folder, and tests conditional writes and deletion. Returns a warning if objects cannot be deleted.
+///
+/// The caller must run as the user of the backup process.
+pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<String>> {
+    if let Some(folder) = folder(layout, settings)?
+        && let Err(error) = DirBuilder::new().mode(0o700).create(folder)
+        && error.kind() != ErrorKind::AlreadyExists
+    {
+        return Err(cannot_create(folder, &error).into());
+    }
+    let (store, random) = (open(settings)?, random()?);
+    let refusal = with_ownership(layout, settings, |ownership| archive::probe(&*store, ownership, random))?;
+    Ok(refusal.map(|error| format!("expired objects will stay in the store: {error}")))
+}
+
+/// The repository's folder, unless it is in a bucket.
+fn folder<'a>(layout: &Layout, settings: &'a BackupSettings) -> Result<Option<&'a Path>> {
+    let Location::Folder(folder) = &settings.location else {
+        return Ok(None);
+    };
+    require!(!settings.location.is_inside(layout.home().directory()), InvalidArgument,
+        "{} would be lost together with the cluster", folder.display(); "name a folder on another disk");
+    Ok(Some(folder))
+}
+
+fn cannot_create(folder: &Path, error: &std::io::Error) -> Error {
+    let code = match error.kind() {
+        ErrorKind::PermissionDenied => ErrorCode::PermissionDenied,
+        ErrorKind::NotFound => ErrorCode::NotFound,
+        _ => ErrorCode::InvalidArgument,
+    };
+    Error::new(code, format!("create {}: {error}", folder.display()))
+        .with_hint("create the folder, and make the cluster's user its owner (postgres, if root started the cluster)")
+}
+
+fn open(settings: &BackupSettings) -> Result<Box<dyn Store>> {
+    settings
+        .location
+        .open(&settings.access)
+        .map_err(|error| explain(error.into()))
+}
+
+fn with_ownership<T>(
+    layout: &Layout,
+    settings: &BackupSettings,
+    check: impl Fn(&Ownership) -> Result<T, ArchiveError>,
+) -> Result<T> {
+    let ownership = || config::ownership(layout, &settings.location);
+    match check(&ownership()?) {
+        // The backup process may have written a manifest since its tokens were read.
+        Err(ArchiveError::Foreign) => check(&ownership()?).map_err(explain),
+        checked => checked.map_err(explain),
+    }
+}
