@@ -219,7 +219,7 @@ fn restore_from_nothing(url: &str, last: &Noted, old_password: &str) -> Result<(
     assert!(Session::open(&cluster.url().replace(cluster.password(), old_password)).is_err());
     refused(
         &mut cluster.borealis_command(&["backup", "to", url]),
-        "another cluster's archive",
+        "another cluster's backup",
     )
     .map(drop)
 }
@@ -355,7 +355,7 @@ fn a_time_that_was_undone_is_restored_old_generations_go_and_damage_is_named() -
     cluster.borealis(&["backup", "to", &url, "--keep", "1d", "--every", "1h"])?;
     check_restore(&cluster, &[], &change(&cluster, 10)?)?;
     check_restore(&cluster, &["--snapshot", "undone"], &undone)?;
-    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are whole"));
+    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are intact"));
 
     let lake = shelf.path("lake");
     std::fs::create_dir(&lake)?;

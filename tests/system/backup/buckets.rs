@@ -89,7 +89,7 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
     ensure!(!refused(&mut late, "403")?.contains("Signature="));
 
     ensure!(cluster.borealis(&["snapshot", "list"])?.contains("kept"));
-    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are whole"));
+    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are intact"));
     // Restores keep credentials until they have everything.
     cluster.wait_for("the restores", SOON, |cluster| Ok(ways(cluster)?.is_empty()))?;
     let search = Command::new("grep")

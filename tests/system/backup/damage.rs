@@ -19,7 +19,7 @@ fn metric(cluster: &Cluster, name: &str) -> Result<f64> {
     scrape(report(cluster)?["metrics"].as_str().context("an address")?)?.value(name)
 }
 
-/// Flips a bit in an object of the newest base copy, and returns the object with its former content.
+/// Flips a bit in an object of the newest base backup, and returns the object with its former content.
 fn corrupt_base(shelf: &Shelf) -> Result<(PathBuf, Vec<u8>)> {
     let is_large = |path: &PathBuf| path.metadata().is_ok_and(|file| 4 << 20 < file.len());
     let object = files(&shelf.path("shop/data"))?
@@ -87,7 +87,7 @@ fn a_lifecycle_rule_deletes_the_base(cluster: &Cluster, shelf: &Shelf) -> Result
     ensure!(0.0 < metric(cluster, "backup_damaged_objects")?);
 
     cluster.borealis(&["start", "control"])?;
-    cluster.wait_for("the new base copy", SOON, |cluster| {
+    cluster.wait_for("the new base backup", SOON, |cluster| {
         Ok(metric(cluster, "backup_failing")? == 0.0)
     })?;
     ensure!(cluster.borealis(&["snapshot", "list"])?.contains("damaged"));
@@ -117,7 +117,7 @@ fn objects_are_corrupted(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
     check_restore(cluster, &["--fetch-first"], &noted)?;
 
     fs::write(object, intact)?;
-    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are whole"));
+    ensure!(cluster.borealis(&["backup", "verify"])?.contains("1 of 1 are intact"));
     assert_eq!(archive(cluster)?["damage"]["snapshots"], json!([]));
     Ok(())
 }

@@ -3,5 +3,6 @@
 pub mod backups;
 mod buckets;
 mod damage;
+mod operations;
 mod referenced_files;
 mod restores;

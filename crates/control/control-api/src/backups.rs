@@ -1,6 +1,31 @@
 //! Operations on backups, snapshots and exports.
 
+mod continuous;
+mod exports;
+mod report;
+mod snapshots;
+mod store;
+
+pub use continuous::*;
+pub use exports::*;
+pub use report::*;
+pub use snapshots::*;
+pub use store::*;
+
 operations! {
     /// An operation on backups, snapshots and exports.
-    BackupRequest {}
+    BackupRequest {
+        Query DescribeBackup -> Option<Backup>;
+        Change ConfigureBackup -> BackupConfigured;
+        Change BackUpNow -> Backup;
+        Change VerifyBackup -> Verification;
+        Change DisableBackup -> BackupDisabled;
+        Query ListSnapshots -> Vec<Snapshot>;
+        Change CreateSnapshot -> SnapshotChanged;
+        Change RemoveSnapshot -> SnapshotChanged;
+        Change CopySnapshot -> SnapshotCopied;
+        Change ShareSnapshot -> SnapshotShared;
+        Change ExportSnapshot -> SnapshotExported;
+        Change ExportWal -> WalExported;
+    }
 }

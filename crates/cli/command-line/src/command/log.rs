@@ -1,87 +1,65 @@
-//! `borealis log`: the volume's log.
+//! `borealis wal`, also called `borealis log`: the volume's write-ahead log.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use clap::Subcommand;
-use compute::log::LogError;
-use compute_postgresql::log_export::{ExportError, Exported, export};
+use control_api::backups::{ExportWal, WalExported};
+use control_api::error;
 use units::Lsn;
 
-use cluster_config::asking::caller;
-use cluster_config::layout::Layout;
+use crate::session::Session;
 
-/// How often the command says how far the export is.
-const TELLING_PAUSE: Duration = Duration::from_secs(1);
+const EXPORT_HELP: &str = "\
+Each protection group stores a part of the WAL. This command reassembles the parts, byte for byte as PostgreSQL wrote them, and
+checks each record and its link to the previous one. It reads only from storage nodes, so the cluster may be in use and the
+writer may be down.
 
-/// What may be done with the log.
+WAL is kept for the retention period, which `borealis retention` shows and sets. `floor_lsn` in `borealis status --json` is the
+oldest retained LSN. The first file is padded up to the first exported record. The durable WAL of earlier writers is included.
+
+Examples:
+  borealis wal export --into /tmp/wal
+  borealis wal export --from 0/3000000 --to 0/5000000 --into /tmp/wal
+  pg_waldump --path /tmp/wal --start 0/3000028     with the LSN that `wal export` prints";
+
+/// The subcommands of `borealis wal`.
 #[derive(Subcommand)]
 pub enum LogCommand {
-    /// Make PostgreSQL's WAL files again from the storage nodes.
-    #[command(after_help = crate::help::LOG_EXPORT)]
+    /// Reassemble PostgreSQL's WAL files from the storage nodes.
+    #[command(after_help = EXPORT_HELP)]
     Export {
-        /// The first LSN [default: where the log that is kept begins]
+        /// The first LSN [default: the start of the retained WAL]
         #[arg(long, value_name = "LSN")]
         from: Option<Lsn>,
-        /// The last LSN [default: where the durable log ends]
+        /// The last LSN [default: the end of the durable WAL]
         #[arg(long, value_name = "LSN")]
         to: Option<Lsn>,
-        /// An empty directory, or one to be made
+        /// A directory that is empty or does not exist yet
         #[arg(long, value_name = "DIR")]
         into: PathBuf,
     },
 }
 
-/// Does it.
-pub fn run(layout: &Layout, what: LogCommand) -> Result<ExitCode> {
+/// Runs the command.
+pub fn run(session: &Session, what: LogCommand) -> Result<ExitCode> {
     let LogCommand::Export { from, to, into } = what;
-    let caller = caller(layout)?;
-    let control = layout.control();
-    let exported = super::block_on(async {
-        let descriptor = cluster_config::asking::descriptor(&control).await?;
-        let descriptor = descriptor.context("there is no volume yet")?;
-        let mut told = Instant::now();
-        let mut tell = |from: Lsn, at: Lsn, to: Lsn| {
-            if TELLING_PAUSE <= told.elapsed() {
-                told = Instant::now();
-                let mebibytes = |end: Lsn| end.raw().saturating_sub(from.raw()) >> 20;
-                eprintln!("log up to {at}: {} of {} MiB", mebibytes(at), mebibytes(to));
-            }
-        };
-        export(&descriptor, &caller, (from, to), &into, &mut tell)
-            .await
-            .map_err(explain)
-    })?;
-    let Exported {
-        from,
-        to,
-        records,
-        files,
-    } = exported;
-    println!(
-        "log from {from} to {to}: {records} records in {files} WAL files in {}",
-        into.display()
-    );
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The error, and what to do about it.
-fn explain(error: ExportError) -> anyhow::Error {
-    let hint = match &error {
-        ExportError::BelowFloor { .. } => {
-            "`borealis retention` says for how long log is kept, and keeps it longer from now on"
-        }
-        ExportError::Log(LogError::Collected { .. }) => {
-            "the floor rose meanwhile: name a later --from, or keep log for longer with `borealis retention`"
-        }
-        ExportError::BeyondEnd { .. } => "leave --to away to have everything that is durable",
-        ExportError::Empty { .. } => "--from and --to are LSNs such as 0/1A2B3C8; records end in between",
-        ExportError::AnotherHistory => "try again in a moment",
-        ExportError::Files(_) => "name an empty directory, on a disk with room, with --into",
-        ExportError::Log(_) | ExportError::State(_) => "`borealis status` shows which storage nodes answer",
-        _ => return anyhow!(error),
+    let unresolved = || error!(InvalidArgument, "resolve the path {}", into.display());
+    let request = ExportWal {
+        from_lsn: from.map(Lsn::raw),
+        to_lsn: to.map(Lsn::raw),
+        directory: std::path::absolute(&into).with_context(unresolved)?,
     };
-    anyhow!("{error}\nhint:  {hint}")
+    session.run(request, |exported| {
+        let WalExported {
+            from_lsn,
+            to_lsn,
+            records,
+            files,
+            ..
+        } = exported;
+        let into = into.display();
+        println!("log from {from_lsn} to {to_lsn}: {records} records in {files} WAL files in {into}");
+    })
 }

@@ -1,127 +1,145 @@
-//! How commands reach a store. Credentials come from the environment, a file or a role, never from the command line.
+//! The options that describe how a bucket is reached. None of them takes a secret.
 
-mod arguments;
-mod environment;
-mod resolution;
-#[cfg(test)]
-mod tests;
+use std::io::ErrorKind;
+use std::path::PathBuf;
 
-use std::os::unix::fs::MetadataExt;
-use std::time::{Duration, Instant};
+use anyhow::{Context, Result};
+use clap::Args;
+use control_api::backups::{EncryptionKind, SourceKind, StoreOptions};
 
-use anyhow::{Result, anyhow};
-use object_store::{Access, Account, Location, Patience, Store};
-use units::ByteCount;
+use super::values::on_or_off;
 
-pub use arguments::AccessArguments;
-use backup_service::{config, explain};
-use cluster_config::layout::Layout;
-use environment::Environment;
-use resolution::Target;
-
-/// The variable in which root's `up` passes resolved settings to the `up` of the cluster's user, as JSON. That user has another
-/// working directory and home, and cannot read root's credentials files.
-pub(super) const RESOLVED_ACCESS: &str = "BOREALIS_RESOLVED_ACCESS";
-/// No daemon inherits these variables.
-pub(super) const SECRET_VARIABLES: [&str; 4] = [
-    environment::SECRET,
-    environment::TOKEN,
-    environment::CONTAINER_TOKEN,
-    RESOLVED_ACCESS,
-];
-/// How often a command says how far it is.
-const TELLING_PAUSE: Duration = Duration::from_secs(2);
-const RETRY_MINUTES: u64 = 5;
-/// A command that gives up loses its work, so it waits much longer than a daemon does.
-pub(super) const PATIENCE: Patience = Patience {
-    timeout: Duration::from_secs(60 * RETRY_MINUTES),
-    on_outage: |error| eprintln!("warning: {error}; retrying for up to {RETRY_MINUTES} minutes"),
-};
+/// How a bucket is reached.
+#[derive(Args, Default)]
+#[command(next_help_heading = "Bucket options")]
+pub struct AccessArguments {
+    /// The bucket's server, such as https://s3.example.com [default: AWS_ENDPOINT_URL, or Amazon's]
+    #[arg(long, value_name = "URL", alias = "endpoint-url")]
+    #[allow(rustdoc::bare_urls, reason = "it is a line of --help")]
+    endpoint: Option<String>,
+    /// The bucket's region [default: AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+    /// Whether the bucket's name is in the path of URLs [default: on with an endpoint]
+    #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
+    path_style: Option<bool>,
+    /// A file with aws_access_key_id and aws_secret_access_key [default: the environment]
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// A profile of that file, or of ~/.aws/credentials [default: AWS_PROFILE]
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+    /// Use environment, or renewable credentials: file, instance, container, web-identity
+    #[arg(long, value_name = "KIND", value_parser = source_kind)]
+    credential_source: Option<SourceKind>,
+    /// Trusted certificates [default: AWS_CA_BUNDLE, or the system's]
+    #[arg(long, value_name = "FILE", alias = "ca-bundle")]
+    authorities: Option<PathBuf>,
+    /// An HTTP proxy, none, or environment [default: HTTPS_PROXY, HTTP_PROXY, NO_PROXY]
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
+    /// Whether uploads carry a checksum header, which Object Lock requires [default: on]
+    #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
+    checksums: Option<bool>,
+    /// Server-side encryption that uploads request: aes256, kms, none [default: none]
+    #[arg(long, value_name = "KIND", value_parser = encryption_kind)]
+    sse: Option<EncryptionKind>,
+    /// The ID, ARN or alias of a KMS key; implies --sse kms
+    #[arg(long, value_name = "KEY", alias = "sse-kms-key-id", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    sse_kms_key: Option<String>,
+}
 
 impl AccessArguments {
-    /// The store at `location`, or else that of the cluster's backup.
-    pub(super) fn open(&self, layout: &Layout, location: Option<&Location>) -> Result<(Location, Box<dyn Store>)> {
-        let (location, access) = self.reach(layout, location)?;
-        open(&location, &access).map(|store| (location, store))
-    }
-
-    /// The URL and the settings of that store. The cluster's backup keeps its stored URL, however `location` spells it.
-    pub(super) fn reach(&self, layout: &Layout, location: Option<&Location>) -> Result<(Location, Access)> {
-        let (location, target) = match location {
-            Some(location) => match config::load(layout)?.map(|config| config.settings) {
-                Some(backup) if backup.location.is_same(location) => (
-                    backup.location,
-                    Target::NamedBackup(with_owners_rights(layout, backup.access)?),
-                ),
-                _ => (location.clone(), Target::NewBucket),
-            },
-            None => {
-                let backup = config::require(layout)?.settings;
-                (
-                    backup.location,
-                    Target::DefaultBackup(with_owners_rights(layout, backup.access)?),
-                )
-            }
+    /// These options, with the part of this process's environment that concerns stores.
+    pub fn options(&self) -> Result<StoreOptions> {
+        let variables =
+            std::env::vars_os().map(|(name, value)| (name.display().to_string(), value.display().to_string()));
+        let working_directory = match std::env::current_dir() {
+            // Only a relative path needs the directory, which may have been deleted.
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            directory => Some(directory.context("find the working directory")?),
         };
-        let is_folder = matches!(location, Location::Folder(_));
-        Ok((
-            location,
-            self.resolve(if is_folder { &Target::Folder } else { &target })?,
-        ))
+        Ok(StoreOptions {
+            environment: variables
+                .filter(|(name, _)| StoreOptions::reads_variable(name))
+                .collect(),
+            working_directory,
+            ..self.without_environment()
+        })
     }
 
-    /// The settings with which a share link is followed.
-    pub(super) fn for_link(&self) -> Result<Access> {
-        self.resolve(&Target::Link)
+    /// The names of the options that are on the command line.
+    pub fn given(&self) -> impl Iterator<Item = &'static str> {
+        self.without_environment().given()
     }
 
-    fn resolve(&self, target: &Target) -> Result<Access> {
-        let environment = Environment::of_process();
-        if let Some(resolved) = environment.get(RESOLVED_ACCESS) {
-            // The parser's message may quote a secret.
-            return serde_json::from_str(&resolved)
-                .map_err(|_| anyhow!("{RESOLVED_ACCESS} is invalid\nhint:  unset it"));
+    fn without_environment(&self) -> StoreOptions {
+        StoreOptions {
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+            path_style: self.path_style,
+            credentials: self.credentials.clone(),
+            profile: self.profile.clone(),
+            credential_source: self.credential_source,
+            authorities: self.authorities.clone(),
+            proxy: self.proxy.clone(),
+            checksums: self.checksums,
+            sse: self.sse,
+            sse_kms_key: self.sse_kms_key.clone(),
+            ..StoreOptions::default()
         }
-        let (access, notes) = resolution::resolve(self, &environment, target)?;
-        notes.iter().for_each(|note| eprintln!("note: {note}"));
-        Ok(access)
     }
 }
 
-/// Opens a store for a command.
-pub(super) fn open(location: &Location, access: &Access) -> Result<Box<dyn Store>> {
-    location
-        .open_with(access, PATIENCE)
-        .map_err(|error| explain(error.into()))
-}
-
-/// The cluster's user can edit stored settings, so root reads the secret files that they name as that user.
-fn with_owners_rights(layout: &Layout, mut stored: Access) -> Result<Access> {
-    if rustix::process::geteuid().is_root() {
-        let owner = std::fs::metadata(layout.home().directory())?;
-        stored.read_as = Some(Account {
-            user: owner.uid(),
-            group: owner.gid(),
-        });
-    }
-    Ok(stored)
-}
-
-/// Warns if daemons will depend on credentials that nothing renews.
-pub(super) fn warn_if_expiring(access: &Access, consequence: &str) {
-    if access.has_expiring_key() {
-        eprintln!("warning: these credentials are temporary, and {consequence} when they expire");
-        eprintln!("hint:  use a long-term key, or --credential-source for renewable credentials");
+/// The URL of a store. The operation checks what follows the scheme.
+pub fn url(text: &str) -> Result<String, &'static str> {
+    match text.starts_with("s3://") || text.starts_with("file:///") {
+        true => Ok(text.to_owned()),
+        false => Err("a store is s3://BUCKET/PREFIX or file:///FOLDER, with three slashes"),
     }
 }
 
-/// Says now and then how many bytes of how many are done.
-pub(super) fn progress(what: &str) -> impl FnMut(u64, u64) {
-    let mut told = Instant::now();
-    move |done, all| {
-        if TELLING_PAUSE <= told.elapsed() {
-            told = Instant::now();
-            eprintln!("{what} {} of {}", ByteCount(done.min(all)), ByteCount(all));
-        }
+fn source_kind(text: &str) -> Result<SourceKind, &'static str> {
+    match text.to_lowercase().as_str() {
+        "environment" => Ok(SourceKind::Environment),
+        "file" => Ok(SourceKind::File),
+        "instance" => Ok(SourceKind::Instance),
+        "container" => Ok(SourceKind::Container),
+        "web-identity" => Ok(SourceKind::WebIdentity),
+        _ => Err("environment, file, instance, container or web-identity"),
+    }
+}
+
+fn encryption_kind(text: &str) -> Result<EncryptionKind, &'static str> {
+    match text.to_lowercase().as_str() {
+        "aes256" => Ok(EncryptionKind::Aes256),
+        "kms" | "aws:kms" => Ok(EncryptionKind::Kms),
+        "none" | "off" => Ok(EncryptionKind::None),
+        _ => Err("aes256, kms or none"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    #[command(no_binary_name = true)]
+    struct CommandLine {
+        #[command(flatten)]
+        access: AccessArguments,
+    }
+
+    #[test]
+    fn every_option_reaches_the_request() {
+        let line = "--endpoint e --region r --path-style on --credentials c --profile p --credential-source Web-Identity \
+            --authorities a --proxy x --checksums off --sse aws:kms --sse-kms-key k";
+        let options = CommandLine::parse_from(line.split(' ')).access.options().unwrap();
+        assert!(options.given().eq(line.split(' ').step_by(2)));
+        assert_eq!(options.credential_source, Some(SourceKind::WebIdentity));
+        assert_eq!(options.sse, Some(EncryptionKind::Kms));
+        assert!(!options.environment.contains_key("PATH"));
     }
 }

@@ -1,10 +1,8 @@
 //! These tests only compute settings. They open no store.
 
-use clap::Parser;
+use control_api::backups::StoreOptions;
 use object_store::{Access, CredentialSource, Encryption};
 
-use super::arguments::AccessArguments;
-use super::environment::Environment;
 use super::resolution::Target::{self, DefaultBackup, Folder, Link, NamedBackup, NewBucket};
 use super::resolution::resolve;
 
@@ -12,21 +10,23 @@ const LASTING: &str = "AWS_ACCESS_KEY_ID=lasting AWS_SECRET_ACCESS_KEY=s";
 const SESSION: &str = "AWS_ACCESS_KEY_ID=session AWS_SECRET_ACCESS_KEY=s AWS_SESSION_TOKEN=t";
 const METADATA: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1";
 
-#[derive(Parser)]
-#[command(no_binary_name = true)]
-struct CommandLine {
-    #[command(flatten)]
-    access: AccessArguments,
-}
-
+/// `options` are pairs of a flag and its value, as on the command line.
 fn run(variables: &str, options: &str, target: &Target) -> anyhow::Result<(Access, Vec<String>)> {
+    let words: Vec<&str> = options.split([' ', '=']).collect();
+    let field = |[flag, value]: &[&str; 2]| (flag[2..].replace('-', "_"), *value);
     let variables = variables.split(' ').filter_map(|pair| pair.split_once('='));
-    let environment = Environment(variables.map(|(name, value)| (name.into(), value.into())).collect());
-    resolve(
-        &CommandLine::try_parse_from(options.split_whitespace())?.access,
-        &environment,
-        target,
-    )
+    let options = StoreOptions {
+        environment: variables.map(|(name, value)| (name.into(), value.into())).collect(),
+        working_directory: Some("/caller".into()),
+        ..serde_json::from_value(words.as_chunks().0.iter().map(field).collect())?
+    };
+    assert!(
+        options
+            .environment
+            .keys()
+            .all(|name| StoreOptions::reads_variable(name))
+    );
+    resolve(&options, target)
 }
 
 fn new(variables: &str, options: &str) -> Access {
@@ -131,13 +131,8 @@ fn options_override_stored_settings_and_leave_the_rest() {
     );
     assert!(stored.checksums && stored.proxy.is_some());
     assert_eq!(stored.encryption, Some(Encryption::Kms { key: Some("k".into()) }));
-    assert_eq!(stored.authorities, std::path::absolute("ca.pem").ok());
-    let (access, _) = run(
-        "",
-        "--region r --proxy none --sse aws:kms",
-        &DefaultBackup(stored.clone()),
-    )
-    .unwrap();
+    assert_eq!(stored.authorities, Some("/caller/ca.pem".into()));
+    let (access, _) = run("", "--region r --proxy none --sse kms", &DefaultBackup(stored.clone())).unwrap();
     assert_eq!(
         access,
         Access {

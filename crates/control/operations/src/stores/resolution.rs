@@ -5,15 +5,16 @@
 //! - Where the environment and the stored settings disagree, a note reports which of them counts.
 //! - A role's credentials are used only after `--credential-source` has asked for them.
 
-use anyhow::{Context, Error, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result};
+use control_api::backups::{EncryptionKind, SourceKind, StoreOptions};
+use control_api::{error, fail, require};
 use object_store::{Access, CredentialSource, Credentials, Encryption, Profile, ProfileFile, Proxy};
 
-use super::arguments::{AccessArguments, EncryptionKind, SourceKind};
 use super::environment::{Environment, KEY, SECRET};
 
-const FILE_HINT: &str = "hint:  a credentials file has the lines `aws_access_key_id = …` and `aws_secret_access_key = …`; --profile chooses its section";
+const FILE_HINT: &str = "a credentials file has the lines `aws_access_key_id = …` and `aws_secret_access_key = …`; --profile chooses its section";
 
-/// What a command opens.
+/// What an operation opens.
 pub(super) enum Target {
     /// A bucket for which the cluster has no settings.
     NewBucket,
@@ -26,14 +27,10 @@ pub(super) enum Target {
 }
 
 /// The settings, and the notes for the user.
-pub(super) fn resolve(
-    options: &AccessArguments,
-    environment: &Environment,
-    target: &Target,
-) -> Result<(Access, Vec<String>)> {
+pub(super) fn resolve(options: &StoreOptions, target: &Target) -> Result<(Access, Vec<String>)> {
     let mut resolver = Resolver {
         options,
-        environment,
+        environment: &Environment(options),
         target,
         access: Access::default(),
         profile: Profile::default(),
@@ -54,18 +51,22 @@ pub(super) fn resolve(
     Ok((resolver.access, resolver.notes))
 }
 
-fn refuse_options(options: &AccessArguments, allowed: &[&str], target: &str) -> Result<()> {
+fn refuse_options(options: &StoreOptions, allowed: &[&str], target: &str) -> Result<()> {
     match options.given().find(|option| !allowed.contains(option)) {
         Some(option) => {
-            bail!("{option} does not apply to {target}\nhint:  omit it, or name a bucket as s3://BUCKET/PREFIX")
+            fail!(InvalidArgument, "{option} does not apply to {target}"; "omit it, or name a bucket as s3://BUCKET/PREFIX")
         }
         None => Ok(()),
     }
 }
 
+fn invalid_profile(why: String) -> anyhow::Error {
+    error!(InvalidConfiguration, "{why}").into()
+}
+
 struct Resolver<'a> {
-    options: &'a AccessArguments,
-    environment: &'a Environment,
+    options: &'a StoreOptions,
+    environment: &'a Environment<'a>,
     target: &'a Target,
     access: Access,
     /// The profile that the credentials came from; empty if they came from elsewhere.
@@ -96,14 +97,15 @@ impl Resolver<'_> {
         let names_file = self.options.credentials.is_some() || self.options.profile.is_some();
         match (self.options.credential_source, names_file) {
             (Some(SourceKind::File), _) | (None, true) => self.read_profile()?,
-            (Some(_), true) => bail!(
-                "--credentials and --profile conflict with this --credential-source\nhint:  name one source of credentials"
-            ),
+            (Some(_), true) => {
+                fail!(InvalidArgument, "--credentials and --profile conflict with this --credential-source";
+                "name one source of credentials")
+            }
             (Some(SourceKind::Environment), false) => {
                 let key = self.environment.credentials()?;
-                self.use_key(
-                    key.with_context(|| format!("the environment has no credentials\nhint:  set {KEY} and {SECRET}"))?,
-                );
+                self.use_key(key.with_context(
+                    || error!(InvalidArgument, "the environment has no credentials"; "set {KEY} and {SECRET}"),
+                )?);
             }
             (None, false) if matches!(self.target, Target::NewBucket) => self.find_default_key()?,
             (None, false) if matches!(self.target, Target::NamedBackup(_)) => self.rotate_key()?,
@@ -161,8 +163,8 @@ impl Resolver<'_> {
         let (path, file) = match &options.credentials {
             Some(path) => {
                 let path = environment.absolute(path)?;
-                let content =
-                    std::fs::read(&path).map_err(|error| anyhow!("read {}: {error}\n{FILE_HINT}", path.display()))?;
+                let content = std::fs::read(&path)
+                    .map_err(|error| error!(InvalidArgument, "read {}: {error}", path.display(); "{FILE_HINT}"))?;
                 let file = ProfileFile::parse(&content);
                 if !file.has_sections() && options.profile.is_none() && name.take().is_some() {
                     self.note("the credentials file has no sections, so AWS_PROFILE does not apply");
@@ -172,7 +174,7 @@ impl Resolver<'_> {
             None => (environment.credentials_file()?, environment.shared_profiles()?),
         };
         let profile = name.unwrap_or_else(|| ProfileFile::DEFAULT.to_owned());
-        let invalid = |why| anyhow!("{}: {why}\n{FILE_HINT}", path.display());
+        let invalid = |why| error!(InvalidConfiguration, "{}: {why}", path.display(); "{FILE_HINT}");
         self.profile = file.profile(&profile).map_err(invalid)?.clone();
         let key = self.profile.credentials().map_err(invalid)?;
         match options.credential_source {
@@ -197,13 +199,11 @@ impl Resolver<'_> {
         self.choose("--endpoint", options.endpoint.clone(), endpoint, |access| {
             &mut access.endpoint
         });
-        ensure!(
-            self.access.endpoint.is_some() || self.profile.get("services") == Ok(None),
-            "the profile refers to a services section, which is not supported\nhint:  name the server with --endpoint"
-        );
+        require!(self.access.endpoint.is_some() || self.profile.get("services") == Ok(None), Unsupported,
+            "the profile refers to a services section, which is not supported"; "name the server with --endpoint");
         let region = self.ambient(&["AWS_REGION", "AWS_DEFAULT_REGION"])?;
         self.choose("--region", options.region.clone(), region, |access| &mut access.region);
-        let style = self.profile.get("addressing_style").map_err(Error::msg)?;
+        let style = self.profile.get("addressing_style").map_err(invalid_profile)?;
         let path_style = style.filter(|style| style != "auto").map(|style| style == "path");
         self.choose("--path-style", options.path_style, path_style, |access| {
             &mut access.path_style
@@ -236,16 +236,13 @@ impl Resolver<'_> {
             None => self.choose("--proxy", None, environment.proxy(), |access| &mut access.proxy),
             Some("none" | "off") => self.access.proxy = None,
             Some("environment") => {
-                self.access.proxy = Some(
-                    environment
-                        .proxy()
-                        .context("the environment names no proxy\nhint:  set HTTPS_PROXY or HTTP_PROXY")?,
-                );
+                self.access.proxy = Some(environment.proxy().context(
+                    error!(InvalidArgument, "the environment names no proxy"; "set HTTPS_PROXY or HTTP_PROXY"),
+                )?);
             }
             Some(url) if url.contains('@') => {
-                bail!(
-                    "other users can read a password in --proxy\nhint:  set HTTPS_PROXY or HTTP_PROXY, and use --proxy environment"
-                )
+                fail!(InvalidArgument, "other users can read a password in --proxy";
+                    "set HTTPS_PROXY or HTTP_PROXY, and use --proxy environment")
             }
             Some(url) => {
                 self.access.proxy = Some(Proxy {
@@ -266,7 +263,9 @@ impl Resolver<'_> {
         ) {
             (None, None, stored) | (Some(EncryptionKind::Kms), None, stored @ Some(Encryption::Kms { .. })) => stored,
             (None | Some(EncryptionKind::Kms), key, _) => Some(Encryption::Kms { key }),
-            (_, Some(_), _) => bail!("--sse-kms-key conflicts with this --sse\nhint:  use --sse kms, or omit the key"),
+            (_, Some(_), _) => {
+                fail!(InvalidArgument, "--sse-kms-key conflicts with this --sse"; "use --sse kms, or omit the key")
+            }
             (Some(EncryptionKind::Aes256), None, _) => Some(Encryption::Aes256),
             (Some(EncryptionKind::None), None, _) => None,
         };
@@ -281,7 +280,7 @@ impl Resolver<'_> {
             .map(Ok)
             .or_else(of_profile)
             .transpose()
-            .map_err(Error::msg)
+            .map_err(invalid_profile)
     }
 
     fn choose<T: PartialEq>(

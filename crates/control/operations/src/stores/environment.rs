@@ -1,10 +1,11 @@
 //! The environment variables and files that AWS's own tools read.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
+use control_api::backups::StoreOptions;
+use control_api::{error, fail, require};
 use object_store::{Access, CredentialSource, Credentials, ProfileFile, Proxy};
 
 pub(super) const KEY: &str = "AWS_ACCESS_KEY_ID";
@@ -14,19 +15,13 @@ pub(super) const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
 const CONTAINER_METADATA: &str = "http://169.254.170.2";
 
-/// The variables of a process.
-pub(super) struct Environment(pub(super) BTreeMap<String, String>);
+/// The caller's variables and working directory.
+pub(super) struct Environment<'a>(pub(super) &'a StoreOptions);
 
-impl Environment {
-    pub(super) fn of_process() -> Environment {
-        let variables =
-            std::env::vars_os().map(|(name, value)| (name.display().to_string(), value.display().to_string()));
-        Environment(variables.collect())
-    }
-
+impl Environment<'_> {
     /// A variable that is not blank. It is trimmed, because `.env` files and mounted secrets often add a line end.
     pub(super) fn get(&self, name: &str) -> Option<String> {
-        Some(self.0.get(name)?.trim().to_owned()).filter(|value| !value.is_empty())
+        Some(self.0.environment.get(name)?.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
     pub(super) fn first(&self, names: &[&str]) -> Option<String> {
@@ -39,7 +34,13 @@ impl Environment {
             (Ok(rest), Some(home)) => Path::new(&home).join(rest),
             _ => path.as_ref().to_owned(),
         };
-        std::path::absolute(&path).with_context(|| format!("resolve the path {}", path.display()))
+        let path = match &self.0.working_directory {
+            Some(directory) => directory.join(path),
+            None => path,
+        };
+        require!(path.is_absolute(), InvalidArgument, "the path {} is relative, and there is no working directory", path.display();
+            "use an absolute path");
+        Ok(path.components().collect())
     }
 
     pub(super) fn credentials(&self) -> Result<Option<Credentials>> {
@@ -50,7 +51,7 @@ impl Environment {
                 token: self.get(TOKEN),
             })),
             (None, None) => Ok(None),
-            _ => bail!("only one of {KEY} and {SECRET} is set\nhint:  set both, or neither"),
+            _ => fail!(InvalidArgument, "only one of {KEY} and {SECRET} is set"; "set both, or neither"),
         }
     }
 
@@ -88,12 +89,9 @@ impl Environment {
     }
 
     pub(super) fn instance_role(&self) -> Result<CredentialSource> {
-        ensure!(
-            !self
-                .get("AWS_EC2_METADATA_DISABLED")
-                .is_some_and(|value| value.eq_ignore_ascii_case("true")),
-            "AWS_EC2_METADATA_DISABLED forbids --credential-source instance\nhint:  unset it, or use other credentials"
-        );
+        let disabled = self.get("AWS_EC2_METADATA_DISABLED");
+        require!(!disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")), InvalidArgument,
+            "AWS_EC2_METADATA_DISABLED forbids --credential-source instance"; "unset it, or use other credentials");
         let endpoint = self.first(&["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"]);
         Ok(CredentialSource::Instance {
             endpoint: endpoint.unwrap_or_else(|| INSTANCE_METADATA.to_owned()),
@@ -134,8 +132,8 @@ impl Environment {
     }
 
     fn require(&self, name: &str) -> Result<String> {
-        self.get(name).with_context(|| {
-            format!("this --credential-source needs {name}\nhint:  set that variable for this command")
-        })
+        self.get(name).with_context(
+            || error!(InvalidArgument, "this --credential-source needs {name}"; "set that variable for this command"),
+        )
     }
 }

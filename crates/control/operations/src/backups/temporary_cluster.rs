@@ -1,0 +1,67 @@
+//! A cluster that is restored from a snapshot for the duration of one operation.
+
+use anyhow::{Context as _, Result};
+use backup_service::random;
+use control_api::backups::StoreOptions;
+use control_api::clusters::{ClusterOptions, RemoveCluster, RestoreCluster, RestoreSource, StopCluster};
+use control_api::{Notice, Observer};
+
+use crate::context::{Change, Context};
+
+/// Restores the snapshot, runs `work` in the context of the new cluster, and removes that cluster.
+pub(super) fn with_restored<T>(
+    context: &Context<'_>,
+    snapshot: &str,
+    work: impl FnOnce(&Context<'_>) -> Result<T>,
+) -> Result<T> {
+    let name = format!("export-{:08x}", random()? as u32);
+    context.note(format!(
+        "restoring the snapshot as the cluster {name}, which is removed afterwards"
+    ));
+    let inner = Context {
+        // The key belongs to the caller's request, and not to the jobs that it needs.
+        idempotency_key: None,
+        observer: &WithoutSteps(context.observer),
+        ..*context
+    };
+    let restored = restore(&name, snapshot).apply(&inner);
+    restored.with_context(|| format!("restore the snapshot as the cluster {name}"))?;
+    let result = work(&Context {
+        cluster: Some(&name),
+        ..inner
+    });
+    let stopped = StopCluster { name: name.clone() }.apply(&inner);
+    if let Err(error) = stopped.and_then(|_| RemoveCluster { name: name.clone() }.apply(&inner)) {
+        context.warn(format!("the cluster {name} could not be removed: {error:#}"));
+    }
+    result
+}
+
+fn restore(name: &str, snapshot: &str) -> RestoreCluster {
+    RestoreCluster {
+        options: ClusterOptions {
+            name: name.to_owned(),
+            port: None,
+        },
+        source: RestoreSource {
+            url: None,
+            link: None,
+            at: None,
+            snapshot: Some(snapshot.to_owned()),
+            fetch_first: false,
+            store: StoreOptions::default(),
+        },
+        with_jobs: false,
+    }
+}
+
+/// Passes on warnings and progress. The steps describe a cluster that the caller has not asked for.
+struct WithoutSteps<'a>(&'a dyn Observer);
+
+impl Observer for WithoutSteps<'_> {
+    fn notify(&self, notice: Notice) {
+        if !matches!(notice, Notice::Step(_)) {
+            self.0.notify(notice);
+        }
+    }
+}

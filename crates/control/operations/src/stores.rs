@@ -1,0 +1,112 @@
+//! How operations reach an object store. Credentials come from the caller's environment, a file or a role.
+
+mod environment;
+mod outages;
+mod resolution;
+#[cfg(test)]
+mod tests;
+
+use std::os::unix::fs::MetadataExt;
+
+use anyhow::Result;
+use backup_service::{config, explain};
+use cluster_config::layout::Layout;
+pub(crate) use control_api::backups::RESOLVED_ACCESS;
+use control_api::backups::StoreOptions;
+use control_api::error;
+use object_store::{Access, Account, Location, Store};
+
+use crate::context::Context;
+use environment::Environment;
+pub(crate) use outages::{PATIENCE, report_outages};
+use resolution::Target;
+
+/// No daemon inherits these variables.
+pub(crate) const SECRET_VARIABLES: [&str; 4] = [
+    environment::SECRET,
+    environment::TOKEN,
+    environment::CONTAINER_TOKEN,
+    RESOLVED_ACCESS,
+];
+
+/// Parses the URL of a store. The error does not quote it, because it may hold a password.
+pub(crate) fn location(url: &str) -> Result<Location> {
+    Ok(url
+        .parse()
+        .map_err(|why| error!(InvalidArgument, "the store's URL is invalid: {why}"))?)
+}
+
+/// The URL and the settings of the store at `location`, or else of the cluster's backup.
+///
+/// The cluster's backup keeps its stored URL, however `location` spells it.
+pub(crate) fn reach(
+    context: &Context<'_>,
+    layout: &Layout,
+    options: &StoreOptions,
+    location: Option<&Location>,
+) -> Result<(Location, Access)> {
+    let (location, target) = match location {
+        Some(location) => match config::load(layout)?.map(|config| config.settings) {
+            Some(backup) if backup.location.is_same(location) => (
+                backup.location,
+                Target::NamedBackup(with_owners_rights(layout, backup.access)?),
+            ),
+            _ => (location.clone(), Target::NewBucket),
+        },
+        None => {
+            let backup = config::require(layout)?.settings;
+            (
+                backup.location,
+                Target::DefaultBackup(with_owners_rights(layout, backup.access)?),
+            )
+        }
+    };
+    let is_folder = matches!(location, Location::Folder(_));
+    let access = resolve(context, options, if is_folder { &Target::Folder } else { &target })?;
+    Ok((location, access))
+}
+
+/// The settings with which a share link is followed.
+pub(crate) fn for_link(context: &Context<'_>, options: &StoreOptions) -> Result<Access> {
+    resolve(context, options, &Target::Link)
+}
+
+/// Opens a store with the retry policy of operations.
+pub(crate) fn open(location: &Location, access: &Access) -> Result<Box<dyn Store>> {
+    location
+        .open_with(access, PATIENCE)
+        .map_err(|error| explain(error.into()))
+}
+
+/// Warns if daemons will depend on credentials that nothing renews.
+pub(crate) fn warn_if_expiring(context: &Context<'_>, access: &Access, consequence: &str) {
+    if access.has_expiring_key() {
+        context.warn(format!(
+            "these credentials are temporary, and {consequence} when they expire; \
+             use a long-term key, or --credential-source for renewable credentials"
+        ));
+    }
+}
+
+fn resolve(context: &Context<'_>, options: &StoreOptions, target: &Target) -> Result<Access> {
+    if let Some(resolved) = Environment(options).get(RESOLVED_ACCESS) {
+        // The parser's message may quote a secret.
+        let invalid = |_| error!(InvalidArgument, "{RESOLVED_ACCESS} is invalid"; "unset it");
+        return Ok(serde_json::from_str(&resolved).map_err(invalid)?);
+    }
+    let (access, notes) = resolution::resolve(options, target)?;
+    notes.into_iter().for_each(|note| context.note(note));
+    Ok(access)
+}
+
+/// The cluster's user can edit stored settings, so root reads the secret files that they name as that user.
+fn with_owners_rights(layout: &Layout, mut stored: Access) -> Result<Access> {
+    if rustix::process::geteuid().is_root() {
+        let owner = std::fs::metadata(layout.home().directory())?;
+        stored.read_as = Some(Account {
+            user: owner.uid(),
+            group: owner.gid(),
+        });
+    }
+    Ok(stored)
+}

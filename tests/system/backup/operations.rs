@@ -1,0 +1,94 @@
+//! The backup commands as scripts use them: JSON results, error codes and dry runs.
+
+use anyhow::{Context, Result, ensure};
+use harness::Cluster;
+use serde_json::{Value, json};
+
+use crate::backup::backups::{Shelf, files, report};
+
+fn result(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+    let printed = cluster.borealis(&[arguments, &["--json"]].concat())?;
+    serde_json::from_str(&printed).with_context(|| format!("{arguments:?} printed {printed}"))
+}
+
+/// Whether the dry run succeeds with a consequence, for which a terminal would ask for confirmation.
+fn needs_confirmation(cluster: &Cluster, arguments: &[&str]) -> Result<bool> {
+    let plan = result(cluster, &[arguments, &["--dry-run"]].concat())?;
+    ensure!(plan["action"].is_string(), "{arguments:?}: {plan}");
+    Ok(plan["consequence"].is_string())
+}
+
+/// The command and its dry run both fail with this code.
+fn check_refused(cluster: &Cluster, arguments: &[&str], code: &str) -> Result<()> {
+    for options in [&["--json", "--dry-run"][..], &["--json"]] {
+        let output = cluster.borealis_output(&[arguments, options].concat())?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let is_refused = output.status.code() == Some(1) && printed.contains(&format!("\"{code}\""));
+        ensure!(is_refused, "{arguments:?} {options:?}: {printed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn backup_commands_have_results_error_codes_and_dry_runs_that_change_nothing() -> Result<()> {
+    let (shelf, mut cluster) = (Shelf::new("operations")?, Cluster::prepare("backup-operations", &[])?);
+    cluster.start()?;
+    let (url, vault) = (shelf.url("shop"), shelf.url("vault"));
+    check_refused(&cluster, &["backup", "off"], "not-found")?;
+    check_refused(&cluster, &["backup", "to", "s3://a//b"], "invalid-argument")?;
+    check_refused(&cluster, &["backup", "to", &shelf.url("no/parent")], "not-found")?;
+    assert!(!needs_confirmation(&cluster, &["backup", "to", &url])?);
+    assert!(report(&cluster)?.is_null() && !shelf.path("shop").exists());
+
+    let configured = result(&cluster, &["backup", "to", &url, "--keep", "2d"])?;
+    assert_eq!(
+        (&configured["cluster"], &configured["url"]),
+        (&json!("main"), &json!(url))
+    );
+    assert!(result(&cluster, &["backup", "now"])?["archive"]["spans"][0].is_object());
+    assert!(needs_confirmation(&cluster, &["backup", "to", &url, "--keep", "1d"])?);
+    assert!(!needs_confirmation(&cluster, &["backup", "to", &url, "--keep", "3d"])?);
+    assert!(needs_confirmation(&cluster, &["backup", "off"])?);
+    assert_eq!(report(&cluster)?["keep_seconds"], 2 * 86_400);
+
+    assert!(!needs_confirmation(&cluster, &["snapshot", "create", "kept"])?);
+    check_refused(&cluster, &["snapshot", "remove", "kept"], "not-found")?;
+    assert_eq!(
+        result(&cluster, &["snapshot", "create", "kept"])?,
+        json!({"name": "kept", "url": url})
+    );
+    check_refused(&cluster, &["snapshot", "create", "kept"], "already-exists")?;
+    check_refused(&cluster, &["snapshot", "share", "kept"], "unsupported")?;
+    check_refused(&cluster, &["snapshot", "copy", "kept", "--to", &url], "already-exists")?;
+    assert!(needs_confirmation(&cluster, &["snapshot", "remove", "kept"])?);
+
+    std::fs::create_dir(shelf.path("vault"))?;
+    for command in ["copy", "export"] {
+        assert!(!needs_confirmation(
+            &cluster,
+            &["snapshot", command, "kept", "--to", &vault]
+        )?);
+    }
+    assert!(files(&shelf.path("vault"))?.is_empty());
+    let copied = result(&cluster, &["snapshot", "copy", "kept", "--to", &vault])?;
+    assert_eq!(
+        result(&cluster, &["snapshot", "list", "--from", &vault])?[0]["bytes"],
+        copied["bytes"]
+    );
+    let verified = result(&cluster, &["backup", "verify"])?;
+    assert!(verified["error"].is_null() && verified["snapshots"] == 1, "{verified}");
+
+    let wal = shelf.path("wal").display().to_string();
+    assert!(!needs_confirmation(&cluster, &["wal", "export", "--into", &wal])?);
+    assert!(!shelf.path("wal").exists());
+    let exported = result(&cluster, &["wal", "export", "--into", &wal])?;
+    assert_eq!(exported["files"], files(&shelf.path("wal"))?.len());
+    check_refused(&cluster, &["log", "export", "--into", &wal], "already-exists")?;
+
+    assert_eq!(
+        result(&cluster, &["backup", "off"])?,
+        json!({"cluster": "main", "url": url})
+    );
+    assert!(report(&cluster)?.is_null());
+    Ok(())
+}
