@@ -10,15 +10,16 @@ pub struct Area {
 }
 
 const AREAS: &[Area] = &[
-    Area::new("backup", "archive object-store"),
+    Area::new("backup", "archive backup-service export object-store"),
     Area::new("chaos", "chaos differential"),
+    Area::new("control", "agent cluster-config control-api daemons operations planner"),
     Area::new("failover", "compute metadata-store node-link supervision"),
     Area::new(
         "mariadb",
         "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages",
     ),
     Area::new("network", "pg-session proxy"),
-    Area::new("operations", "borealis packaging pg-settings telemetry"),
+    Area::new("operations", "borealis command-line packaging pg-settings telemetry"),
     Area::new("pooling", "proxy"),
     Area::new(
         "postgresql",
@@ -37,6 +38,7 @@ const AREAS: &[Area] = &[
         "tools",
         "bench fuzz harness pgrx-pg-config shipped-library stock support xtask",
     ),
+    Area::new("upgrade", "upgrade"),
 ];
 
 impl Area {

@@ -16,7 +16,7 @@ use super::report::Outcome;
 /// The program whose top-level modules are areas.
 const SYSTEM: &str = "system";
 /// The programs whose tests each get a process, because each starts a cluster.
-const CLUSTER_PROGRAMS: [&str; 2] = [SYSTEM, "mariadb"];
+const CLUSTER_PROGRAMS: [&str; 3] = [SYSTEM, "mariadb", "upgrade"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One process: a single test of a cluster, or the wanted tests of any other program.

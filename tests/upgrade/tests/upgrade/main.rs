@@ -1,0 +1,9 @@
+//! Compatibility with the last release: its stored data opens, and its commands, JSON fields and metrics still exist.
+//!
+//! `tests/upgrade/record-release.sh` recorded the files in `releases/` with the program of that release.
+
+mod commands;
+mod migration;
+mod output;
+mod release;
+mod stored_data;

@@ -1,0 +1,44 @@
+//! The directory and the backup repository of the last release open with this build.
+
+use anyhow::Result;
+use harness::Cluster;
+
+use crate::release::{self, MAIN_ROWS, ROWS, SNAPSHOT_ROWS};
+
+#[test]
+fn a_stored_directory_opens_and_accepts_writes() -> Result<()> {
+    let mut cluster = release::unpack("upgrade")?;
+    cluster.start()?;
+    release::check_contents(&cluster)?;
+    cluster.borealis(&["backtrack", "--list"])?;
+
+    let clusters = ["main", "staging"];
+    for name in clusters {
+        release::sql_on(
+            &cluster,
+            name,
+            &format!("CREATE TABLE upgraded AS SELECT '{name}' AS name"),
+        )?;
+    }
+    // The second start reads what the migration wrote.
+    cluster.borealis(&["down"])?;
+    cluster.start()?;
+    release::check_contents(&cluster)?;
+    for name in clusters {
+        assert_eq!(release::sql_on(&cluster, name, "TABLE upgraded")?, name);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_stored_backup_and_its_snapshot_are_restored() -> Result<()> {
+    let stored = release::unpack("repository")?;
+    let repository = release::repository(&stored);
+    let mut cluster = Cluster::prepare("restored", &[])?.without_reader();
+    cluster.start_with(&["--restore", &repository])?;
+    assert_eq!(cluster.sql(ROWS)?, MAIN_ROWS);
+
+    cluster.borealis(&["restore", "earlier", "--from", &repository, "--snapshot", "kept"])?;
+    assert_eq!(release::sql_on(&cluster, "earlier", ROWS)?, SNAPSHOT_ROWS);
+    Ok(())
+}
