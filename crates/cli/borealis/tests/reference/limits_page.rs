@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 use storage_node::StorageConfig;
 use volume::stripes::{Geometry, STRIPES_BEYOND_SIZE};
 
-use agent::failover::BEHIND_MAX;
 use cluster_config::layout::{CLUSTERS_MAX, DIRECTORY_BYTES_MAX, ENDPOINTS_MAX};
 
 /// With it in the environment the pages are written, not compared: `cargo xtask limits`.
@@ -357,7 +356,7 @@ fn fixed() -> String {
         ("Custom endpoints", ENDPOINTS_MAX.to_string(), "The request is refused."),
         (
             "Replica lag of a failover target, in WAL",
-            size(BEHIND_MAX.0),
+            size(planner::failover::REPLAY_BACKLOG_MAX.0),
             "The reader is not promoted.",
         ),
         (

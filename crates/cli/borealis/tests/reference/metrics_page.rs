@@ -11,38 +11,38 @@ const RENEW: &str = "BOREALIS_RENEW_METRICS_PAGE";
 const BEGINNING: &str = "\
 # Metrics
 
-*This page is made from the declarations in the code by `cargo xtask metrics`; a test holds it to them.*
+*`cargo xtask metrics` generates this page from the declarations in the code. Do not edit it by hand.*
 
-Every daemon tells its metrics in Prometheus' text format: `GET /metrics`, on a loopback address and port of its own.
-`borealis status --json` names them, in the field `metrics` of each storage node, each instance, `control`, `proxy`, `backup` and
-`agent`; they stay the same for the life of the cluster. There is no password, and nothing of a client is told: no name, no
-address, no statement. Of what happened, counts begin anew with each process.
+Every daemon serves its metrics in the Prometheus text format at `GET /metrics`, on a loopback port of its own.
+`borealis status --json` reports the addresses in the field `metrics` of each storage node, each instance, `control`, `proxy`,
+`backup` and `agent`. They do not change during the life of the cluster. The endpoints require no authentication and expose no
+user names, client addresses or statements. Counters are reset when a process restarts.
 
 ```console
 $ curl -s http://$(borealis status --json | jq -r .storage[0].metrics)/metrics
 $ borealis status --json | jq '[.. | .metrics? | strings]'   # the targets, for Prometheus' `file_sd_configs`
 ```
 
-A first set of alerts:
+Start with these alerts:
 
-| expression | what it says |
+| Expression | Meaning |
 |---|---|
-| `volume_quorum == 0` | commits wait, or the volume could not be opened |
-| `instance_available == 0` | PostgreSQL does not run |
-| `storage_segments{state=~\"stranded\\|damaged\"} > 0` | a copy that does not get well by itself |
-| `storage_journal_stopped == 1` | a node takes no more log |
-| `storage_disk_free_bytes / storage_disk_size_bytes < 0.1` | a disk fills up |
-| `agent_daemon_failing == 1` | a daemon dies again and again |
-| `backup_age_seconds > 120` | the last commits cannot be restored |
-| `backup_lag_bytes / backup_backlog_limit_bytes > 0.5` | the backup is on its way to a gap |
-| `backup_gaps > 0 or backup_failing == 1` | some seconds cannot be restored, or the store does not do its part |
-| `rate(storage_fetches_failed_total[5m]) > 0` | a restored cluster lacks data that its backup does not give |
-| `histogram_quantile(0.99, rate(volume_commit_seconds_bucket[5m])) > 0.1` | commits are slow |
+| `volume_quorum == 0` | A quorum is lost. Commits wait, or volume recovery cannot complete. |
+| `instance_available == 0` | The database server is not running. |
+| `storage_segments{state=~\"stranded\\|damaged\"} > 0` | A segment is far behind or has lost data. |
+| `storage_journal_stopped == 1` | A storage node has stopped accepting WAL. |
+| `storage_disk_free_bytes / storage_disk_size_bytes < 0.1` | A disk is nearly full. |
+| `agent_daemon_failing == 1` | A daemon fails repeatedly. |
+| `backup_age_seconds > 120` | Recent commits cannot be restored from the backup. |
+| `backup_lag_bytes / backup_backlog_limit_bytes > 0.5` | The backup lags so far that a gap may result. |
+| `backup_gaps > 0 or backup_failing == 1` | A period cannot be restored, or the backup is failing. |
+| `rate(storage_fetches_failed_total[5m]) > 0` | A restored cluster cannot fetch data from its backup. |
+| `histogram_quantile(0.99, rate(volume_commit_seconds_bucket[5m])) > 0.1` | The p99 commit latency exceeds 100 ms. |
 
-The write amplification of a node is the bytes of layers that it wrote for each byte of log, and one more for the journal:
+The write amplification of a node is the layer data that it writes for each byte of WAL, plus one for the journal:
 `sum without (from) (rate(storage_layer_written_bytes_total[1h])) / rate(storage_log_append_bytes_sum[1h]) + 1`.
 
-A histogram `NAME` is told as `NAME_bucket`, by its label `le`, `NAME_sum` and `NAME_count`.
+A histogram `NAME` is exposed as `NAME_bucket` (with the label `le`), `NAME_sum` and `NAME_count`.
 ";
 
 /// Every daemon, and its table.
@@ -63,7 +63,7 @@ fn page() -> String {
     for (title, table) in chapters() {
         write!(
             page,
-            "\n## {title}\n\n| metric | kind | labels | |\n|---|---|---|---|\n"
+            "\n## {title}\n\n| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
         )
         .expect("a string");
         for metric in table {
@@ -87,7 +87,7 @@ fn path() -> PathBuf {
 }
 
 #[test]
-fn the_operators_page_tells_every_metric() {
+fn the_page_lists_every_metric() {
     let page = page();
     if std::env::var_os(RENEW).is_some() {
         std::fs::write(path(), &page).expect("the page can be written");
