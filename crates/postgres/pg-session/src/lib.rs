@@ -1,8 +1,8 @@
 //! What a client's session is, written where it outlives the backend.
 //!
-//! The endpoint attaches a client's socket to a backend, with which it shares a file in memory: the shared session state. All bytes between client
-//! and backend pass through it, and the backend notes there how far the conversation is and what the session has. When the backend is gone,
-//! the endpoint brings that to the next one's shared state. That holds for TLS, too: keys and the numbers of the records stand there.
+//! The proxy attaches a client's socket to a backend, with which it shares a file in memory: the *shared session state*. All bytes between
+//! client and backend pass through it, and the backend records there how far the conversation is and what the session has. When the
+//! backend exits, the proxy copies the session into the next backend's shared state. That includes the keys and record numbers of TLS.
 //!
 //! Invariants:
 //! - A backend may be killed at any instruction. What it published last, with the kernel's counts, is true then.

@@ -256,7 +256,7 @@ impl PoolSlot {
         time_slice.expect("the slot keeps its pool")
     }
 
-    /// Begins a multiplexed group on its free backend, if one is to begin there. Gives the multiplexed group's number.
+    /// Begins a multiplexed group on its free backend, if one is to begin there. Gives the group's number.
     pub(crate) fn gather(&self, sender: impl FnOnce() -> GroupSender) -> Option<u64> {
         let pool_key = self.pool_key.as_ref()?;
         self.pool.change(|slots, now| slots.gather(now, pool_key, sender))

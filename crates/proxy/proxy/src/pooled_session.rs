@@ -130,7 +130,7 @@ impl PooledSession {
         self.change(|entry| entry.set_backend(pid, Some(stay)));
     }
 
-    /// Takes the session off the shared state of a backend that has given it back, or has ended.
+    /// Takes the session out of the shared state of a backend that has given it back, or has ended.
     pub(crate) fn detach(&self, shared_state: &SharedStateFile) -> io::Result<DetachedSession> {
         let detached_session = shared_state.pack()?;
         self.change(|entry| {

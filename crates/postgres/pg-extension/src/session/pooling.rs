@@ -1,9 +1,9 @@
-//! A client that the endpoint has attached to this backend, and that outlives it.
+//! Connection pooling in the backend: the proxy attaches a client to this backend, and the client's session outlives it.
 //!
-//! Everything between the two passes through the client's shared state (`transport`), on which the backend also notes what statements do
-//! (`statements`) and what the session has (`session`). A backend that gets a shared state that was written on goes on from there
-//! (`resumption`), also one that has had other clients before (`sharing`). That may also let a new client in (`login`), or have several
-//! at once (`multiplexing`), which take `scheduling`.
+//! All traffic passes through the client's shared session state (`transport`), in which the backend also records what statements do
+//! (`statements`) and what the session has (`session`). A backend that receives the state of an existing session continues that session
+//! (`resumption`), even if it has served other clients before (`sharing`). A backend may also authenticate a new client (`login`), or
+//! serve several clients at once (`multiplexing`) in time slices (`scheduling`).
 //!
 //! Sessions share only the state of a backend that is known to be safe (`caches`, `libraries`, `random`, `pins`).
 //! docs/reference/pooled-session-state.md lists it.

@@ -51,7 +51,7 @@ impl Attached {
         }
     }
 
-    /// Gives the client to a new backend, with the shared state on which it stands.
+    /// Gives the client to a new backend, with the shared state that holds its session.
     pub(super) async fn to_new(
         client: std::net::TcpStream,
         slot: PoolSlot,
