@@ -151,7 +151,7 @@ fn mistakes_are_answered_with_what_to_do() -> Result<()> {
     refused(
         &cluster,
         &["failover", "--to", "instance-7"],
-        &["instance-7 is no reader", "leave --to away"],
+        &["instance-7 is not a reader", "borealis reader list"],
     )?;
     refused(&cluster, &["logs", "nobody"], &["nobody has no log", "storage-1"])?;
     let port = cluster.port().to_string();
@@ -373,7 +373,7 @@ fn an_ordinary_user_has_a_cluster_at_home() -> Result<()> {
     let refused = Command::new(program()).arg("up").arg("--dir").arg(&cluster).output()?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(
-        !refused.status.success() && said.contains("belongs to somebody else"),
+        !refused.status.success() && said.contains("belongs to another user and is not empty"),
         "{said}"
     );
     Ok(())

@@ -2,11 +2,13 @@
 
 mod alter_system;
 mod commands;
+mod config;
 mod directories;
 mod first_light;
 mod half_way_import;
 mod hardened_hosts;
 mod health;
+mod instance_operations;
 mod metrics;
 mod ownership;
 mod password;

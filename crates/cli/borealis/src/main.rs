@@ -1,5 +1,7 @@
 //! The program `borealis`. It links the command line, the daemons and the engines' libraries into one file.
 
+mod backend;
+
 use std::process::ExitCode;
 
 use cluster_config::engines::Libraries;
@@ -10,7 +12,7 @@ const LIBRARIES: Libraries = Libraries {
 };
 
 fn main() -> ExitCode {
-    command_line::main(build_version::text!(), LIBRARIES)
+    command_line::main(build_version::text!(), &backend::Local { libraries: LIBRARIES })
 }
 
 #[cfg(test)]

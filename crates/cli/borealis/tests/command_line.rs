@@ -333,3 +333,98 @@ fn a_second_up_on_a_running_directory_is_refused() {
     agent.write_file(&pid_file, &sandbox.cluster()).expect("a file");
     check_failed(&sandbox.run(&["up"]), &["is running already", "borealis down"]);
 }
+
+/// The code of the error that a command has reported as JSON.
+fn error_code(output: &Output, exit_code: i32) -> String {
+    assert_eq!(output.status.code(), Some(exit_code), "{output:?}");
+    assert!(output.stdout.is_empty(), "{output:?}");
+    let report: serde_json::Value = serde_json::from_slice(&output.stderr).expect("standard error is JSON");
+    let error = &report["error"];
+    assert!(error["message"].is_string() && error.get("hint").is_some(), "{report}");
+    error["code"].as_str().expect("a code").to_owned()
+}
+
+#[test]
+fn with_json_an_error_has_a_code() {
+    let sandbox = Sandbox::new("json");
+    for (arguments, exit_code, code) in [
+        (&["--json", "status"][..], 1, "not-found"),
+        (&["down", "--json"], 1, "not-found"),
+        (&["up", "--json", "--readers", "16"], 1, "limit-exceeded"),
+        (
+            &["up", "--json", "--engine", "mariadb", "--readers", "1"],
+            1,
+            "unsupported",
+        ),
+        (&["up", "--json", "--allow", "everybody"], 1, "invalid-argument"),
+        (&["up", "--json", "--port", "70000"], 2, "invalid-argument"),
+        (&["fly", "--json"], 2, "invalid-argument"),
+    ] {
+        assert_eq!(error_code(&sandbox.run(arguments), exit_code), code, "{arguments:?}");
+    }
+    assert!(!sandbox.cluster().exists());
+}
+
+#[test]
+fn an_option_that_a_command_cannot_honour_is_refused() {
+    let sandbox = Sandbox::new("options");
+    check_failed(&sandbox.run(&["psql", "--dry-run"]), &["has no dry run"]);
+    check_failed(&sandbox.run(&["agent", "--dry-run"]), &["has no dry run"]);
+    check_failed(
+        &sandbox.run(&["sql", "--idempotency-key", "k"]),
+        &["takes no idempotency key"],
+    );
+    for arguments in [&["sql", "--json"][..], &["logs", "--json", "-f", "proxy"]] {
+        assert_eq!(error_code(&sandbox.run(arguments), 1), "invalid-argument");
+    }
+}
+
+#[test]
+fn the_environment_names_the_directory_unless_an_option_does() {
+    let sandbox = Sandbox::new("variable");
+    let other = sandbox.folder.join("other");
+    let mut status = Command::new(sandbox.folder.join("borealis"));
+    let by_variable = status.arg("status").env("BOREALIS_DIR", &other).output();
+    check_failed(&by_variable.expect("the program runs"), &[&other.to_string_lossy()]);
+    let by_option = sandbox.command(&["status"]).env("BOREALIS_DIR", &other).output();
+    check_failed(
+        &by_option.expect("the program runs"),
+        &[&sandbox.cluster().to_string_lossy()],
+    );
+}
+
+#[test]
+fn a_dry_run_of_up_checks_the_request_and_creates_nothing() {
+    let sandbox = Sandbox::new("dry");
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = listener.local_addr().expect("it listens").port().to_string();
+    let arguments = ["up", "--dry-run", "--json", "--port", &port];
+    assert_eq!(error_code(&sandbox.run(&arguments), 1), "already-exists");
+    drop(listener);
+    let output = sandbox.run(&arguments);
+    let plan: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    assert!(
+        plan["action"].as_str().is_some_and(|action| action.contains(&port)),
+        "{plan}"
+    );
+    assert!(!sandbox.cluster().exists());
+}
+
+#[test]
+fn help_lists_every_command_once_with_fault_injection_last() {
+    let mut program = command_line::definition();
+    let visible = program.get_subcommands().filter(|command| !command.is_hide_set());
+    let rows: Vec<String> = visible.map(|command| format!("\n  {} ", command.get_name())).collect();
+    let help = program.render_help().to_string();
+    for row in rows {
+        assert_eq!(help.matches(&row).count(), 1, "{row} in {help}");
+    }
+    let last = help
+        .split("\n\n")
+        .take_while(|section| !section.starts_with("Options:"))
+        .last();
+    assert!(
+        last.is_some_and(|section| section.starts_with("Fault injection:\n  kill")),
+        "{help}"
+    );
+}

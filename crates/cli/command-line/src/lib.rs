@@ -1,39 +1,43 @@
-//! The commands of the program: arguments and output.
+//! The command line: it parses arguments, calls the control plane, and prints the results.
 //!
-//! | module | job |
+//! | Module | Purpose |
 //! |---|---|
-//! | `command` | what a person asks for |
-//! | `output` | what a command says, also when nobody listens |
-//! | `help` | what `--help` teaches beside the names of things |
+//! | `command` | The arguments, the help and the text output of each command. |
+//! | `options` | The global options. |
+//! | `session` | Runs an operation as the global options ask. |
+//! | `output`, `progress`, `failure` | Results, progress and errors. |
+//! | `help` | The first page of `--help`. |
+//! | `backend` | What the program provides to this crate. |
+//!
+//! Invariant: this crate reaches a cluster only through the requests of `control_api`.
 
-// First: its macros count for what follows.
+// This module comes first, because the others use its macros.
 #[macro_use]
 mod output;
 
+mod backend;
 mod command;
 mod failure;
 mod help;
 mod options;
+mod owner;
+mod private_file;
 mod progress;
 mod session;
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use cluster_config::engine_name::EngineFacts;
+use control_api::require;
 
-use cluster_config::engine_name::Feature;
-use cluster_config::engines::Libraries;
-use cluster_config::layout::{self, Cluster, Layout};
-use cluster_config::surface::daemon::Kind;
+pub use backend::Backend;
 use options::GlobalOptions;
 use session::Session;
-use cluster_config::surface::order::Verb;
 
 /// PostgreSQL or MariaDB on a six-way replicated, log-structured storage volume.
 #[derive(Parser)]
-#[command(version, after_help = help::ALL)]
+#[command(name = "borealis", version)]
 struct Arguments {
     #[command(flatten)]
     options: GlobalOptions,
@@ -43,17 +47,20 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Make the cluster if it is not there, start everything, and print where to connect.
+    /// Create the cluster if it does not exist, start it, and print its endpoints.
     Up(command::up::UpArguments),
-    /// Stop everything, within a minute even without a quorum, and keep the data.
-    #[command(after_help = help::DOWN)]
+    /// Stop all daemons, and keep the data.
+    #[command(after_help = command::down::HELP)]
     Down,
+    /// Show or change the settings of Borealis.
+    #[command(after_help = command::config::help())]
+    Config {
+        #[command(subcommand)]
+        what: Option<command::config::ConfigCommand>,
+    },
     /// Show cluster health, instances and endpoints.
-    #[command(after_help = help::STATUS)]
+    #[command(after_help = command::status::HELP)]
     Status {
-        /// As JSON, for scripts.
-        #[arg(long)]
-        json: bool,
         /// Print only the health, and exit with 0 (healthy), 3 (degraded), 4 (unavailable) or 5 (stopped).
         #[arg(long)]
         check: bool,
@@ -63,266 +70,204 @@ enum Command {
     Restart {
         /// writer, reader-1, storage-1, control, proxy, backup and so on [default: all instances]
         name: Option<String>,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
     },
     /// Apply changed settings without a restart, and list those that need one.
     #[command(after_help = command::restart::RELOAD_HELP)]
-    Reload {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
+    Reload,
     /// Print the URL of an endpoint, with its password.
     #[command(after_help = command::connection_string::HELP)]
     ConnectionString {
         /// cluster, reader, or the name of a custom endpoint.
         #[arg(default_value = "cluster")]
         endpoint: String,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
     },
     /// Reset the administrator's password.
     Password {
         #[command(subcommand)]
         what: command::password::PasswordCommand,
     },
-    /// Kill a process with SIGKILL; it is started again. `kill writer` hits the server, `kill instance-1` its
-    /// instance process.
-    #[command(after_help = help::KILL)]
-    Kill {
-        /// storage-1 and so on, instance-1 and so on, writer, control or proxy.
-        name: String,
-    },
-    /// Stop a process; it stays down until `start`.
-    #[command(after_help = help::STOP)]
-    Stop {
-        /// storage-1 and so on, instance-1 and so on, writer, control or proxy.
-        name: String,
-    },
-    /// Start a process that was stopped, or wake one that was paused.
-    #[command(after_help = help::START)]
-    Start {
-        /// storage-1 and so on, instance-1 and so on, writer, control or proxy.
-        name: String,
-    },
-    /// Freeze every process of NAME with SIGSTOP, until `start`.
-    #[command(after_help = help::PAUSE)]
-    Pause {
-        /// storage-1 and so on, instance-1 and so on, writer, control or proxy.
-        name: String,
-    },
-    /// Take a whole zone of storage nodes away, or bring it back.
-    #[command(after_help = help::ZONE)]
+    /// Kill a daemon or the writer's server with SIGKILL; it restarts automatically.
+    #[command(after_help = command::daemon::KILL_HELP)]
+    Kill(command::daemon::DaemonArguments),
+    /// Stop a daemon until `start`.
+    #[command(after_help = command::daemon::STOP_HELP)]
+    Stop(command::daemon::DaemonArguments),
+    /// Start a stopped daemon, or resume a paused one.
+    #[command(after_help = command::daemon::START_HELP)]
+    Start(command::daemon::DaemonArguments),
+    /// Freeze all processes of a daemon with SIGSTOP until `start`.
+    #[command(after_help = command::daemon::PAUSE_HELP)]
+    Pause(command::daemon::DaemonArguments),
+    /// Simulate the failure of an availability zone, or restore it.
+    #[command(after_help = command::daemon::ZONE_HELP)]
     Az {
         #[command(subcommand)]
-        what: ZoneCommand,
+        what: command::daemon::ZoneCommand,
     },
-    /// Show, add, replace, drain or remove storage nodes.
-    #[command(after_help = help::STORAGE)]
+    /// List, add, replace, drain, scrub or remove storage nodes.
+    #[command(after_help = command::storage::HELP)]
     Storage {
         #[command(subcommand)]
         what: command::storage::StorageCommand,
     },
-    /// Make the log that PostgreSQL wrote again from the storage nodes.
+    /// Export PostgreSQL's write-ahead log (WAL) from the storage nodes.
+    #[command(name = "wal", visible_alias = "log")]
     Log {
         #[command(subcommand)]
         what: command::log::LogCommand,
     },
-    /// Show for how long old versions of pages, and the log, are kept, or keep them for another time.
-    #[command(after_help = help::RETENTION)]
+    /// Show or change the retention period for backtracks and clones.
+    #[command(after_help = command::retention::HELP)]
     Retention {
-        /// 0, or a time such as 90s, 10m or 72h.
+        /// The new period: 0, or a duration such as 90s, 10m or 72h.
         #[arg(value_name = "TIME", value_parser = command::values::retention)]
         time: Option<u64>,
     },
-    /// Go back to an earlier second of the retention window, or forward again.
+    /// Return the cluster to an earlier time of its retention period, or undo that.
     Backtrack(command::backtrack::BacktrackArguments),
-    /// Make a further cluster, as another one is or was, without copying it.
+    /// Create a copy-on-write clone of a cluster, as it is or was.
     Clone(command::clone::CloneArguments),
-    /// Show, stop, start or remove the clusters of the directory.
+    /// Show the event log: changes, jobs and failovers.
+    Events(command::events::EventsArguments),
+    /// Show running and recent jobs, such as clones and restores.
+    #[command(after_help = command::events::JOBS_HELP)]
+    Jobs,
+    /// List, set or remove the tags of a cluster, an instance or an endpoint.
+    Tag(command::tag::TagArguments),
+    /// Create, list, describe, stop, start or remove clusters.
     #[command(after_help = command::cluster::HELP)]
     Cluster {
         #[command(subcommand)]
         what: command::cluster::ClusterCommand,
     },
-    /// Show the cluster's continuous backup, begin or end it, or check it.
+    /// Show, configure, verify or stop the cluster's continuous backup.
     #[command(after_help = command::backup::HELP)]
     Backup(command::backup::BackupArguments),
-    /// Make a further cluster from a backup or a snapshot.
+    /// Create a cluster from a backup or a snapshot (point-in-time restore).
     Restore(command::restore::RestoreArguments),
-    /// Keep states of the cluster in its backup for good, and pass them on.
+    /// Create, list, copy, share and export snapshots.
     #[command(after_help = command::snapshot::HELP)]
     Snapshot {
         #[command(subcommand)]
         what: command::snapshot::SnapshotCommand,
     },
-    /// Show what keeps PostgreSQL from starting, and what has changed since it started last; or put that back.
+    /// Check PostgreSQL's settings, or restore those of its last successful start.
     #[command(after_help = command::settings::HELP)]
     Settings {
         #[command(subcommand)]
         what: Option<command::settings::SettingsCommand>,
     },
-    /// Add or remove readers.
-    #[command(after_help = help::READER)]
+    /// List, add or remove readers (read replicas).
+    #[command(after_help = command::reader::HELP)]
     Reader {
         #[command(subcommand)]
         what: command::reader::ReaderCommand,
     },
-    /// Show, add or remove endpoints.
-    #[command(after_help = help::ENDPOINT)]
+    /// List, add or remove endpoints.
+    #[command(after_help = command::endpoint::HELP)]
     Endpoint {
         #[command(subcommand)]
         what: command::endpoint::EndpointCommand,
     },
     /// List the sessions of the endpoints, or terminate them.
-    #[command(after_help = help::CLIENTS)]
+    #[command(after_help = command::clients::HELP)]
     Clients(command::clients::ClientsArguments),
-    /// Fence the writer, and make a reader or a new instance the next one.
-    #[command(after_help = help::FAILOVER)]
+    /// Promote a reader, or start a new writer, in a planned failover.
+    #[command(visible_alias = "switchover", after_help = command::reader::FAILOVER_HELP)]
     Failover {
-        /// The reader that is to be the writer [default: the one of the lowest tier]
+        /// The reader to promote [default: an available reader of the lowest tier]
         #[arg(long, value_name = "NAME")]
         to: Option<String>,
     },
-    /// Run the engine's client on the cluster endpoint: psql, or mariadb.
-    #[command(after_help = help::SQL)]
-    Sql {
-        /// Arguments for the client, behind `--`.
-        #[arg(last = true)]
-        arguments: Vec<String>,
-    },
+    /// Run the engine's client, psql or mariadb, on the cluster endpoint.
+    #[command(after_help = command::sql::SQL_HELP)]
+    Sql(command::sql::SqlArguments),
     /// Run psql on the cluster endpoint.
-    #[command(after_help = help::PSQL)]
-    Psql {
-        /// Arguments for psql, behind `--`.
-        #[arg(last = true)]
-        arguments: Vec<String>,
-    },
-    /// Show the log of a process.
-    #[command(after_help = help::LOGS)]
-    Logs {
-        /// Go on showing what is added, until Ctrl-C.
-        #[arg(short, long)]
-        follow: bool,
-        /// storage-1 and so on, instance-1 and so on, writer, control, proxy or agent.
-        name: String,
-    },
-    /// Show the versions of this build and of the formats that it reads.
-    #[command(after_help = help::VERSION)]
+    #[command(after_help = command::sql::PSQL_HELP)]
+    Psql(command::sql::SqlArguments),
+    /// Show the log of a daemon.
+    Logs(command::logs::LogsArguments),
+    /// Show the versions of this build and of its formats.
+    #[command(after_help = command::version::HELP)]
     Version,
-    /// Keep everything of a cluster running. Started by `up`.
+    /// Supervise the daemons of the directory. `up` starts it.
     #[command(hide = true)]
     Agent,
-    /// One of the daemons. Started by the agent.
+    /// Run one daemon. The agent starts it.
     #[command(hide = true)]
     Role {
         /// storage, control, instance, proxy or backup.
-        kind: Kind,
+        kind: String,
         /// Its name.
         name: String,
     },
 }
 
-impl Command {
-    /// What it needs of the cluster's engine.
-    fn feature(&self) -> Option<Feature> {
-        match self {
-            Command::Psql { .. } => Some(Feature::Psql),
-            Command::Reader { .. } => Some(Feature::Readers),
-            Command::Clients(_) => Some(Feature::LentClients),
-            Command::Log { .. } => Some(Feature::LogExport),
-            Command::Settings { .. } => Some(Feature::SettingsHistory),
-            Command::Snapshot {
-                what: command::snapshot::SnapshotCommand::Export(_),
-            } => Some(Feature::SnapshotExport),
-            _ => None,
-        }
-    }
-}
-
-#[derive(Subcommand)]
-enum ZoneCommand {
-    /// Kill the storage nodes of a zone and keep them down.
-    Fail {
-        /// Which.
-        #[arg(value_parser = ["a", "b", "c"])]
-        zone: String,
-    },
-    /// Start them again.
-    Restore {
-        /// Which.
-        #[arg(value_parser = ["a", "b", "c"])]
-        zone: String,
-    },
-}
-
 /// The definition of the command line, for whatever is made from it: completions of shells, manual pages.
 pub fn definition() -> clap::Command {
-    Arguments::command()
+    help::with_groups(Arguments::command())
 }
 
 /// The whole program: does what its command line asks for. `version` is an argument so that a commit does not rebuild this crate.
-pub fn main(version: &'static str, libraries: Libraries) -> ExitCode {
+pub fn main(version: &'static str, backend: &dyn Backend) -> ExitCode {
     let matches = definition().version(version).try_get_matches();
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         Err(error) => return failure::report_usage(&error),
     };
     let is_json = arguments.options.json;
-    run(arguments, libraries)
+    run(arguments, backend)
         .and_then(|code| output::finish().map(|()| code))
         .unwrap_or_else(|error| failure::report(error.into(), is_json))
 }
 
-fn run(arguments: Arguments, libraries: Libraries) -> Result<ExitCode> {
-    let home = Layout::new(arguments.options.directory()?);
-    let service = Box::new(operations::Operations::new(home.directory().to_owned(), libraries));
-    let session = Session::new(service, arguments.options);
-    let layout = home.named(session.cluster.as_deref().unwrap_or(layout::FIRST_NAME))?;
-    if let Some(feature) = arguments.command.feature() {
-        Cluster::load(&layout)?.engine.require(feature)?;
-    }
+fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
+    let directory = arguments.options.directory()?;
+    let session = Session::new(backend.service(&directory), directory, arguments.options);
     match arguments.command {
-        Command::Up(_) | Command::Down | Command::Agent if !layout.is_home() => bail!(
-            "that is for all clusters of the directory\nhint:  `borealis cluster start {0}` and `borealis cluster stop {0}` are for one",
-            layout.name()
-        ),
-        Command::Up(up) => command::up::run(&layout, up, libraries),
-        Command::Down => command::down::run(&layout),
-        Command::Status { json, check } => command::status::run(&layout, json, check),
-        Command::Restart { name, json } => command::restart::restart(&layout, name.as_deref(), json),
-        Command::Reload { json } => command::restart::reload(&layout, json),
-        Command::ConnectionString { endpoint, json } => command::connection_string::run(&layout, &endpoint, json),
-        Command::Password { what } => command::password::run(&layout, what),
-        Command::Kill { name } => command::order(&layout, Verb::Kill, &name),
-        Command::Stop { name } => command::order(&layout, Verb::Stop, &name),
-        Command::Start { name } => command::order(&layout, Verb::Start, &name),
-        Command::Pause { name } => command::order(&layout, Verb::Pause, &name),
-        Command::Az { what } => match what {
-            ZoneCommand::Fail { zone } => command::order(&layout, Verb::AzFail, &zone),
-            ZoneCommand::Restore { zone } => command::order(&layout, Verb::AzRestore, &zone),
-        },
-        Command::Storage { what } => command::storage::run(&home, what),
-        Command::Log { what } => command::log::run(&layout, what),
-        Command::Retention { time } => command::retention::run(&layout, time),
-        Command::Backtrack(arguments) => command::backtrack::run(&layout, arguments),
-        Command::Clone(arguments) => command::clone::run(&layout, arguments),
-        Command::Cluster { what } => command::cluster::run(&layout, what),
-        Command::Backup(arguments) => command::backup::run(&layout, arguments),
-        Command::Restore(arguments) => command::restore::run(&layout, arguments),
-        Command::Snapshot { what } => command::snapshot::run(&layout, what),
-        Command::Settings { what } => command::settings::run(&layout, what),
-        Command::Reader { what } => command::reader::run(&layout, what),
-        Command::Clients(arguments) => command::clients::run(&layout, arguments),
-        Command::Endpoint { what } => command::endpoint::run(&layout, what),
-        Command::Failover { to } => command::reader::failover(&layout, to.as_deref()),
-        Command::Sql { arguments } | Command::Psql { arguments } => command::sql::run(&layout, &arguments),
-        Command::Logs { follow, name } => command::logs(&layout, &name, follow),
-        Command::Version => command::version(),
-        Command::Agent => agent::run(&layout),
-        Command::Role { kind, name } => Ok(daemons::run(&layout, kind, &name)),
+        Command::Up(arguments) => command::up::run(&session, arguments),
+        Command::Down => command::down::run(&session),
+        Command::Config { what } => command::config::run(&session, what),
+        Command::Status { check } => command::status::run(&session, check),
+        Command::Restart { name } => command::restart::restart(&session, name),
+        Command::Reload => command::restart::reload(&session),
+        Command::ConnectionString { endpoint } => command::connection_string::run(&session, endpoint),
+        Command::Password { what } => command::password::run(&session, what),
+        Command::Kill(daemon) => command::daemon::kill(&session, daemon),
+        Command::Stop(daemon) => command::daemon::stop(&session, daemon),
+        Command::Start(daemon) => command::daemon::start(&session, daemon),
+        Command::Pause(daemon) => command::daemon::pause(&session, daemon),
+        Command::Az { what } => command::daemon::zone(&session, what),
+        Command::Storage { what } => command::storage::run(&session, what),
+        Command::Log { what } => command::log::run(&session, what),
+        Command::Retention { time } => command::retention::run(&session, time),
+        Command::Backtrack(arguments) => command::backtrack::run(&session, arguments),
+        Command::Clone(arguments) => command::clone::run(&session, arguments),
+        Command::Events(arguments) => command::events::run(&session, arguments),
+        Command::Jobs => command::events::jobs(&session),
+        Command::Tag(arguments) => command::tag::run(&session, arguments),
+        Command::Cluster { what } => command::cluster::run(&session, what),
+        Command::Backup(arguments) => command::backup::run(&session, arguments),
+        Command::Restore(arguments) => command::restore::run(&session, arguments),
+        Command::Snapshot { what } => command::snapshot::run(&session, what),
+        Command::Settings { what } => command::settings::run(&session, what),
+        Command::Reader { what } => command::reader::run(&session, what),
+        Command::Clients(arguments) => command::clients::run(&session, arguments),
+        Command::Endpoint { what } => command::endpoint::run(&session, what),
+        Command::Failover { to } => command::reader::failover(&session, to),
+        Command::Sql(arguments) => command::sql::sql(&session, &arguments),
+        Command::Psql(arguments) => command::sql::psql(&session, &arguments),
+        Command::Logs(arguments) => command::logs::run(&session, arguments),
+        Command::Version => command::version::run(&session),
+        Command::Agent => {
+            session.refuse_change_options("agent")?;
+            require!(session.cluster.as_deref().is_none_or(|name| name == "main"), InvalidArgument,
+                "the agent serves all clusters of the directory"; "leave out --cluster");
+            backend.run_agent(&session.directory)
+        }
+        Command::Role { kind, name } => {
+            session.refuse_change_options("role")?;
+            backend.run_daemon(&session.directory, session.cluster.as_deref(), &kind, &name)
+        }
     }
 }

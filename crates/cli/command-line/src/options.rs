@@ -1,6 +1,7 @@
 //! The options that every command takes.
 
-use std::path::PathBuf;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -41,6 +42,20 @@ impl GlobalOptions {
         let directory = named.map_or_else(default_directory, Ok)?;
         std::path::absolute(&directory).with_context(|| format!("resolve {}", directory.display()))
     }
+}
+
+/// The arguments of this process with the directory as an absolute path, for repeating the command as another user.
+pub fn arguments_with_directory(directory: &Path) -> Vec<OsString> {
+    let mut kept = vec!["--dir".into(), directory.into()];
+    let mut arguments = std::env::args_os().skip(1);
+    while let Some(argument) = arguments.next() {
+        if argument == "--dir" {
+            arguments.next();
+        } else if !argument.as_encoded_bytes().starts_with(b"--dir=") {
+            kept.push(argument);
+        }
+    }
+    kept
 }
 
 fn default_directory() -> Result<PathBuf> {

@@ -42,6 +42,22 @@ pub(crate) fn json(value: &impl serde::Serialize) -> Result<()> {
     Ok(())
 }
 
+/// Aligns rows in columns below a heading.
+pub(crate) fn table<const N: usize>(heading: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows: Vec<_> = std::iter::once(heading.map(str::to_owned)).chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(width);
+    let line = |row: &[String; N]| {
+        let cells: Vec<_> = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:<width$}"))
+            .collect();
+        cells.join("  ").trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
 /// Writes to standard output. `false`: that takes nothing any more.
 pub(crate) fn show(bytes: &[u8]) -> bool {
     let mut out = std::io::stdout().lock();
@@ -70,7 +86,8 @@ pub(crate) fn finish() -> Result<()> {
     }
 }
 
-fn mask_passwords(text: &str) -> String {
+/// Replaces the passwords in URLs.
+pub(crate) fn mask_passwords(text: &str) -> String {
     let masked = |word: &str| {
         let (scheme, rest) = word.split_once("://")?;
         let (account, address) = rest.split_at(rest.split('/').next()?.rfind('@')?);

@@ -1,6 +1,7 @@
 //! Runs operations as the global options ask: dry runs, confirmation, and text or JSON.
 
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
@@ -16,6 +17,8 @@ use crate::progress::Progress;
 /// The control plane, and the global options of this command.
 pub struct Session {
     pub service: Box<dyn Service>,
+    /// The data directory, as an absolute path.
+    pub directory: PathBuf,
     pub cluster: Option<String>,
     pub idempotency_key: Option<String>,
     pub is_json: bool,
@@ -25,9 +28,10 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(service: Box<dyn Service>, options: GlobalOptions) -> Session {
+    pub fn new(service: Box<dyn Service>, directory: PathBuf, options: GlobalOptions) -> Session {
         Session {
             service,
+            directory,
             cluster: options.cluster,
             idempotency_key: options.idempotency_key,
             is_json: options.json,
@@ -69,14 +73,46 @@ impl Session {
         Ok(code(&result))
     }
 
+    /// The same, for an operation that can succeed in part: its result is printed, and then `check` decides about the failure.
+    pub fn run_and_check<O>(
+        &self,
+        operation: O,
+        print: impl FnOnce(&O::Output),
+        check: impl FnOnce(&O::Output) -> Result<(), control_api::Error>,
+    ) -> Result<ExitCode>
+    where
+        O: Operation<Area: Into<Request>>,
+    {
+        let mut checked = Ok(());
+        let code = self.run_with_code(operation, print, |result| {
+            checked = check(result);
+            ExitCode::SUCCESS
+        })?;
+        Ok(checked.map(|()| code)?)
+    }
+
     /// Runs a query whose result the command needs for itself.
     pub fn query<O: Operation<Area: Into<Request>>>(&self, query: O) -> Result<O::Output> {
         self.call(Request::of(query), false, &self.printer())
     }
 
+    /// Runs a repeatable change that precedes the main operation. The prompt and the idempotency key belong to that operation.
+    pub fn prepare<O: Operation<Area: Into<Request>>>(&self, change: O) -> Result<O::Output> {
+        let call = Call {
+            idempotency_key: None,
+            ..self.envelope(Request::of(change), false)
+        };
+        Ok(serde_json::from_value(self.service.call(call, &self.printer())?)?)
+    }
+
     /// Refuses `--dry-run` and `--idempotency-key`, for a command whose effects are not those of an operation.
     pub fn refuse_change_options(&self, command: &str) -> Result<()> {
         require!(!self.is_dry_run, InvalidArgument, "`borealis {command}` has no dry run"; "leave out --dry-run");
+        self.refuse_idempotency_key(command)
+    }
+
+    /// Refuses `--idempotency-key`, for a command that cannot record it.
+    pub fn refuse_idempotency_key(&self, command: &str) -> Result<()> {
         require!(self.idempotency_key.is_none(), InvalidArgument, "`borealis {command}` takes no idempotency key";
             "leave out --idempotency-key");
         Ok(())
@@ -99,13 +135,17 @@ impl Session {
     }
 
     fn call<T: DeserializeOwned>(&self, request: Request, is_dry_run: bool, observer: &dyn Observer) -> Result<T> {
-        let call = Call {
+        let call = self.envelope(request, is_dry_run);
+        Ok(serde_json::from_value(self.service.call(call, observer)?)?)
+    }
+
+    fn envelope(&self, request: Request, is_dry_run: bool) -> Call {
+        Call {
             cluster: self.cluster.clone(),
             idempotency_key: self.idempotency_key.clone(),
             is_dry_run,
             request,
-        };
-        Ok(serde_json::from_value(self.service.call(call, observer)?)?)
+        }
     }
 }
 
@@ -147,7 +187,7 @@ impl Observer for Printer {
             output::remark(progress.clear());
         }
         match notice {
-            Notice::Step(text) if self.is_json => eprintln!("{text}"),
+            Notice::Step(text) if self.is_json => eprintln!("{}", output::mask_passwords(&text)),
             Notice::Step(text) => println!("{text}"),
             Notice::Note(text) => eprintln!("note: {text}"),
             Notice::Warning(text) => eprintln!("warning: {text}"),

@@ -1,9 +1,10 @@
-//! `DIR/config/agent.json`, which is optional. A change takes effect without a restart.
+//! `DIR/config/agent.json`, which is optional. A changed failure timeout takes effect without a restart.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::Result;
+use control_api::hosts::LogFormat;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::Layout;
@@ -17,31 +18,31 @@ const NAME: &str = "agent";
 pub struct AgentConfig {
     /// How long an instance may be frozen before it is replaced. `None` turns replacement off.
     pub failure_timeout_seconds: Option<NonZeroU64>,
+    /// The format of the logs. Each daemon reads it when it starts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub log_format: LogFormat,
 }
 
 impl Default for AgentConfig {
     fn default() -> AgentConfig {
         AgentConfig {
             failure_timeout_seconds: NonZeroU64::new(2),
+            log_format: LogFormat::default(),
         }
     }
 }
 
 impl AgentConfig {
+    /// A directory without the file has the defaults.
     pub fn load(layout: &Layout) -> Result<AgentConfig> {
         Ok(configuration::read_optional(layout, NAME)?.unwrap_or_default())
     }
 
-    /// Stores the value of `up --failure-timeout`.
-    pub fn store_failure_timeout(layout: &Layout, seconds: Option<u64>) -> Result<()> {
-        let failure_timeout_seconds = seconds.and_then(NonZeroU64::new);
-        configuration::store(
-            layout,
-            NAME,
-            &AgentConfig {
-                failure_timeout_seconds,
-            },
-        )
+    /// Changes the stored settings.
+    pub fn update(layout: &Layout, change: impl FnOnce(&mut AgentConfig)) -> Result<()> {
+        let mut settings = AgentConfig::load(layout)?;
+        change(&mut settings);
+        configuration::store(layout, NAME, &settings)
     }
 
     /// How long an instance may be frozen, or `None` if it is never replaced.
@@ -49,4 +50,8 @@ impl AgentConfig {
         self.failure_timeout_seconds
             .map(|seconds| Duration::from_secs(seconds.get()))
     }
+}
+
+fn is_default(format: &LogFormat) -> bool {
+    *format == LogFormat::default()
 }

@@ -1,33 +1,45 @@
-//! The database engines by name, and what is simply so of each. What they do differently stands in `engines`.
+//! The database engines by name, and their constant properties. `engines` has their behaviour.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 pub use control_api::engine::EngineName;
+use control_api::fail;
 use rustix::process::Signal;
 use units::EngineId;
 
 use crate::network::Network;
 
-/// What not every engine has.
+/// A feature that not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Feature {
+    /// Read replicas.
     Readers,
+    /// The client psql.
     Psql,
+    /// Arguments for initdb.
     Initdb,
+    /// A page cache on disk.
     CacheDisk,
-    LentClients,
+    /// Sessions that the proxy pools, lists and terminates.
+    ConnectionPooling,
+    /// The export of WAL files.
     LogExport,
+    /// The export of snapshots to Parquet.
     SnapshotExport,
+    /// A record of the settings with which the server last started.
     SettingsHistory,
 }
 
-/// What is simply so of an engine.
+/// The constant properties of an engine.
 pub struct Facts {
     /// As people write it.
     pub title: &'static str,
+    /// The format of its log and pages.
     pub id: EngineId,
     /// What `kill writer` hits.
     pub process: &'static str,
+    /// The default port of the cluster endpoint.
     pub usual_port: u16,
+    /// The protocol of its clients.
     pub protocol: proxy::Protocol,
     /// A URL is the first of these, a password, a host and the second.
     url: [&'static str; 2],
@@ -39,12 +51,12 @@ pub struct Facts {
     pub reload_signal: Option<Signal>,
     /// Only a shutdown makes all that its clients have seen durable, such as sequence values. A planned failover begins with one.
     pub shuts_down_for_failover: bool,
-    /// With what to say about each.
-    lacks: &'static [(Feature, &'static str)],
+    /// The missing features, each with the end of an error message and a hint.
+    lacks: &'static [(Feature, &'static str, &'static str)],
 }
 
 static POSTGRESQL: Facts = Facts {
-    title: "PostgreSQL",
+    title: EngineName::Postgresql.title(),
     id: EngineId::POSTGRESQL_15,
     process: "postmaster",
     usual_port: 5433,
@@ -58,7 +70,7 @@ static POSTGRESQL: Facts = Facts {
 };
 
 static MARIADB: Facts = Facts {
-    title: "MariaDB",
+    title: EngineName::Mariadb.title(),
     id: EngineId::MARIADB_10_11,
     process: "mariadbd",
     usual_port: 3307,
@@ -71,29 +83,35 @@ static MARIADB: Facts = Facts {
     lacks: &[
         (
             Feature::Readers,
-            "which has no readers\nhint:  `borealis clone NAME` makes a cluster to read from",
+            "which has no readers",
+            "`borealis clone NAME` creates a cluster to read from",
         ),
-        (Feature::Psql, "not PostgreSQL\nhint:  `borealis sql` runs its client"),
-        (Feature::Initdb, "which has no initdb\nhint:  leave --initdb-arg away"),
+        (Feature::Psql, "not PostgreSQL", "`borealis sql` runs its client"),
+        (Feature::Initdb, "which has no initdb", "leave out --initdb-arg"),
         (
             Feature::CacheDisk,
-            "which has no page cache\nhint:  innodb_buffer_pool_size in mariadb.cnf sets its memory",
+            "which has no page cache",
+            "innodb_buffer_pool_size in mariadb.cnf sets its memory",
         ),
         (
-            Feature::LentClients,
-            "which keeps its clients for itself\nhint:  `borealis sql -- -e 'SHOW PROCESSLIST'` shows them",
+            Feature::ConnectionPooling,
+            "whose connections are not pooled",
+            "`borealis sql -e 'SHOW PROCESSLIST'` shows them",
         ),
         (
             Feature::LogExport,
-            "whose log cannot be exported\nhint:  `log_bin` in mariadb.cnf has it write a binlog",
+            "whose redo log cannot be exported",
+            "`log_bin` in mariadb.cnf enables the binary log",
         ),
         (
             Feature::SnapshotExport,
-            "whose snapshots cannot be exported\nhint:  restore the snapshot, and use mariadb-dump",
+            "whose snapshots cannot be exported",
+            "restore the snapshot, and use mariadb-dump",
         ),
         (
             Feature::SettingsHistory,
-            "whose settings are not remembered\nhint:  they stand in mariadb.cnf; `borealis status` tells what is wrong with them",
+            "whose earlier settings are not recorded",
+            "they are in mariadb.cnf; `borealis status` reports errors in them",
         ),
     ],
 };
@@ -125,8 +143,8 @@ impl EngineFacts for EngineName {
 
     fn require(self, feature: Feature) -> Result<()> {
         let Facts { title, lacks, .. } = self.facts();
-        match lacks.iter().find(|(lacking, _)| *lacking == feature) {
-            Some((_, what)) => bail!("the cluster runs {title}, {what}"),
+        match lacks.iter().find(|(lacking, ..)| *lacking == feature) {
+            Some((_, reason, hint)) => fail!(Unsupported, "the cluster runs {title}, {reason}"; "{hint}"),
             None => Ok(()),
         }
     }

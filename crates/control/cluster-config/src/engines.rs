@@ -3,20 +3,16 @@
 mod mariadb;
 pub mod postgresql;
 
-use std::fs::{File, Permissions};
-use std::io::Write;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
-use rustix::fs::{MemfdFlags, memfd_create};
+use control_api::fail;
+use control_api::hosts::ClientCommand;
 use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
@@ -41,13 +37,7 @@ pub struct Libraries {
     pub mariadb: &'static [u8],
 }
 
-/// An engine's own client, ready to run.
-pub struct Client {
-    pub command: Command,
-    /// It has the password, and lives as long as the client needs it.
-    _file: File,
-}
-
+/// The behaviour of one database engine.
 pub trait Engine: Sync {
     /// Refuses to begin without programs that Borealis knows.
     fn check_programs(&self) -> Result<()>;
@@ -78,10 +68,11 @@ pub trait Engine: Sync {
         archived: Option<&Files>,
     ) -> Result<Vec<String>>;
 
-    /// Adapts the cluster's access rules to the `network`, and refuses settings that contradict it.
-    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()>;
+    /// Adapts the cluster's access rules to the `network`, and refuses settings that contradict it. Returns a warning if they
+    /// lock remote clients out.
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<Option<String>>;
 
-    /// A reign that begins at `cut` needs the log above this.
+    /// A writer epoch that begins at `cut` needs the log above this.
     fn log_needed_from(&self, cut: Lsn) -> Lsn;
 
     /// An instance of the cluster, until `stop` says so.
@@ -99,18 +90,30 @@ pub trait Engine: Sync {
     /// Whether the server takes connections at this port. A refusal is an answer: who may connect is its owner's business.
     fn answers(&self, port: u16) -> Result<bool>;
 
-    /// Its client for this port, as the account that every new cluster has unless the `arguments` name another.
-    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client>;
+    /// How to run its client on this port, as the administrator.
+    fn client(&self, port: u16, password: &str) -> ClientCommand;
 
-    /// What to tell a person whose client has ended with this code.
-    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
+    /// A hint for a user whose client has exited with this code, if it could not connect.
+    fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
 }
 
+/// The engine of this name.
 pub fn of(name: EngineName) -> &'static dyn Engine {
     match name {
         EngineName::Postgresql => &postgresql::PostgreSql,
         EngineName::Mariadb => &mariadb::MariaDb,
     }
+}
+
+/// The settings files that a cluster of this engine may have, relative to its directory.
+pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
+    use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA};
+    let later: &[&str] = match name {
+        EngineName::Postgresql => &[AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA],
+        EngineName::Mariadb => &[compute_mariadb::settings::ENVIRONMENT_FILE],
+    };
+    let first = of(name).first_files().iter().map(|(file, _)| *file);
+    first.chain(later.iter().copied())
 }
 
 /// What a storage node makes pages with. It serves volumes of all engines.
@@ -141,7 +144,7 @@ fn variables(prefix: &str) -> Result<Vec<(String, String)>> {
     });
     let named = named.map(|(name, value)| match value.into_string() {
         Ok(value) => Ok((name, value)),
-        Err(_) => bail!("{name}: its value is not UTF-8"),
+        Err(_) => fail!(InvalidConfiguration, "{name}: its value is not UTF-8"),
     });
     named.collect()
 }
@@ -151,15 +154,4 @@ fn environment_text(mut lines: Vec<String>) -> Option<String> {
     lines.sort();
     let heading = "# From the environment of the last `borealis up` that named any.";
     (!lines.is_empty()).then(|| format!("{heading}\n{}\n", lines.join("\n")))
-}
-
-/// A file that only this process and its client have, with its path for both: nobody reads a password in a list of processes.
-fn private_file(text: &str) -> Result<(File, PathBuf)> {
-    let file = memfd_create("password", MemfdFlags::empty()).context("make a file for the password")?;
-    let mut file = File::from(file);
-    // Otherwise clients refuse it.
-    file.set_permissions(Permissions::from_mode(0o600))?;
-    writeln!(file, "{text}")?;
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    Ok((file, path.into()))
 }

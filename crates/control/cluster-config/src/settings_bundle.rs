@@ -29,7 +29,9 @@ pub type Files = Vec<(String, Vec<u8>)>;
 /// What a bundle is collected for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
+    /// A clone on the same host.
     Clone,
+    /// A backup, which may be restored on another host.
     Backup,
 }
 

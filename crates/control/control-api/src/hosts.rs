@@ -1,6 +1,79 @@
 //! Operations on a host's directory and its configuration.
 
+mod connection;
+mod settings;
+mod start;
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+pub use connection::*;
+pub use settings::*;
+pub use start::*;
+
 operations! {
     /// An operation on a host's directory and its configuration.
-    HostRequest {}
+    HostRequest {
+        Change PrepareAccount -> Option<ServiceAccount>;
+        Change StartHost -> HostStart;
+        Change StopHost -> HostStopped;
+        Query ListConfig -> Vec<ConfigEntry>;
+        Query GetConfig -> ConfigEntry;
+        Change SetConfig -> ConfigEntry;
+        Change ResetConfig -> ConfigEntry;
+        Query GetConnectionString -> ConnectionString;
+        Query GetClientCommand -> ClientCommand;
+        Query DiagnoseClient -> Option<String>;
+        Query FindLog -> LogFile;
+        Query GetVersions -> Versions;
+    }
+}
+
+/// Stops all daemons of the directory, and keeps the data.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StopHost;
+
+/// The result of [`StopHost`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HostStopped {
+    /// The data directory.
+    pub directory: PathBuf,
+    /// Whether any daemon was running.
+    pub was_running: bool,
+}
+
+/// Finds the log of a daemon.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FindLog {
+    /// The daemon's name, `writer`, or `agent`.
+    pub name: String,
+}
+
+/// The current log file of a daemon.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LogFile {
+    /// The daemon.
+    pub name: String,
+    /// The file. After a rotation, a new file has this path.
+    pub path: PathBuf,
+}
+
+/// Reports the versions of this build.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GetVersions;
+
+/// The versions of this build, and of the formats that it writes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Versions {
+    /// The release.
+    pub version: String,
+    /// The format of the data directory.
+    pub directory_format: u64,
+    /// The format of the metadata store.
+    pub metadata_store_format: u64,
+    /// The format of backup repositories.
+    pub archive_format: u64,
+    /// The protocol between instances and storage nodes.
+    pub storage_protocol: u64,
 }

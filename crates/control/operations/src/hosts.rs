@@ -1,11 +1,33 @@
 //! Operations on a host's directory and its configuration.
 
+mod config;
+mod connection;
+mod logs;
+mod network;
+mod processes;
+mod start;
+mod stop;
+mod versions;
+
 use anyhow::Result;
 use control_api::hosts::HostRequest;
 use serde_json::Value;
 
 use crate::context::Context;
 
-pub(crate) fn dispatch(_context: &Context<'_>, request: HostRequest) -> Result<Value> {
-    match request {}
+pub(crate) fn dispatch(context: &Context<'_>, request: HostRequest) -> Result<Value> {
+    match request {
+        HostRequest::PrepareAccount(request) => context.change(*request),
+        HostRequest::StartHost(request) => context.change(*request),
+        HostRequest::StopHost(request) => context.change(*request),
+        HostRequest::ListConfig(request) => context.query(*request),
+        HostRequest::GetConfig(request) => context.query(*request),
+        HostRequest::SetConfig(request) => context.change(*request),
+        HostRequest::ResetConfig(request) => context.change(*request),
+        HostRequest::GetConnectionString(request) => context.query(*request),
+        HostRequest::GetClientCommand(request) => context.query(*request),
+        HostRequest::DiagnoseClient(request) => context.query(*request),
+        HostRequest::FindLog(request) => context.query(*request),
+        HostRequest::GetVersions(request) => context.query(*request),
+    }
 }

@@ -1,4 +1,5 @@
 //! Compares the generated tables of the manual with the code, or writes them.
 
+mod cli_page;
 mod limits_page;
 mod metrics_page;

@@ -1,15 +1,12 @@
 //! `borealis settings`: checks PostgreSQL's settings, and restores those of its last successful start.
 
-use std::fs::Metadata;
-use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Subcommand;
 use control_api::instances::{CheckSettings, RestoreSettings, SettingChange, SettingsReport, SettingsRestored};
 
+use crate::owner::continue_as_owner;
 use crate::session::Session;
 
 /// The help of `settings`.
@@ -30,15 +27,8 @@ pub enum SettingsCommand {
     Restore,
 }
 
-/// Runs the command on a cluster in `directory`.
-pub fn run(session: &Session, directory: &Path, command: Option<SettingsCommand>) -> Result<ExitCode> {
-    // If the directory cannot be examined, the operation reports why.
-    if let Ok(owner) = std::fs::metadata(directory)
-        && owner.uid() != 0
-        && rustix::process::geteuid().is_root()
-    {
-        return run_as_owner(session, directory, &owner, command.is_some());
-    }
+pub fn run(session: &Session, command: Option<SettingsCommand>) -> Result<ExitCode> {
+    continue_as_owner(&session.directory)?;
     match command {
         None => session.run_with_code(CheckSettings, print_report, |report| match report.failure {
             None => ExitCode::SUCCESS,
@@ -46,30 +36,6 @@ pub fn run(session: &Session, directory: &Path, command: Option<SettingsCommand>
         }),
         Some(SettingsCommand::Restore) => session.run(RestoreSettings, print_restored),
     }
-}
-
-/// Root must not follow another user's links or load that user's libraries, so the command continues as the owner.
-fn run_as_owner(session: &Session, directory: &Path, owner: &Metadata, restores: bool) -> Result<ExitCode> {
-    let failure = Command::new("/proc/self/exe")
-        .arg("settings")
-        .args(restores.then_some("restore"))
-        .args(session.is_json.then_some("--json"))
-        .args(session.is_dry_run.then_some("--dry-run"))
-        .args(session.is_confirmed.then_some("--yes"))
-        .args(session.cluster.iter().map(|name| format!("--cluster={name}")))
-        .args(
-            session
-                .idempotency_key
-                .iter()
-                .map(|key| format!("--idempotency-key={key}")),
-        )
-        .arg("--dir")
-        .arg(directory)
-        .current_dir("/")
-        .uid(owner.uid())
-        .gid(owner.gid())
-        .exec();
-    Err(failure).context("continue as the owner of the cluster")
 }
 
 fn print_report(report: &SettingsReport) {

@@ -1,9 +1,7 @@
 //! Sizes, durations and other values of options. Every option uses these parsers, and `moment` for points in time.
 
+use control_api::hosts::{PORTS_COUNT_MIN, PortRange, RETENTION_SECONDS_MAX};
 use jiff::{Span, SpanRelativeTo};
-use volume::retention::WINDOW_MAX;
-
-use cluster_config::layout::Ports;
 
 const SIZE_FORMS: &str = "a size such as 512MB, 1.5GiB or 10G";
 
@@ -30,35 +28,36 @@ pub fn size(text: &str) -> Result<u64, String> {
     bytes.try_into().map_err(|_| "too many bytes".to_owned())
 }
 
-/// Each daemon of a cluster takes two ports, and a new writer takes new ones.
-const PORTS_COUNT_MIN: u16 = 32;
-
 /// A range of ports, such as 20000-20099.
-pub fn ports(text: &str) -> Result<Ports, String> {
-    let read = |number: &str| number.trim().parse::<u16>().ok().filter(|port| 0 < *port);
+pub fn ports(text: &str) -> Result<PortRange, String> {
     let range = text.split_once('-').and_then(|(first, last)| {
-        let (first, last) = (read(first)?, read(last)?);
-        (first <= last && PORTS_COUNT_MIN <= (last - first).saturating_add(1)).then_some(Ports { first, last })
+        let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        Some(PortRange { first, last }).filter(|range| range.is_usable())
     });
     range.ok_or_else(|| format!("first and last of at least {PORTS_COUNT_MIN} ports, such as 20000-20099"))
 }
 
-/// What `--replace-after` says.
+/// A timeout that can be turned off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ReplaceAfter {
+pub struct Timeout {
     /// `None`: never.
     pub seconds: Option<u64>,
 }
 
-/// What `--replace-after` takes.
-pub fn replace_after(text: &str) -> Result<ReplaceAfter, String> {
+/// A positive duration, or `never`.
+pub fn timeout(text: &str) -> Result<Timeout, String> {
     if text.trim().eq_ignore_ascii_case("never") {
-        return Ok(ReplaceAfter { seconds: None });
+        return Ok(Timeout { seconds: None });
     }
     match seconds(text) {
-        Some(seconds) if 0 < seconds => Ok(ReplaceAfter { seconds: Some(seconds) }),
+        Some(seconds) if 0 < seconds => Ok(Timeout { seconds: Some(seconds) }),
         _ => Err("a duration such as 90s, 30min, 1h30m or 1d, or never".to_owned()),
     }
+}
+
+/// The values of a list. The single value `none` is the empty list.
+pub fn list(values: Vec<String>) -> Vec<String> {
+    if values == ["none"] { Vec::new() } else { values }
 }
 
 /// `on` or `off`, or another of PostgreSQL's spellings of a boolean.
@@ -73,7 +72,7 @@ pub fn on_or_off(text: &str) -> Result<bool, String> {
 /// A retention window, in seconds.
 pub fn retention(text: &str) -> Result<u64, String> {
     let window = if text.trim() == "0" { Some(0) } else { seconds(text) };
-    let fits = |seconds: &u64| *seconds <= WINDOW_MAX.as_secs();
+    let fits = |seconds: &u64| *seconds <= RETENTION_SECONDS_MAX;
     window
         .filter(fits)
         .ok_or_else(|| "0, or a duration such as 90s, 30min, 1h30m or 1d, up to 72h".to_owned())
@@ -134,7 +133,7 @@ mod tests {
 
     #[test]
     fn a_time_has_a_unit() {
-        let seconds = |text: &str| replace_after(text).map(|after| after.seconds);
+        let seconds = |text: &str| timeout(text).map(|after| after.seconds);
         assert_eq!(seconds("90s"), Ok(Some(90)));
         assert_eq!(seconds("10m"), Ok(Some(600)));
         assert_eq!(seconds("never"), Ok(None));

@@ -3,20 +3,22 @@
 mod maintenance;
 mod references;
 
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::Result;
 use compute::InstanceError;
 use compute_mariadb::config::{ACCOUNT, Config, LIBRARY};
 use compute_mariadb::programs;
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
+use control_api::hosts::{ClientCommand, CredentialsPath};
+use control_api::{Error, ErrorCode, fail, require};
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Client, Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, private_file, variables};
+use super::{Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, variables};
 use crate::layout::{Cluster, Layout, Stage};
 use crate::maintenance::Maintenance;
 use crate::network::Network;
@@ -39,7 +41,7 @@ pub(super) struct MariaDb;
 
 impl Engine for MariaDb {
     fn check_programs(&self) -> Result<()> {
-        programs::check().map_err(anyhow::Error::msg)
+        programs::check().map_err(invalid)
     }
 
     fn library(&self, libraries: super::Libraries) -> (&'static str, &'static [u8]) {
@@ -58,7 +60,7 @@ impl Engine for MariaDb {
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()> {
         let directory = layout.directory();
         let read = settings::text(directory, environment).and_then(|text| Settings::read(directory, text));
-        read.map(drop).map_err(anyhow::Error::msg)
+        read.map(drop).map_err(invalid)
     }
 
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
@@ -90,19 +92,19 @@ impl Engine for MariaDb {
     }
 
     /// The hosts of accounts are the rules, and `admin` may come from any.
-    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()> {
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<Option<String>> {
         if !network.enforces_tls() {
-            return Ok(());
+            return Ok(None);
         }
         let directory = layout.directory();
         let read = settings::text(directory, None).and_then(|text| Settings::read(directory, text));
-        if read.map_err(anyhow::Error::msg)?.disables_tls() {
-            eprintln!(
-                "warning: the settings of {} turn ssl off, so no remote client can log in",
+        let warning = || {
+            format!(
+                "the settings of {} turn ssl off, so no remote client can log in",
                 layout.name()
-            );
-        }
-        Ok(())
+            )
+        };
+        Ok(read.map_err(invalid)?.disables_tls().then(warning))
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {
@@ -147,19 +149,19 @@ impl Engine for MariaDb {
         Ok(server.read_exact(&mut [0]).is_ok())
     }
 
-    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client> {
+    fn client(&self, port: u16, password: &str) -> ClientCommand {
         let password = quoted(password);
-        let settings = format!("[client]\nhost = 127.0.0.1\nport = {port}\nuser = {ACCOUNT}\npassword = {password}");
-        let (file, path) = private_file(&settings)?;
-        let mut command = Command::new(programs::CLIENT);
-        command
-            .arg(format!("--defaults-file={}", path.display()))
-            .args(arguments);
-        Ok(Client { command, _file: file })
+        ClientCommand {
+            program: programs::CLIENT.into(),
+            environment: BTreeMap::new(),
+            default_environment: BTreeMap::new(),
+            credentials: format!("[client]\nhost = 127.0.0.1\nport = {port}\nuser = {ACCOUNT}\npassword = {password}"),
+            credentials_path: CredentialsPath::Option("--defaults-file".to_owned()),
+        }
     }
 
     /// The client ends with the same code for a wrong statement as without a connection.
-    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
+    fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
         Ok((code != 0 && TcpStream::connect(("127.0.0.1", port)).is_err()).then_some(NO_SERVER))
     }
 }
@@ -168,14 +170,27 @@ impl Engine for MariaDb {
 fn line((variable, value): &(String, String)) -> Result<String> {
     let name = variable[PREFIX.len()..].to_ascii_lowercase();
     let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    ensure!(is_name, "{variable}: no setting of MariaDB has such a name");
-    ensure!(!value.contains(['\n', '\r']), "{variable}: a setting is one line");
+    require!(
+        is_name,
+        InvalidConfiguration,
+        "{variable}: no setting of MariaDB has such a name"
+    );
+    require!(
+        !value.contains(['\n', '\r']),
+        InvalidConfiguration,
+        "{variable}: a setting is one line"
+    );
     match refusal(&name) {
-        Some(reason) => Err(anyhow!(
-            "{variable}: {name} is set by Borealis: {reason}\nhint:  leave it away"
-        )),
+        Some(reason) => {
+            fail!(InvalidConfiguration, "{variable}: {name} is set by Borealis: {reason}"; "remove the setting")
+        }
         None => Ok(format!("{name} = {}", quoted(value))),
     }
+}
+
+/// The error for a reason why MariaDB cannot start.
+fn invalid(reason: String) -> anyhow::Error {
+    Error::from_text(ErrorCode::InvalidConfiguration, &reason).into()
 }
 
 fn quoted(value: &str) -> String {
@@ -208,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_by_wish() {
+    fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_on_request() {
         let clone = with_or_without_jobs(b"event_scheduler = ON", false);
         assert_eq!(with_or_without_jobs(&clone, false), clone);
         assert_eq!(with_or_without_jobs(&clone, true), b"event_scheduler = ON");

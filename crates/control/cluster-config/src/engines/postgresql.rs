@@ -9,15 +9,15 @@ mod remote_access;
 mod settings;
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::settings_files::ENVIRONMENT_SETTINGS;
+use control_api::hosts::{ClientCommand, CredentialsPath};
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Client, Engine, Files, NO_SERVER, Running, private_file};
+use super::{Engine, Files, NO_SERVER, Running};
 use crate::layout::{Cluster, Layout};
 use crate::maintenance::Maintenance;
 use crate::network::Network;
@@ -89,7 +89,7 @@ impl Engine for PostgreSql {
         inheritance::inherit_settings(like, layout, with_jobs, archived)
     }
 
-    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<()> {
+    fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<Option<String>> {
         remote_access::prepare(layout, network)
     }
 
@@ -118,29 +118,29 @@ impl Engine for PostgreSql {
         Ok(greeting::answers(port))
     }
 
-    fn client(&self, port: u16, password: &str, arguments: &[String]) -> Result<Client> {
+    fn client(&self, port: u16, password: &str) -> ClientCommand {
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
-        // So psql gives it to no other server, and for no other role.
-        let (file, path) = private_file(&format!("127.0.0.1:*:*:{USUAL_NAME}:{password}"))?;
-        let mut command = Command::new(Layout::postgresql_bin().join("psql"));
-        command
-            .args(arguments)
-            .env("PGHOST", "127.0.0.1")
-            .env("PGPORT", port.to_string())
-            .env("PGPASSFILE", path);
-        for unset in ["PGSERVICE", "PGHOSTADDR", "PGOPTIONS"] {
-            command.env_remove(unset);
+        let environment = [
+            ("PGHOST", Some("127.0.0.1".to_owned())),
+            ("PGPORT", Some(port.to_string())),
+            ("PGSERVICE", None),
+            ("PGHOSTADDR", None),
+            ("PGOPTIONS", None),
+        ];
+        ClientCommand {
+            program: Layout::postgresql_bin().join("psql"),
+            environment: environment.map(|(name, value)| (name.to_owned(), value)).into(),
+            default_environment: ["PGUSER", "PGDATABASE"]
+                .map(|name| (name.to_owned(), USUAL_NAME.to_owned()))
+                .into(),
+            // With this line, psql sends the password to no other host and for no other role.
+            credentials: format!("127.0.0.1:*:*:{USUAL_NAME}:{password}"),
+            credentials_path: CredentialsPath::Variable("PGPASSFILE".to_owned()),
         }
-        for variable in ["PGUSER", "PGDATABASE"] {
-            if std::env::var_os(variable).is_none_or(|value| value.is_empty()) {
-                command.env(variable, USUAL_NAME);
-            }
-        }
-        Ok(Client { command, _file: file })
     }
 
-    fn way_in(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
-        let refused = "without other names this is the role postgres, its stored password and the database postgres. PGUSER, PGPASSWORD \
+    fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>> {
+        let refused = "by default psql uses the role postgres, its stored password and the database postgres. PGUSER, PGPASSWORD \
                        and PGDATABASE name others, or `borealis psql -- -U ROLE -d DATABASE`. `borealis password reset` restores access";
         let answers = (code == NO_CONNECTION).then(|| self.answers(port)).transpose()?;
         Ok(answers.map(|answers| if answers { refused } else { NO_SERVER }))

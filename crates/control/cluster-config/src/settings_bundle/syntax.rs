@@ -29,8 +29,11 @@ pub struct Syntax {
 /// A path in a line of a settings file.
 #[derive(Debug)]
 pub struct Reference {
+    /// What the path leads to.
     pub kind: Kind,
+    /// What it starts from, if it is relative.
     pub base: Base,
+    /// The path as it is written.
     pub path: PathBuf,
     /// Where the line has it, including any quotes.
     pub span: Range<usize>,
@@ -41,13 +44,17 @@ pub struct Reference {
 pub enum Kind {
     /// A file with the syntax of the one that refers to it.
     Include,
+    /// An included file that may be missing.
     OptionalInclude,
+    /// A folder whose settings files are all included.
     IncludeFolder,
     /// A file that refers to no others, such as a revocation list.
     File,
+    /// A folder of files that refer to no others.
     Folder,
     /// The server's certificate, which is useless without its key.
     Certificate,
+    /// The key of the server's certificate.
     CertificateKey,
     /// Any other key.
     Secret,
@@ -58,8 +65,11 @@ pub enum Kind {
 /// What a relative path starts from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Base {
+    /// The folder of the file that has the reference.
     ReferringFile,
+    /// The cluster's directory.
     ClusterDirectory,
+    /// The server's data directory.
     DataDirectory,
 }
 

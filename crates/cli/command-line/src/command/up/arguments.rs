@@ -1,137 +1,152 @@
-//! What `borealis up` is told.
+//! The options of `borealis up`.
 
-use anyhow::{Result, bail};
-use clap::Args;
-use cluster_config::engine_name::EngineFacts;
-use compute::config::READERS_MAX;
-use volume::SegmentKinds;
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+use control_api::engine::EngineName;
+use control_api::hosts::{CreationOptions, PortRange, Setting, StartHost};
 
-use super::network::NetworkArguments;
 use super::restoring::RestoringArguments;
-use crate::command::values::{self, ReplaceAfter, on_or_off, replace_after, retention, size};
-use cluster_config::engine_name::{EngineName, Feature};
-use cluster_config::layout::Ports;
-use cluster_config::setup::NewVolume;
+use crate::command::values::{self, Timeout};
 
-/// Arguments of `borealis up`.
+const HELP: &str = "\
+The data directory holds everything: data, logs (DIR/log), settings (DIR/postgresql.conf, DIR/pg_hba.conf) and secrets. The first
+`up` creates it. An option that is left out keeps its stored value, and `borealis config` changes settings of a running cluster.
+If root runs this command, all daemons run as the user postgres.
+
+After `borealis down`, the directory may be copied, moved or archived. A copy may run beside its original, and gets another port
+if its own is in use. A copy of a running cluster is refused, because its files are inconsistent. Use --trust-copy if they are
+consistent nevertheless: if they come from an atomic file system snapshot, or were copied after a crash.
+
+Examples:
+  borealis up                                        in the default directory, on port 5433
+  borealis up --dir ~/test --port 5611               in another directory
+  borealis up --engine mariadb                       with MariaDB, on port 3307
+  borealis up --ports 20000-20099                    with all ports but the cluster endpoint's in this range
+  BOREALIS_PG_SHARED_BUFFERS=1GB borealis up         with a PostgreSQL setting, which is stored
+  BOREALIS_PG_SSL=on borealis up                     with TLS; clients trust DIR/tls/ca.crt
+  borealis up --listen 10.0.0.5 --allow 10.0.0.0/24  for clients on other machines, which must use TLS
+  borealis up --foreground                           for systemd and containers";
+
 #[derive(Args)]
-#[command(after_help = crate::help::UP)]
+#[command(after_help = HELP)]
 pub struct UpArguments {
-    /// What the cluster runs, for good: postgresql, mariadb [default: as before, or postgresql]
-    #[arg(long, value_name = "ENGINE", hide_possible_values = true)]
-    engine: Option<EngineName>,
-    /// Port of the cluster endpoint.
+    /// The port of the cluster endpoint [default: 5433, or 3307 for MariaDB]
     #[arg(long, value_name = "PORT")]
-    pub(super) port: Option<u16>,
-    #[command(flatten)]
-    pub(super) network: NetworkArguments,
-    /// Where the daemons' own ports are chosen, such as 20000-20099 [default: from 15000 on]
+    port: Option<u16>,
+    /// The range of the daemons' own ports, such as 20000-20099 [default: from 15000]
     #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
-    pub(super) ports: Option<Ports>,
-    /// Add readers until the cluster has so many, 15 at most [default: as before; 1 with PostgreSQL]
+    ports: Option<PortRange>,
+    /// Add readers (read replicas) until there are N, at most 15 [default: 1 for PostgreSQL]
     #[arg(long, value_name = "N")]
-    pub(super) readers: Option<usize>,
-    /// Silence after which a storage node's copies are made anew: 90s, 10m, 2h, never [default: 10m]
-    #[arg(long, value_name = "TIME", value_parser = replace_after)]
-    pub(super) replace_after: Option<ReplaceAfter>,
-    /// Replace an instance that is frozen for this long: 10s, never [default: as before, or 2s]
-    #[arg(long, value_name = "TIME", value_parser = replace_after)]
-    pub(super) failure_timeout: Option<ReplaceAfter>,
-    /// Whether copies move away from full and slow disks by themselves: on, off [default: on]
-    #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
-    pub(super) heat: Option<bool>,
-    /// For how long old versions of pages, and the log, are kept: 10m, 72h, 0 [default: as before, or 1h]
-    #[arg(long, value_name = "TIME", value_parser = retention)]
-    pub(super) retention: Option<u64>,
-    /// Disk for the writer's page cache beside its memory, such as 100GB [default: as before, or 0]
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    pub(super) cache_disk: Option<u64>,
-    /// Start a copy that is refused otherwise: its files are of one moment, and nobody else's.
+    readers: Option<usize>,
+    /// Rebuild a storage node's segments after it has been unreachable this long [default: 10m]
+    #[arg(long, value_name = "TIME|never", value_parser = values::timeout)]
+    replace_after: Option<Timeout>,
+    /// Replace an instance that has been unresponsive this long [default: 2s]
+    #[arg(long, value_name = "TIME|never", value_parser = values::timeout)]
+    failure_timeout: Option<Timeout>,
+    /// Move segments away from full and slow disks automatically [default: on]
+    #[arg(long, visible_alias = "heat", value_name = "on|off", value_parser = values::on_or_off)]
+    rebalancing: Option<bool>,
+    /// How far back clones and backtracks can go, from 0 to 72h [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = values::retention)]
+    retention: Option<u64>,
+    /// Disk space for each instance's page cache, such as 100GB [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = values::size)]
+    cache_disk: Option<u64>,
+    /// Start a copy of a running cluster whose files are known to be consistent.
     #[arg(long)]
-    pub(super) trust_copy: bool,
-    /// Stay in the foreground, for systemd and containers; SIGTERM or Ctrl-C stops everything.
+    trust_copy: bool,
+    /// Stay in the foreground; SIGTERM or Ctrl-C stops everything.
     #[arg(long)]
-    pub(super) foreground: bool,
-    /// One more argument for initdb, used when the cluster is made.
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
-    pub(super) initdb_arg: Vec<String>,
-    /// Size of the volume's protection groups, such as 10GiB, used when the cluster is made.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    pub(super) group_size: Option<u64>,
-    /// Size of its stripes, runs of a file that stay in one group, such as 8MiB, used then as well.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
-    pub(super) stripe_size: Option<u64>,
-    /// Which segments have pages, for good: full-and-tail (half), full (all)
-    #[arg(long, value_name = "KINDS", default_value = "full-and-tail")]
-    pub(super) segments: SegmentKinds,
+    foreground: bool,
     #[command(flatten)]
-    pub(super) restoring: RestoringArguments,
+    network: NetworkArguments,
+    #[command(flatten)]
+    creation: CreationArguments,
+    #[command(flatten)]
+    restoring: RestoringArguments,
 }
 
-/// As much as the library takes (`pg_settings::library::CACHE_DISK_MIB`).
-const CACHE_DISK_BYTES_MAX: u64 = 64 << 40;
-/// What a new volume is divided into, in bytes. Smaller groups are possible, and are of use for tests.
-const STRIPE_BYTES_MIN: u64 = 64 << 10;
-const STRIPE_BYTES_MAX: u64 = 1 << 30;
-const STRIPES_PER_GROUP_MIN: u64 = 4;
+#[derive(Args)]
+#[command(next_help_heading = "Remote access")]
+struct NetworkArguments {
+    /// Addresses of the endpoints besides 127.0.0.1: IP addresses, * (all) or none [default: none]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',')]
+    listen: Option<Vec<String>>,
+    /// Host names or addresses that clients use, for URLs and the certificate.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    advertise: Option<Vec<String>>,
+    /// Networks whose clients may log in, such as 10.0.0.0/24 [default: none]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    allow: Option<Vec<String>>,
+    /// Require TLS of remote clients [default: on]
+    #[arg(long, value_name = "on|off", value_parser = values::on_or_off)]
+    require_tls: Option<bool>,
+}
+
+#[derive(Args)]
+#[command(next_help_heading = "Fixed when the cluster is created")]
+struct CreationArguments {
+    /// The database engine: postgresql or mariadb [default: postgresql]
+    #[arg(long, value_name = "ENGINE")]
+    engine: Option<EngineName>,
+    /// An additional argument for initdb. The option may be repeated.
+    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
+    initdb_arg: Vec<String>,
+    /// The size of a protection group [default: 10GiB]
+    #[arg(long, value_name = "SIZE", value_parser = values::size)]
+    group_size: Option<u64>,
+    /// The size of a stripe, a range of a file that stays in one protection group [default: 8MiB]
+    #[arg(long, value_name = "SIZE", value_parser = values::size)]
+    stripe_size: Option<u64>,
+    /// Which segments store pages: full-and-tail (three of six) or full (all)
+    #[arg(
+        long,
+        value_name = "KINDS",
+        default_value = "full-and-tail",
+        hide_possible_values = true
+    )]
+    segments: Segments,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Segments {
+    FullAndTail,
+    Full,
+}
 
 impl UpArguments {
-    /// The cluster's engine: that which it `has`, if that is known. Refuses what cannot be, or not with that engine.
-    pub(super) fn engine(&self, has: Option<EngineName>) -> Result<EngineName> {
-        if self.cache_disk.is_some_and(|bytes| CACHE_DISK_BYTES_MAX < bytes) {
-            bail!("--cache-disk: at most 64TiB");
-        }
-        if Some(READERS_MAX) < self.readers {
-            bail!("--readers: at most {READERS_MAX}");
-        }
-        let engine = has.or(self.engine).unwrap_or_default();
-        if let Some(wanted) = self.engine.filter(|wanted| *wanted != engine) {
-            let [has, wanted] = [engine, wanted].map(|engine| engine.facts().title);
-            bail!(
-                "the cluster runs {has}, not {wanted}\nhint:  leave --engine away; --dir names another directory for a new cluster"
-            );
-        }
-        let wishes = [
-            (Feature::Readers, Some(0) < self.readers),
-            (Feature::CacheDisk, Some(0) < self.cache_disk),
-            (Feature::Initdb, !self.initdb_arg.is_empty()),
+    pub(super) fn into_request(self) -> Result<StartHost> {
+        let (network, creation) = (self.network, self.creation);
+        let settings = [
+            self.replace_after.map(|timeout| Setting::ReplaceAfter(timeout.seconds)),
+            self.failure_timeout
+                .map(|timeout| Setting::FailureTimeout(timeout.seconds)),
+            self.rebalancing.map(Setting::Rebalancing),
+            self.retention.map(Setting::Retention),
+            self.cache_disk.map(Setting::CacheDisk),
+            network.listen.map(values::list).map(Setting::Listen),
+            network.advertise.map(values::list).map(Setting::Advertise),
+            network.allow.map(values::list).map(Setting::Allow),
+            network.require_tls.map(Setting::RequireTls),
         ];
-        let mut wished = wishes.into_iter().filter(|(_, is_wished)| *is_wished);
-        wished
-            .try_for_each(|(feature, _)| engine.require(feature))
-            .map(|()| engine)
-    }
-
-    /// Reports the options that an existing cluster does not use. They are accepted, because a service repeats its command line.
-    pub(super) fn note_creation_options(&self) {
-        let given = [
-            self.initdb_arg.first().and(Some("--initdb-arg")),
-            self.group_size.and(Some("--group-size")),
-            self.stripe_size.and(Some("--stripe-size")),
-            (self.segments == SegmentKinds::Full).then_some("--segments"),
-        ];
-        for option in given.into_iter().flatten() {
-            eprintln!(
-                "note: {option} applies only to a new cluster; this one keeps the value that it was created with"
-            );
-        }
-    }
-
-    pub(super) fn new_volume(&self, engine: EngineName) -> Result<NewVolume> {
-        let stripe = self.stripe_size.unwrap_or(8 << 20);
-        let group = self.group_size.unwrap_or(10 << 30);
-        let page = engine.facts().id.page_bytes() as u64;
-        if !(STRIPE_BYTES_MIN..=STRIPE_BYTES_MAX).contains(&stripe) || !stripe.is_multiple_of(page) {
-            bail!("--stripe-size: from 64KiB to 1GiB, whole pages of {} KiB", page >> 10);
-        }
-        if group < STRIPES_PER_GROUP_MIN * stripe || !group.is_multiple_of(stripe) {
-            bail!("--group-size: a multiple of --stripe-size, at least {STRIPES_PER_GROUP_MIN} times as much");
-        }
-        Ok(NewVolume {
-            engine,
-            group_bytes: self.group_size,
-            stripe_bytes: self.stripe_size,
-            segments: self.segments,
+        Ok(StartHost {
+            engine: creation.engine,
+            port: self.port,
+            ports: self.ports,
+            readers: self.readers,
+            settings: settings.into_iter().flatten().collect(),
+            creation: CreationOptions {
+                initdb_arguments: creation.initdb_arg,
+                group_bytes: creation.group_size,
+                stripe_bytes: creation.stripe_size,
+                has_only_full_segments: creation.segments == Segments::Full,
+            },
+            restore: self.restoring.source()?,
+            with_jobs: self.restoring.with_jobs,
+            trust_copy: self.trust_copy,
+            foreground: self.foreground,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The settings that a further cluster gets of the one that it is made like.
+//! The settings that an additional cluster inherits from its source.
 
 use std::path::{Path, PathBuf};
 
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_by_wish() {
+    fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_on_request() {
         let own = b"work_mem = '8MB'\nmax_logical_replication_workers = '9'";
         let clone = with_or_without_jobs(own, false);
         assert!(clone.ends_with(b"= '9'\nmax_logical_replication_workers = '0'\ncron.max_running_jobs = '0'\n"));

@@ -1,9 +1,10 @@
 //! Maintenance requests to a PostgreSQL instance.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::maintenance::{self, PendingRestart, account, trial_start};
 use compute_postgresql::settings_check::SettingsError;
+use control_api::error;
 use postgres_protocol::password::scram_sha_256;
 
 use crate::maintenance::Maintenance;
@@ -17,9 +18,10 @@ impl Maintenance for Instance {
     fn check_settings(&mut self) -> Result<()> {
         super::settings::check_files(&self.config.directory)?;
         trial_start(&self.config).map_err(|error| match error {
-            SettingsError::Refused(why) => anyhow!(
-                "PostgreSQL does not accept these settings:\n{why}\nhint:  correct them, or run `borealis settings restore`"
-            ),
+            SettingsError::Refused(why) => error!(InvalidConfiguration,
+                "PostgreSQL does not accept these settings:\n{why}"; "correct them, or run `borealis settings restore`"
+            )
+            .into(),
             error => error.into(),
         })
     }

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use control_api::fail;
 
 /// The versions of PostgreSQL whose records and pages Borealis knows.
 const POSTGRESQL_MAJOR: u32 = 15;
@@ -11,12 +12,12 @@ const POSTGRESQL_MINOR_MIN: u32 = 16;
 
 /// Refuses to begin without the programs of a PostgreSQL that Borealis knows.
 pub(super) fn check(folder: &Path) -> Result<()> {
-    let way_out = "apt-get install --no-install-recommends postgresql-15, or name its programs' folder in BOREALIS_POSTGRESQL_BIN";
+    let remedy = "apt-get install --no-install-recommends postgresql-15, or name its programs' folder in BOREALIS_POSTGRESQL_BIN";
     for program in ["postgres", "initdb", "psql"] {
         if !folder.join(program).exists() {
-            bail!(
-                "PostgreSQL 15 is not in {} ({program} is missing)\nhint:  {way_out}",
-                folder.display()
+            fail!(InvalidConfiguration,
+                "PostgreSQL 15 is not in {} ({program} is missing)",
+                folder.display(); "{remedy}"
             );
         }
     }
@@ -25,15 +26,15 @@ pub(super) fn check(folder: &Path) -> Result<()> {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     match version(&said) {
         Some((POSTGRESQL_MAJOR, minor)) if POSTGRESQL_MINOR_MIN <= minor => Ok(()),
-        _ => bail!(
+        _ => fail!(Unsupported,
             "{} is {}, and Borealis works with PostgreSQL {POSTGRESQL_MAJOR}.{POSTGRESQL_MINOR_MIN} or a later \
-             {POSTGRESQL_MAJOR}\nhint:  {way_out}",
+             {POSTGRESQL_MAJOR}",
             folder.join("postgres").display(),
             if said.trim().is_empty() {
                 "no PostgreSQL"
             } else {
                 said.trim()
-            }
+            }; "{remedy}"
         ),
     }
 }

@@ -5,8 +5,9 @@
 use std::fs;
 use std::io::ErrorKind;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 use compute_postgresql::settings_files::SettingsFiles;
+use control_api::{fail, require};
 use proxy::ProxyConfig;
 
 use super::inheritance::inherited_hba;
@@ -16,10 +17,17 @@ use crate::network::Network;
 const BEGIN: &str = "# BEGIN borealis up --allow: this block is regenerated; put your own rules above it.";
 const END: &str = "# END borealis up --allow";
 
-pub(super) fn prepare(layout: &Layout, network: &Network) -> Result<()> {
-    if network.is_remote() {
-        check_settings(layout, network)?;
-    }
+pub(super) fn prepare(layout: &Layout, network: &Network) -> Result<Option<String>> {
+    let warning = if network.is_remote() {
+        check_settings(layout, network)?
+    } else {
+        None
+    };
+    update_rules(layout, network)?;
+    Ok(warning)
+}
+
+fn update_rules(layout: &Layout, network: &Network) -> Result<()> {
     let path = match inherited_hba(layout) {
         inherited if inherited.try_exists()? => inherited,
         _ => layout.directory().join("pg_hba.conf"),
@@ -41,15 +49,13 @@ pub(super) fn prepare(layout: &Layout, network: &Network) -> Result<()> {
     Ok(())
 }
 
-fn check_settings(layout: &Layout, network: &Network) -> Result<()> {
+/// Returns a warning if the settings lock remote clients out.
+fn check_settings(layout: &Layout, network: &Network) -> Result<Option<String>> {
     let path = layout.config_file("proxy");
     let read = || anyhow::Ok(serde_json::from_slice::<ProxyConfig>(&fs::read(&path)?)?);
     let proxy = read().with_context(|| format!("read {}", path.display()))?;
-    ensure!(
-        proxy.handover_socket.is_some(),
-        "remote access needs handover_socket in {}\nhint:  set it, or use --listen none",
-        path.display()
-    );
+    require!(proxy.handover_socket.is_some(), InvalidConfiguration, "remote access needs handover_socket in {}", path.display();
+        "set it, or use --listen none");
     let files = SettingsFiles::read(layout.directory());
     // PostgreSQL accepts any unique prefix of a Boolean.
     let is_off = |value: &str| {
@@ -57,16 +63,10 @@ fn check_settings(layout: &Layout, network: &Network) -> Result<()> {
             .iter()
             .any(|off| value.to_lowercase().starts_with(off))
     };
-    if let Some(ssl) = files
+    let ssl_off = files
         .find("ssl")
-        .filter(|ssl| network.require_tls && is_off(&ssl.value))
-    {
-        eprintln!(
-            "warning: {} turns ssl off, so no remote client can log in",
-            ssl.file.display()
-        );
-    }
-    Ok(())
+        .filter(|ssl| network.require_tls && is_off(&ssl.value));
+    Ok(ssl_off.map(|ssl| format!("{} turns ssl off, so no remote client can log in", ssl.file.display())))
 }
 
 fn block(network: &Network) -> String {
@@ -89,7 +89,9 @@ fn with_block(text: &[u8], block: &str) -> Result<Vec<u8>> {
         (Some(begin), Some(end)) if begin < end => drop(lines.splice(begin..=end, [block.as_bytes()])),
         (None, None) if block.is_empty() || text.ends_with(b"\n") => lines.push(block.as_bytes()),
         (None, None) => lines.extend([b"\n", block.as_bytes()]),
-        _ => bail!("the `borealis up --allow` block lacks its BEGIN or END line\nhint:  delete the rest of the block"),
+        _ => {
+            fail!(InvalidConfiguration, "the `borealis up --allow` block lacks its BEGIN or END line"; "delete the rest of the block")
+        }
     }
     Ok(lines.concat())
 }

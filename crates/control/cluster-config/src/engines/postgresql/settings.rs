@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use compute_postgresql::settings::{LIBRARY_SETTINGS, refusal};
 use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SettingsFiles};
+use control_api::fail;
 
 use crate::engines::{environment_text, variables};
 
@@ -25,12 +26,15 @@ fn from_variables(variables: &[(String, String)]) -> Result<Option<String>> {
         };
         let name = name.to_ascii_lowercase();
         if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') || name.is_empty() {
-            bail!("{variable}: no setting of PostgreSQL has such a name");
+            fail!(
+                InvalidConfiguration,
+                "{variable}: no setting of PostgreSQL has such a name"
+            );
         }
         let setting = match name.strip_prefix(LIBRARY_PREFIX) {
             Some(library) if LIBRARY_SETTINGS.contains(&library) => format!("borealis.{library}"),
-            Some(library) => bail!(
-                "{variable}: borealis.{library} cannot be set\nhint:  {} can",
+            Some(library) => fail!(InvalidConfiguration,
+                "{variable}: borealis.{library} cannot be set"; "these can be set: {}",
                 LIBRARY_SETTINGS.join(", ")
             ),
             None => name,
@@ -46,14 +50,16 @@ fn from_variables(variables: &[(String, String)]) -> Result<Option<String>> {
 fn check(place: &str, setting: &str) -> Result<()> {
     match refusal(setting) {
         None => Ok(()),
-        Some(reason) => bail!("{place}: {setting} is set by Borealis: {reason}\nhint:  leave it away"),
+        Some(reason) => {
+            fail!(InvalidConfiguration, "{place}: {setting} is set by Borealis: {reason}"; "remove the setting")
+        }
     }
 }
 
 /// A value as PostgreSQL's configuration quotes it (guc-file.l, `GUC_scanstr`).
 fn quoted(variable: &str, value: &str) -> Result<String> {
     if value.contains(['\n', '\r', '\0']) {
-        bail!("{variable}: a setting is one line");
+        fail!(InvalidConfiguration, "{variable}: a setting is one line");
     }
     Ok(format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''")))
 }

@@ -6,7 +6,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+use control_api::require;
 use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
 
 use cluster_config::engine_name::EngineName;
@@ -34,17 +35,15 @@ pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) ->
     for name in library_files(libraries).map(|(name, _)| name).chain([PROGRAM]) {
         let path = layout.directory().join(name);
         let mount = path.ancestors().find_map(|ancestor| statvfs(ancestor).ok());
-        ensure!(
-            mount.is_none_or(|mount| !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)),
-            "{} is on a file system that is mounted noexec, but a cluster runs its programs from its directory\n\
-             hint:  choose another directory with --dir, or bind-mount this one onto itself and remount it with `-o remount,bind,exec`",
-            layout.directory().display()
-        );
+        require!(mount.is_none_or(|mount| !mount.f_flag.contains(StatVfsMountFlags::NOEXEC)), PermissionDenied,
+            "{} is on a file system that is mounted noexec, but a cluster runs its programs from its directory",
+            layout.directory().display();
+            "choose another directory with --dir, or bind-mount this one onto itself and remount it with `-o remount,bind,exec`");
     }
     Ok(())
 }
 
-/// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Further clusters may
+/// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Additional clusters may
 /// have any engine.
 pub(super) fn install(layout: &Layout, libraries: Libraries) -> Result<()> {
     for (path, library) in library_files(libraries) {

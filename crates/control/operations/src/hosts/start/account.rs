@@ -1,24 +1,24 @@
 //! The account that a cluster runs as when root starts it.
 
-use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
+use control_api::hosts::ServiceAccount;
+use control_api::{error, require};
 
 use super::installation;
 use cluster_config::layout::Layout;
 use cluster_config::setup;
 
 /// For every engine: it is the one that the package depends on.
-const USER: &str = "postgres";
+pub(super) const USER: &str = "postgres";
 /// Part of util-linux, which every Debian and Ubuntu system has.
 const SETPRIV: &str = "/usr/bin/setpriv";
 
 /// Root only prepares: the directory and the programs belong to `postgres`, who does the rest.
-pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> Result<ExitCode> {
+pub(super) fn prepare(layout: &Layout) -> Result<ServiceAccount> {
     let (user, group) = account(USER)?;
     let directory = layout.directory();
     let own = |path: &Path| {
@@ -32,12 +32,9 @@ pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> 
     if layout.cluster_file().exists() {
         super::owner::hand_over(directory, user, group)?;
     }
-    if existed && std::fs::metadata(directory)?.uid() != user && std::fs::read_dir(directory)?.next().is_some() {
-        bail!(
-            "{} belongs to somebody else and is not empty\nhint:  name an empty directory with --dir",
-            directory.display()
-        );
-    }
+    let is_foreign = existed && std::fs::metadata(directory)?.uid() != user;
+    require!(!is_foreign || std::fs::read_dir(directory)?.next().is_none(), PermissionDenied,
+        "{} belongs to another user and is not empty", directory.display(); "name an empty directory with --dir");
     own(directory)?;
     let program = std::env::current_exe().context("the program's own path")?;
     let installed = installation::program(layout);
@@ -48,43 +45,28 @@ pub(super) fn as_postgres(layout: &Layout, variable: Option<(&str, String)>) -> 
         .args(["/usr/bin/test", "-x"])
         .arg(&installed)
         .status();
-    ensure!(
-        test.with_context(|| format!("start {SETPRIV}"))?.success(),
-        "{} cannot be run as the user {USER}\nhint:  every folder above it must let {USER} pass",
-        installed.display()
-    );
-    // It replaces this process, so that signals reach it even as the first process of a container.
-    let failed = command_as(user, group)
-        .arg(&installed)
-        .args(arguments_without_directory())
-        .arg("--dir")
-        .arg(directory)
-        .env("HOME", directory)
-        .envs(variable)
-        .exec();
-    bail!("start {SETPRIV}: {failed}")
+    require!(test.with_context(|| format!("start {SETPRIV}"))?.success(), PermissionDenied,
+        "{} cannot be run as the user {USER}", installed.display(); "every folder above it must let {USER} pass");
+    let mut arguments = setpriv_arguments(user, group);
+    arguments.push(installed.display().to_string());
+    Ok(ServiceAccount {
+        launcher: SETPRIV.into(),
+        arguments,
+        environment: [("HOME".to_owned(), directory.display().to_string())].into(),
+    })
 }
 
-/// Runs its arguments as the account, with the account's supplementary groups and none of root's. `Command::uid` would drop them all.
+/// Runs its arguments as the account.
 fn command_as(user: u32, group: u32) -> Command {
     let mut command = Command::new(SETPRIV);
-    command.args([format!("--reuid={user}"), format!("--regid={group}")]);
-    command.args(["--init-groups", "--"]).current_dir("/");
+    command.args(setpriv_arguments(user, group)).current_dir("/");
     command
 }
 
-/// This command's arguments, but for the directory, which is named in its absolute form.
-fn arguments_without_directory() -> Vec<OsString> {
-    let mut kept = Vec::new();
-    let mut arguments = std::env::args_os().skip(1);
-    while let Some(argument) = arguments.next() {
-        if argument == "--dir" {
-            arguments.next();
-        } else if !argument.as_encoded_bytes().starts_with(b"--dir=") {
-            kept.push(argument);
-        }
-    }
-    kept
+/// They select the account's supplementary groups and none of root's. `Command::uid` would drop them all.
+fn setpriv_arguments(user: u32, group: u32) -> Vec<String> {
+    let (user, group) = (format!("--reuid={user}"), format!("--regid={group}"));
+    vec![user, group, "--init-groups".to_owned(), "--".to_owned()]
 }
 
 /// Copies a file into the cluster's directory with the rights of the account that owns it: root opens the source and
@@ -115,9 +97,9 @@ fn account(name: &str) -> Result<(u32, u32)> {
         .lines()
         .map(|line| line.split(':').collect::<Vec<_>>())
         .find(|fields| fields[0] == name);
-    let fields = line.with_context(|| format!("there is no user {name}; PostgreSQL's package makes it"))?;
+    let fields = line.ok_or_else(|| error!(NotFound, "there is no user {name}"; "PostgreSQL's package creates it"))?;
     let number = |at: usize| fields.get(at).and_then(|field| field.parse().ok());
     number(2)
         .zip(number(3))
-        .with_context(|| format!("/etc/passwd says nothing useful of {name}"))
+        .with_context(|| format!("/etc/passwd has no valid ids for {name}"))
 }

@@ -7,7 +7,8 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use control_api::require;
 use rustix::fs::{AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid, chownat, fchown, fstat, openat, statat};
 
 const ROOT: u32 = 0;
@@ -22,12 +23,9 @@ pub(super) fn hand_over(directory: &Path, user: u32, group: u32) -> Result<()> {
     if stat.st_uid != ROOT {
         return Ok(());
     }
-    if stat.st_mode & WRITABLE_BY_OTHERS != 0 {
-        bail!(
-            "{} may be written to by others than root\nhint:  chmod go-w, if all in it is yours",
-            directory.display()
-        );
-    }
+    require!(stat.st_mode & WRITABLE_BY_OTHERS == 0, PermissionDenied,
+        "{} is writable by users other than root", directory.display();
+        "run `chmod go-w` on it, if you trust all files in it");
     let owner = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
     hand_over_below(&folder, owner).with_context(what)?;
     fchown(&folder, owner.0, owner.1).with_context(what)

@@ -11,6 +11,8 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
+use crate::context::Context;
+
 /// Names systemd's socket, in the environment. Nobody below this process is to inherit it: PostgreSQL would speak there, too.
 pub(super) const SOCKET: &str = "NOTIFY_SOCKET";
 
@@ -18,7 +20,7 @@ pub(super) const SOCKET: &str = "NOTIFY_SOCKET";
 const JOURNAL: &str = "JOURNAL_STREAM";
 
 /// Whether standard output goes to the journal.
-pub(super) fn keeps_output() -> bool {
+pub(super) fn is_output_journaled() -> bool {
     let Some(journal) = std::env::var_os(JOURNAL) else {
         return false;
     };
@@ -27,22 +29,25 @@ pub(super) fn keeps_output() -> bool {
     facts.is_ok_and(|facts| journal == *format!("{}:{}", facts.dev(), facts.ino()))
 }
 
-/// Says that the cluster is there, if systemd started this.
-pub(super) fn tell_ready() {
-    tell("READY=1");
+/// Reports that the cluster answers, if systemd started this process.
+pub(super) fn notify_ready(context: &Context<'_>) {
+    notify(context, "READY=1");
 }
 
-/// Asks systemd to wait for so long from now on: a start that gets on is not given up.
-pub(super) fn wait_on(time: Duration) {
-    tell(&format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()));
+/// Asks systemd to wait this long from now, so that it does not abort a start that makes progress.
+pub(super) fn extend_timeout(context: &Context<'_>, time: Duration) {
+    notify(context, &format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()));
 }
 
-fn tell(message: &str) {
+fn notify(context: &Context<'_>, message: &str) {
     let Some(socket) = std::env::var_os(SOCKET) else {
         return;
     };
     if let Err(error) = send(&socket, message.as_bytes()) {
-        eprintln!("systemd does not hear {message:?} ({}): {error}", socket.display());
+        context.warn(format!(
+            "cannot send {message:?} to systemd at {}: {error}",
+            socket.display()
+        ));
     }
 }
 

@@ -1,0 +1,49 @@
+//! Connects the command line to the control plane and to the daemons.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::ValueEnum;
+use cluster_config::agent_settings::AgentConfig;
+use cluster_config::daemon::Kind;
+use cluster_config::engines::Libraries;
+use cluster_config::layout::{FIRST_NAME, Layout};
+use command_line::Backend;
+use control_api::hosts::LogFormat;
+use control_api::{Service, error};
+use operations::Operations;
+
+/// Runs everything in this process.
+pub(crate) struct Local {
+    pub(crate) libraries: Libraries,
+}
+
+impl Backend for Local {
+    fn service(&self, directory: &Path) -> Box<dyn Service> {
+        Box::new(Operations::new(directory.to_owned(), self.libraries))
+    }
+
+    fn run_agent(&self, directory: &Path) -> Result<ExitCode> {
+        let home = Layout::new(directory.to_owned());
+        select_log_format(&home);
+        agent::run(&home)
+    }
+
+    fn run_daemon(&self, directory: &Path, cluster: Option<&str>, kind: &str, name: &str) -> Result<ExitCode> {
+        let kind =
+            Kind::from_str(kind, false).map_err(|_| error!(InvalidArgument, "{kind:?} is not a kind of daemon"))?;
+        let home = Layout::new(directory.to_owned());
+        select_log_format(&home);
+        Ok(daemons::run(&home.named(cluster.unwrap_or(FIRST_NAME))?, kind, name))
+    }
+}
+
+/// A mistake in the settings file must not keep a daemon from starting.
+fn select_log_format(home: &Layout) {
+    match AgentConfig::load(home).map(|settings| settings.log_format) {
+        Ok(LogFormat::Text) => telemetry::set_format(telemetry::LogFormat::Text),
+        Ok(LogFormat::Json) => telemetry::set_format(telemetry::LogFormat::Json),
+        Err(error) => eprintln!("warning: the log has the default format: {error:#}"),
+    }
+}

@@ -1,0 +1,319 @@
+//! Reading, validating and storing the settings of `borealis config`, which `up` stores as well.
+//!
+//! Invariant: a value is validated before any file is written.
+
+use std::fs::File;
+use std::num::NonZeroU64;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::agent_settings::AgentConfig;
+use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::network::Network;
+use cluster_config::setup::{self, configuration};
+use cluster_config::{daemon, probe, validation};
+use compute_postgresql::config::InstanceConfig;
+use control_api::hosts::{
+    Activation, ConfigEntry, GetConfig, ListConfig, RETENTION_SECONDS_MAX, ResetConfig, Scope, SetConfig, Setting,
+    SettingKey,
+};
+use control_api::{Plan, require};
+use metadata_store::ControlConfig;
+use proxy::ProxyConfig;
+use serde::de::IgnoredAny;
+use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
+
+use super::connection::existing_cluster;
+use super::{network, processes};
+use crate::context::{Change, Context, Query, block_on};
+
+const _: () = assert!(RETENTION_SECONDS_MAX == WINDOW_MAX.as_secs());
+/// The largest value that the library accepts (`pg_settings::library::CACHE_DISK_MIB`).
+const CACHE_DISK_BYTES_MAX: u64 = 64 << 40;
+/// The kernel's default ceiling for the open files of a process (`fs.nr_open`) is a little higher.
+const CLIENT_CONNECTIONS_MAX: usize = 1_000_000;
+/// A longer timeout is meant as `never`, and could overflow a deadline.
+const TIMEOUT_SECONDS_MAX: u64 = u32::MAX as u64;
+const CONTROL_START_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+/// What a shorter retention period costs.
+pub(super) const RETENTION_LOSS: &str = "History older than the new retention period is discarded permanently; clones and backtracks can no longer reach it.";
+
+impl Query for ListConfig {
+    fn run(self, context: &Context<'_>) -> Result<Vec<ConfigEntry>> {
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
+        let mut entries = Vec::new();
+        for key in SettingKey::ALL.iter().copied() {
+            if key.definition().scope == Scope::Cluster && !cluster.exists() {
+                continue;
+            }
+            if key == SettingKey::Retention && processes::find(context.home, "control").is_none() {
+                context.note("retention is not listed, because the cluster is not running");
+                continue;
+            }
+            entries.push(entry(Stored::load(&layout, &cluster, key)?.setting(key)));
+        }
+        Ok(entries)
+    }
+}
+
+impl Query for GetConfig {
+    fn run(self, context: &Context<'_>) -> Result<ConfigEntry> {
+        let (layout, cluster) = subject(context, self.key)?;
+        Ok(entry(Stored::load(&layout, &cluster, self.key)?.setting(self.key)))
+    }
+}
+
+impl Change for SetConfig {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let key = self.setting.key();
+        let (layout, cluster) = subject(context, key)?;
+        validate(&self.setting, cluster.engine)?;
+        let stored = Stored::load(&layout, &cluster, key)?;
+        if let Setting::Listen(_) = self.setting {
+            network::check_addresses(&network::with_setting(stored.network.clone(), &self.setting)?)?;
+        }
+        let plan = Plan::new(format!("set {}", key.definition().key));
+        Ok(match self.setting {
+            Setting::Retention(seconds) if seconds < stored.retention_seconds => plan.with_consequence(RETENTION_LOSS),
+            _ => plan,
+        })
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<ConfigEntry> {
+        self.plan(context)?;
+        let key = self.setting.key();
+        let (layout, cluster) = subject(context, key)?;
+        let _lock = lock(context.home)?;
+        let before = Stored::load(&layout, &cluster, key)?;
+        match &self.setting {
+            Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
+            Setting::Listen(_) | Setting::Advertise(_) | Setting::Allow(_) | Setting::RequireTls(_) => {
+                network::store_pending(
+                    context.home,
+                    &network::with_setting(before.network.clone(), &self.setting)?,
+                )?;
+            }
+            setting => store(&layout, &cluster, setting)?,
+        }
+        let mut entry = entry(Stored::load(&layout, &cluster, key)?.setting(key));
+        let is_changed = entry.setting != before.setting(key);
+        if processes::find(context.home, "agent").is_none()
+            || (is_changed && is_of_control(&self.setting) && !restart_control(context.home)?)
+        {
+            entry.takes_effect = Activation::NextStart;
+        }
+        Ok(entry)
+    }
+}
+
+impl Change for ResetConfig {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let setting = Stored::defaults()?.setting(self.key);
+        SetConfig { setting }.plan(context)
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<ConfigEntry> {
+        let setting = Stored::defaults()?.setting(self.key);
+        SetConfig { setting }.apply(context)
+    }
+}
+
+/// Refuses a value that is out of range, or that the engine cannot use.
+pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
+    let key = setting.key().definition().key;
+    match *setting {
+        Setting::FailureTimeout(Some(seconds)) | Setting::ReplaceAfter(Some(seconds)) => {
+            require!(
+                (1..=TIMEOUT_SECONDS_MAX).contains(&seconds),
+                InvalidArgument,
+                "{key}: from 1s to {TIMEOUT_SECONDS_MAX}s, or never"
+            );
+        }
+        Setting::Retention(seconds) => {
+            require!(seconds <= RETENTION_SECONDS_MAX, InvalidArgument, "{key}: at most 72h")
+        }
+        Setting::CacheDisk(bytes @ 1..) => {
+            require!(bytes <= CACHE_DISK_BYTES_MAX, InvalidArgument, "{key}: at most 64TiB");
+            engine.require(Feature::CacheDisk)?;
+        }
+        Setting::MaxClientConnections(count) => {
+            require!(
+                (1..=CLIENT_CONNECTIONS_MAX).contains(&count),
+                InvalidArgument,
+                "{key}: from 1 to {CLIENT_CONNECTIONS_MAX}"
+            );
+        }
+        Setting::Pooling(false) => engine.require(Feature::ConnectionPooling)?,
+        Setting::ReaderFallback(false) => engine.require(Feature::Readers)?,
+        _ => drop(network::with_setting(Network::default(), setting)?),
+    }
+    Ok(())
+}
+
+/// Writes a validated setting to its daemon's file. The caller applies retention and remote access, which no daemon's file has.
+pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Result<()> {
+    let home = layout.home();
+    match *setting {
+        Setting::FailureTimeout(seconds) => AgentConfig::update(&home, |agent| {
+            agent.failure_timeout_seconds = seconds.and_then(NonZeroU64::new);
+        }),
+        Setting::LogFormat(format) => AgentConfig::update(&home, |agent| agent.log_format = format),
+        Setting::ReplaceAfter(seconds) => {
+            setup::configure_control(&home, |control| control.replace_after_seconds = seconds)
+        }
+        Setting::Rebalancing(is_on) => setup::configure_control(&home, |control| {
+            control.heat = is_on.then(|| control.heat.take().unwrap_or_default());
+        }),
+        Setting::CacheDisk(bytes) => {
+            setup::configure_instances(layout, cluster, |instance| instance.cache_disk_bytes = bytes)
+        }
+        Setting::Pooling(is_on) => configure_proxy(layout, |proxy| proxy.pooling = is_on),
+        Setting::MaxClientConnections(count) => configure_proxy(layout, |proxy| proxy.connections_max = count),
+        Setting::ReaderFallback(is_on) => configure_proxy(layout, |proxy| proxy.readers_fall_back = is_on),
+        Setting::Retention(_)
+        | Setting::Listen(_)
+        | Setting::Advertise(_)
+        | Setting::Allow(_)
+        | Setting::RequireTls(_) => Ok(()),
+    }
+}
+
+/// Whether the control process reads the setting, which it does only when it starts.
+pub(super) fn is_of_control(setting: &Setting) -> bool {
+    matches!(setting, Setting::ReplaceAfter(_) | Setting::Rebalancing(_))
+}
+
+/// The places in which settings are stored.
+struct Stored {
+    agent: AgentConfig,
+    control: ControlConfig,
+    network: Network,
+    proxy: ProxyConfig,
+    cache_disk_bytes: u64,
+    retention_seconds: u64,
+}
+
+impl Stored {
+    fn defaults() -> Result<Stored> {
+        Ok(Stored {
+            agent: AgentConfig::default(),
+            control: ControlConfig::default(),
+            network: Network::default(),
+            proxy: serde_json::from_str("{}")?,
+            cache_disk_bytes: 0,
+            retention_seconds: WINDOW_USUAL.as_secs(),
+        })
+    }
+
+    /// Reads only the place of this key, so that a damaged file or a stopped daemon does not hide other settings.
+    fn load(layout: &Layout, cluster: &Cluster, key: SettingKey) -> Result<Stored> {
+        let (home, mut stored) = (layout.home(), Stored::defaults()?);
+        match key {
+            SettingKey::FailureTimeout | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
+            SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
+                stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
+            }
+            SettingKey::Listen | SettingKey::Advertise | SettingKey::Allow | SettingKey::RequireTls => {
+                stored.network = Network::load_for_next_start(home.directory())?;
+            }
+            SettingKey::Pooling | SettingKey::MaxClientConnections | SettingKey::ReaderFallback => {
+                stored.proxy = configuration::read(layout, "proxy")?;
+            }
+            SettingKey::CacheDisk => {
+                let writer = validation::writer(cluster)?;
+                stored.cache_disk_bytes = configuration::read::<InstanceConfig>(layout, &writer.name)?.cache_disk_bytes;
+            }
+            SettingKey::Retention => stored.retention_seconds = retention_seconds(layout)?,
+        }
+        Ok(stored)
+    }
+
+    fn setting(&self, key: SettingKey) -> Setting {
+        match key {
+            SettingKey::FailureTimeout => {
+                Setting::FailureTimeout(self.agent.failure_timeout_seconds.map(NonZeroU64::get))
+            }
+            SettingKey::ReplaceAfter => Setting::ReplaceAfter(self.control.replace_after_seconds),
+            SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
+            SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
+            SettingKey::Listen => Setting::Listen(self.network.listen.iter().map(ToString::to_string).collect()),
+            SettingKey::Advertise => Setting::Advertise(self.network.advertise.clone()),
+            SettingKey::Allow => Setting::Allow(self.network.allow.iter().map(ToString::to_string).collect()),
+            SettingKey::RequireTls => Setting::RequireTls(self.network.require_tls),
+            SettingKey::Retention => Setting::Retention(self.retention_seconds),
+            SettingKey::CacheDisk => Setting::CacheDisk(self.cache_disk_bytes),
+            SettingKey::Pooling => Setting::Pooling(self.proxy.pooling),
+            SettingKey::MaxClientConnections => Setting::MaxClientConnections(self.proxy.connections_max),
+            SettingKey::ReaderFallback => Setting::ReaderFallback(self.proxy.readers_fall_back),
+        }
+    }
+}
+
+/// The cluster that a setting applies to. A setting of the host does not need `main` to exist.
+fn subject(context: &Context<'_>, key: SettingKey) -> Result<(Layout, Cluster)> {
+    let definition = key.definition();
+    if definition.scope == Scope::Cluster {
+        return existing_cluster(context);
+    }
+    if !context.layout()?.is_home() {
+        context.note(format!("{} applies to all clusters of the directory", definition.key));
+    }
+    Ok((context.home.clone(), Cluster::load(context.home)?))
+}
+
+fn entry(setting: Setting) -> ConfigEntry {
+    let definition = setting.key().definition();
+    ConfigEntry {
+        setting,
+        scope: definition.scope,
+        takes_effect: definition.activation,
+    }
+}
+
+/// Serializes changes, because several settings share a file.
+fn lock(home: &Layout) -> Result<File> {
+    let folder = home.directory().join("config");
+    let file = File::open(&folder).with_context(|| format!("open {}", folder.display()))?;
+    file.lock().with_context(|| format!("lock {}", folder.display()))?;
+    Ok(file)
+}
+
+fn retention_seconds(layout: &Layout) -> Result<u64> {
+    require!(processes::find(&layout.home(), "control").is_some(), NotRunning,
+        "retention is stored with the volume, and the control process is not running";
+        "`borealis up --retention TIME` starts the cluster and sets it");
+    let descriptor = block_on(probe::descriptor(&layout.control()))?;
+    Ok(descriptor.context("the cluster has no volume yet")?.retention_seconds)
+}
+
+fn configure_proxy(layout: &Layout, change: impl FnOnce(&mut ProxyConfig)) -> Result<()> {
+    let mut settings = configuration::read(layout, "proxy")?;
+    change(&mut settings);
+    configuration::store(layout, "proxy", &settings)
+}
+
+/// Restarts the control process, which no client notices, and waits for it. Returns `false` if an operator has stopped or paused it.
+fn restart_control(home: &Layout) -> Result<bool> {
+    let name = "control".to_owned();
+    let daemons = daemon::list(home)?;
+    if daemons
+        .iter()
+        .any(|daemon| daemon.name == name && (daemon.stopped || daemon.paused))
+    {
+        return Ok(false);
+    }
+    let restarted = ask::<IgnoredAny>(home, AgentRequest::Restart { name });
+    restarted.context("the setting is stored, but the control process was not restarted")?;
+    let deadline = Instant::now() + CONTROL_START_TIMEOUT;
+    while UnixStream::connect(home.control_socket()).is_err() {
+        require!(Instant::now() < deadline, Timeout, "the setting is stored, but the control process does not start";
+            "`borealis logs control` shows why");
+        std::thread::sleep(POLL);
+    }
+    Ok(true)
+}

@@ -1,0 +1,217 @@
+//! Creating and starting a host's directory.
+
+mod account;
+mod checks;
+mod directory;
+mod environment;
+mod foreground;
+mod installation;
+mod launch;
+mod owner;
+mod signals;
+mod systemd;
+
+use anyhow::Result;
+use cluster_config::agent_settings::AgentConfig;
+use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::files::remove_file;
+use cluster_config::layout::{Cluster, Layout, POSTGRESQL_BIN};
+use cluster_config::network::{Network, PENDING_FILE};
+use cluster_config::{desired, engines, setup};
+use control_api::Plan;
+use control_api::hosts::{
+    AdditionalCluster, HostStart, PrepareAccount, RunningHost, ServiceAccount, Setting, StartHost,
+};
+
+use super::{config, network, processes, stop};
+use crate::clusters::{self, first_restore};
+use crate::context::{Change, Context};
+use checks::Checked;
+
+impl Change for PrepareAccount {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        checks::run(&self.start, context)?;
+        let directory = context.home.directory().display();
+        Ok(Plan::new(format!("give {directory} to the user {}", account::USER)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Option<ServiceAccount>> {
+        if checks::run(&self.start, context)?.is_starting {
+            return Ok(None);
+        }
+        let access = self
+            .start
+            .restore
+            .map(|source| first_restore::resolved_access(context, &source));
+        let access = access.transpose()?;
+        let mut account = account::prepare(context.home)?;
+        account
+            .environment
+            .extend(access.map(|(name, value)| (name.to_owned(), value)));
+        Ok(Some(account))
+    }
+}
+
+impl Change for StartHost {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let Checked {
+            engine,
+            network,
+            is_starting,
+        } = checks::run(self, context)?;
+        let (home, directory) = (context.home, context.home.directory().display());
+        if is_starting {
+            return Ok(Plan::new(format!(
+                "wait for the start that is in progress in {directory}"
+            )));
+        }
+        if let Some(source) = &self.restore {
+            let engine = first_restore::find(context, source, self.with_jobs)?.engine();
+            let title = checks::engine(self, Some(engine))?.facts().title;
+            return Ok(Plan::new(format!(
+                "restore a {title} cluster into {directory}, and start it"
+            )));
+        }
+        if !home.cluster_file().exists() {
+            let (port, _) = directory::check_new(home, self, engine, &network)?;
+            let title = engine.facts().title;
+            return Ok(Plan::new(format!(
+                "create a {title} cluster in {directory}, and start it on port {port}"
+            )));
+        }
+        let plan = Plan::new(format!("start the cluster in {directory}"));
+        // The stored period is unknown before the start, so only zero is certain to be no longer.
+        Ok(match retention_seconds(self) {
+            Some(0) => plan.with_consequence(config::RETENTION_LOSS),
+            _ => plan,
+        })
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<HostStart> {
+        let (home, checked) = (context.home, checks::run(&self, context)?);
+        if checked.is_starting {
+            return join_start(context, &self, &checked).map(HostStart::Running);
+        }
+        checks::require_unprivileged()?;
+        let restoring = self
+            .restore
+            .as_ref()
+            .map(|source| first_restore::find(context, source, self.with_jobs))
+            .transpose()?;
+        let engine = match &restoring {
+            Some(restoring) => checks::engine(&self, Some(restoring.engine()))?,
+            None => checked.engine,
+        };
+        let environment = engines::of(engine).environment()?;
+        let is_new = !home.cluster_file().exists();
+        let mut cluster = match is_new {
+            true => directory::create(context, &self, engine, &checked.network, restoring.as_ref())?,
+            false => directory::resume(context, &self, &checked.network)?,
+        };
+        if let Some(restoring) = &restoring {
+            restoring.bring_settings(context)?;
+        }
+        if cluster.exists() {
+            engines::of(engine).check_settings(home, environment.as_ref().map(|(_, text)| text.as_str()))?;
+            environment::keep(home, environment)?;
+        }
+        configure(context, &self, &cluster, &checked.network)?;
+        let default_readers = usize::from(is_new && engine.require(Feature::Readers).is_ok());
+        while cluster.readers().count() < self.readers.unwrap_or(default_readers) {
+            setup::add_reader(home, &mut cluster, None)?;
+            cluster.store(home)?;
+        }
+        installation::install(home, context.libraries)?;
+        desired::adopt(home)?;
+        if let Some(restoring) = &restoring {
+            launch::start_agent(home)?;
+            let restored = restoring.bring_data(context);
+            // The foreground mode starts an agent of its own.
+            if restored.is_err() || self.foreground {
+                stop::stop_all(home)?;
+            }
+            restored?;
+        }
+        if self.foreground {
+            return foreground::run(context, retention_seconds(&self)).map(HostStart::Stopped);
+        }
+        if restoring.is_none() {
+            launch::start_agent(home)?;
+        }
+        launch::wait_until_ready(context, || false)?;
+        launch::apply_retention(context, retention_seconds(&self))?;
+        wait_for_endpoints(context).map(HostStart::Running)
+    }
+}
+
+fn retention_seconds(request: &StartHost) -> Option<u64> {
+    request.settings.iter().rev().find_map(|setting| match setting {
+        Setting::Retention(seconds) => Some(*seconds),
+        _ => None,
+    })
+}
+
+/// Waits for a start that an earlier call has begun. Only the engine's settings from the environment can still change.
+fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> Result<RunningHost> {
+    let home = context.home;
+    context.step("an earlier `up` has begun to start the cluster: waiting for it");
+    if !request.settings.is_empty() || request.port.is_some() || request.ports.is_some() || request.readers.is_some() {
+        context.note("that start keeps its own options; `borealis config set` changes a setting afterwards");
+    }
+    environment::keep(home, engines::of(checked.engine).environment()?)?;
+    launch::retry_failed_writer(home)?;
+    launch::wait_until_ready(context, || false)?;
+    Ok(RunningHost {
+        directory: home.directory().to_owned(),
+        cluster_endpoint: Some(home.url(Cluster::load(home)?.port)?),
+        ..RunningHost::default()
+    })
+}
+
+/// Stores the request's settings before any daemon starts.
+fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, network: &Network) -> Result<()> {
+    let home = context.home;
+    let includes_pending = processes::running_on_host(home)?.is_empty();
+    network::apply(context, network)?;
+    if includes_pending {
+        remove_file(&home.directory().join(PENDING_FILE))?;
+    }
+    for setting in &request.settings {
+        config::store(home, cluster, setting)?;
+    }
+    // The agent could only log a mistake in its file.
+    AgentConfig::load(home)?;
+    if request.settings.iter().any(config::is_of_control)
+        && let Some(control) = processes::find(home, "control")
+    {
+        // It has outlived its agent, and still has the old settings.
+        processes::kill(control)?;
+    }
+    if std::env::var_os(POSTGRESQL_BIN).is_some() {
+        setup::configure_instances(home, cluster, |instance| {
+            instance.postgresql_bin = Layout::postgresql_bin()
+        })?;
+    }
+    Ok(())
+}
+
+/// Waits for the readers and the additional clusters, after the writer of `main` answers.
+fn wait_for_endpoints(context: &Context<'_>) -> Result<RunningHost> {
+    let (home, cluster) = (context.home, Cluster::load(context.home)?);
+    let mut host = RunningHost {
+        directory: home.directory().to_owned(),
+        ..RunningHost::default()
+    };
+    if cluster.exists() {
+        host.cluster_endpoint = Some(home.url(cluster.port)?);
+        host.notices = clusters::start_notices(home, &cluster);
+        let started = cluster
+            .readers()
+            .filter(|reader| !cluster.is_stopped && !cluster.stopped.contains(&reader.name));
+        crate::instances::wait_for_readers(home, started.map(|reader| reader.name.as_str()))?;
+        host.reader_endpoint = cluster.reader_port.map(|port| home.url(port)).transpose()?;
+    }
+    let additional = clusters::wait_for_additional(context)?.into_iter();
+    host.additional_clusters = additional.map(|(name, url)| AdditionalCluster { name, url }).collect();
+    Ok(host)
+}

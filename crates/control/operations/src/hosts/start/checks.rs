@@ -1,0 +1,142 @@
+//! What a start checks before it changes anything.
+
+use std::io::ErrorKind;
+
+use anyhow::Result;
+use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::network::Network;
+use cluster_config::{engines, probe};
+use compute::config::READERS_MAX;
+use compute::status::InstanceState;
+use control_api::hosts::{PORTS_COUNT_MIN, PortRange, Scope, StartHost};
+use control_api::{error, fail, require};
+
+use super::installation;
+use crate::clusters::first_restore;
+use crate::context::Context;
+use crate::hosts::{config, network, processes, stop};
+
+/// What follows from a start that is accepted.
+pub(super) struct Checked {
+    /// The first cluster's engine. For a restore it is provisional, because the backup decides.
+    pub(super) engine: EngineName,
+    /// The remote access settings to start with.
+    pub(super) network: Network,
+    /// An earlier start is in progress, and this one only waits for it.
+    pub(super) is_starting: bool,
+}
+
+/// Checks the request against the directory and the host. Unless this is a dry run, it stops the daemons of an unfinished restore
+/// that the request begins again.
+pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked> {
+    let (home, is_restore) = (context.home, request.restore.is_some());
+    stop::require_whole_host(context)?;
+    home.check_name()?;
+    let exists = match home.cluster_file().try_exists() {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(home.of_somebody_else().into()),
+        exists => exists.unwrap_or(false),
+    };
+    let cluster = (exists && !is_restore).then(|| Cluster::load(home)).transpose()?;
+    let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
+    if is_main_removed {
+        refuse_cluster_options(request)?;
+    }
+    let engine = engine(request, cluster.map(|cluster| cluster.engine))?;
+    let network = wanted_network(home, request, exists)?;
+    if first_restore::make_way(home, is_restore)? && !context.is_dry_run {
+        stop::stop_all(home)?;
+    }
+    if !is_restore && !is_main_removed {
+        engines::of(engine).check_programs()?;
+    }
+    let agent = processes::find(home, "agent").filter(|_| !(is_restore && context.is_dry_run));
+    if let Some(agent) = agent {
+        require!(!request.foreground && is_starting(home), InvalidState,
+            "the cluster in {} is running already (agent's pid {})", home.directory().display(), agent.pid();
+            "`borealis status` shows it, `borealis config set` changes its settings, and `borealis down` stops it");
+    }
+    engines::of(engine).environment()?;
+    telemetry::check_environment()
+        .map_err(|invalid| error!(InvalidArgument, "{invalid}"; "correct or unset the variable"))?;
+    installation::require_executable_mount(home, context.libraries)?;
+    Ok(Checked {
+        engine,
+        network,
+        is_starting: agent.is_some(),
+    })
+}
+
+/// The first cluster's engine, which is the `existing` one if that is known. Refuses options that it cannot have.
+pub(super) fn engine(request: &StartHost, existing: Option<EngineName>) -> Result<EngineName> {
+    require!(
+        request.readers <= Some(READERS_MAX),
+        LimitExceeded,
+        "--readers: at most {READERS_MAX}"
+    );
+    require!(
+        request.ports.is_none_or(PortRange::is_usable),
+        InvalidArgument,
+        "--ports: a range of at least {PORTS_COUNT_MIN} ports"
+    );
+    let engine = existing.or(request.engine).unwrap_or_default();
+    if let Some(wanted) = request.engine.filter(|wanted| *wanted != engine) {
+        fail!(InvalidArgument, "the cluster runs {}, not {}", engine.facts().title, wanted.facts().title;
+            "leave out --engine; `borealis cluster create NAME --engine ENGINE` adds a cluster with another engine");
+    }
+    if Some(0) < request.readers {
+        engine.require(Feature::Readers)?;
+    }
+    if !request.creation.initdb_arguments.is_empty() {
+        engine.require(Feature::Initdb)?;
+    }
+    for setting in &request.settings {
+        config::validate(setting, engine)?;
+    }
+    Ok(engine)
+}
+
+/// Database servers refuse to run as root.
+pub(super) fn require_unprivileged() -> Result<()> {
+    require!(!rustix::process::geteuid().is_root(), PermissionDenied, "the daemons cannot run as root";
+        "start them as the account that owns the directory");
+    Ok(())
+}
+
+/// Refuses the options that only apply to `main`.
+fn refuse_cluster_options(request: &StartHost) -> Result<()> {
+    let mut scopes = request.settings.iter().map(|setting| setting.key().definition().scope);
+    require!(request.readers <= Some(0) && scopes.all(|scope| scope == Scope::Host), NotFound,
+        "the cluster main was removed, so --readers, --retention and --cache-disk do not apply";
+        "leave them out; `borealis config set --cluster NAME` changes another cluster");
+    Ok(())
+}
+
+/// The remote access settings of this start. Running daemons would keep the old ones, so a change needs a stopped directory.
+fn wanted_network(home: &Layout, request: &StartHost, exists: bool) -> Result<Network> {
+    let is_running = exists && !processes::running_on_host(home)?.is_empty();
+    let stored = match (exists, is_running) {
+        (false, _) => Network::default(),
+        (true, false) => Network::load_for_next_start(home.directory())?,
+        (true, true) => home.network()?,
+    };
+    let wanted = request
+        .settings
+        .iter()
+        .try_fold(stored.clone(), network::with_setting)?;
+    require!(!is_running || wanted == stored, InvalidState, "remote access cannot be changed while the cluster runs";
+        "run `borealis down`, then this command again");
+    network::check_addresses(&wanted)?;
+    Ok(wanted)
+}
+
+/// Whether the writer of `main` is not available yet, although the agent runs.
+fn is_starting(home: &Layout) -> bool {
+    let Ok(cluster) = Cluster::load(home) else {
+        return false;
+    };
+    let is_available = cluster.writer().is_some_and(|writer| {
+        probe::instance_status_blocking(home, &writer.name).is_ok_and(|status| status.state == InstanceState::Available)
+    });
+    cluster.exists() && !cluster.is_stopped && !is_available
+}

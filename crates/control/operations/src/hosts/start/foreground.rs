@@ -1,0 +1,68 @@
+//! Running a directory in the foreground, for systemd and containers.
+
+use std::sync::atomic::Ordering;
+
+use anyhow::Result;
+use cluster_config::layout::Cluster;
+use control_api::hosts::HostStopped;
+
+use super::launch::{self, POLL};
+use super::{signals, systemd};
+use crate::context::Context;
+use crate::hosts::stop::stop_all;
+
+/// Starts everything, and restarts the agent if it dies. Returns when SIGTERM or SIGINT, at any point, or another caller has stopped
+/// everything again.
+pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Result<HostStopped> {
+    let home = context.home;
+    let interrupted = signals::interrupted()?;
+    let is_interrupted = || interrupted.load(Ordering::Relaxed);
+    let mut agent = launch::start_agent(home)?;
+    let started = launch::wait_until_ready(context, is_interrupted).and_then(|is_ready| match is_ready {
+        true => announce(context, retention_seconds),
+        false => Ok(()),
+    });
+    if let Err(error) = started {
+        // A failed start in the foreground leaves no daemon behind.
+        stop_all(home)?;
+        return Err(error);
+    }
+    while !is_interrupted() {
+        std::thread::sleep(POLL);
+        match agent.try_wait()? {
+            None => {}
+            Some(status) if status.success() => {
+                return Ok(HostStopped {
+                    directory: home.directory().to_owned(),
+                    was_running: true,
+                });
+            }
+            Some(status) => {
+                context.warn(format!("the agent exited ({status}) and is restarted"));
+                agent = launch::start_agent(home)?;
+            }
+        }
+    }
+    let stopped = stop_all(home);
+    agent.wait()?;
+    stopped
+}
+
+/// Completes a start whose cluster answers, and reports it to the user and to systemd.
+fn announce(context: &Context<'_>, retention_seconds: Option<u64>) -> Result<()> {
+    let (home, cluster) = (context.home, Cluster::load(context.home)?);
+    launch::apply_retention(context, retention_seconds)?;
+    if cluster.exists() {
+        let url = match systemd::is_output_journaled() {
+            // Users other than the owner may read the journal.
+            true => format!(
+                "{} (`borealis sql` knows the password)",
+                home.url_with(None, cluster.port)?
+            ),
+            false => home.url(cluster.port)?,
+        };
+        context.step(format!("cluster endpoint: {url}"));
+    }
+    systemd::notify_ready(context);
+    Ok(())
+}

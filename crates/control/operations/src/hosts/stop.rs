@@ -1,0 +1,107 @@
+//! Stopping all daemons of a directory.
+
+use std::fs::File;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::daemon::Kind;
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::arrival::mark_at_rest;
+use control_api::hosts::{HostStopped, StopHost};
+use control_api::{Plan, require, word};
+use rustix::process::Signal;
+use serde::de::IgnoredAny;
+use supervision::Process;
+
+use super::processes;
+use crate::context::{Change, Context};
+
+/// How long instances may take to exit. The database server has a shorter timeout of its own.
+const INSTANCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long other daemons may take, and the agent after its reply.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Change for StopHost {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        require_whole_host(context)?;
+        Cluster::load(context.home)?;
+        let count = processes::running_on_host(context.home)?.len();
+        let directory = context.home.directory().display();
+        Ok(Plan::new(format!(
+            "stop the {count} daemons that run in {directory}, and keep the data"
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<HostStopped> {
+        require_whole_host(context)?;
+        stop_all(context.home)
+    }
+}
+
+/// Refuses a call that names an additional cluster.
+pub(super) fn require_whole_host(context: &Context<'_>) -> Result<()> {
+    let Some(name) = context
+        .cluster
+        .filter(|name| *name != cluster_config::layout::FIRST_NAME)
+    else {
+        return Ok(());
+    };
+    require!(context.layout()?.is_home(), InvalidArgument, "this command applies to all clusters of the directory";
+        "`borealis cluster start {name}` and `borealis cluster stop {name}` apply to one");
+    Ok(())
+}
+
+/// Stops the agent and all daemons.
+pub(super) fn stop_all(home: &Layout) -> Result<HostStopped> {
+    let cluster = Cluster::load(home)?;
+    let was_running = match processes::find(home, "agent") {
+        Some(agent) => {
+            ask::<IgnoredAny>(home, AgentRequest::Down)?;
+            processes::wait_for_exit(&[agent], DAEMON_TIMEOUT);
+            true
+        }
+        None => stop_without_agent(home, &cluster)?,
+    };
+    let directory = home.directory().to_owned();
+    Ok(HostStopped { directory, was_running })
+}
+
+/// Stops the daemons of an agent that has died, and returns whether there were any. A new agent would first start the missing ones.
+fn stop_without_agent(home: &Layout, cluster: &Cluster) -> Result<bool> {
+    let running = processes::running_on_host(home)?;
+    for kind in Kind::IN_ORDER_OF_STOPPING {
+        let is_instance = kind == Kind::Instance;
+        let is_of_kind = |name: &str| name.starts_with(&word(&kind)) || (is_instance && name.starts_with("reader"));
+        let of_kind = running.iter().filter(|(name, _)| is_of_kind(name));
+        let of_kind: Vec<Process> = of_kind.map(|(_, process)| *process).collect();
+        terminate(&of_kind, if is_instance { INSTANCE_TIMEOUT } else { DAEMON_TIMEOUT })?;
+    }
+    if processes::running_on_host(home)?.is_empty() {
+        mark_stopped(home, cluster)?;
+    }
+    Ok(!running.is_empty())
+}
+
+/// Records that no process writes any more, so that the directory may be copied.
+fn mark_stopped(home: &Layout, cluster: &Cluster) -> Result<()> {
+    // An agent that is just starting holds the lock, and records its own end.
+    let lock = File::create(home.agent_lock()).context("open the agent's lock")?;
+    match cluster.is_movable() && lock.try_lock().is_ok() {
+        true => mark_at_rest(home, cluster),
+        false => Ok(()),
+    }
+}
+
+/// Asks daemons to exit, and kills those that do not in time, with their children.
+fn terminate(daemons: &[Process], timeout: Duration) -> Result<()> {
+    for daemon in daemons {
+        daemon.signal(Signal::TERM)?;
+        daemon.signal_tree(Signal::CONT)?;
+    }
+    processes::wait_for_exit(daemons, timeout);
+    for daemon in daemons.iter().filter(|daemon| daemon.is_alive()) {
+        daemon.signal_tree(Signal::KILL)?;
+    }
+    Ok(())
+}
