@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(Parts::decode(encoded.clone()).as_ref(), Ok(&parts));
         let object = Origin {
             archive: 1,
-            manifest: 2,
+            list: 2,
             random: 3,
             offset: 0,
         };

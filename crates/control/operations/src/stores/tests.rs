@@ -13,7 +13,7 @@ const METADATA: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1";
 /// `options` are pairs of a flag and its value, as on the command line.
 fn run(variables: &str, options: &str, target: &Target) -> anyhow::Result<(Access, Vec<String>)> {
     let words: Vec<&str> = options.split([' ', '=']).collect();
-    let field = |[flag, value]: &[&str; 2]| (flag[2..].replace('-', "_"), *value);
+    let field = |[flag, value]: &[&str; 2]| (flag[2..].replace('-', "_"), value.to_string());
     let variables = variables.split(' ').filter_map(|pair| pair.split_once('='));
     let options = StoreOptions {
         environment: variables.map(|(name, value)| (name.into(), value.into())).collect(),
