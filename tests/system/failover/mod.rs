@@ -3,6 +3,7 @@
 mod control_process;
 mod frozen;
 mod lost_quorum;
+mod planned_steps;
 mod promotion;
 mod restarts;
 mod starts;

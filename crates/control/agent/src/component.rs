@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY};
+use planner::ProcessState;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 
+use cluster_config::daemon::Kind;
 use cluster_config::frozen;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::arrival::mark_storage_running;
 use cluster_config::setup::ports::is_taken;
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::word;
+use control_api::word;
 use daemons::REPLACED;
 
 /// A daemon that lived so long was sound: its death is not one of a row.
@@ -26,7 +27,7 @@ const FAILING_AFTER: u32 = 3;
 /// A program that has a daemon's port for so long keeps it. The daemon itself gives it back when it dies.
 const PORT_PATIENCE: Duration = Duration::from_secs(2);
 
-/// So many times in a row a writer may lose its role young, as if an operator tried failovers. Beyond it, its pauses grow: each reign
+/// So many times in a row a writer may lose its role young, as if an operator tried failovers. Beyond it, its pauses grow: each epoch
 /// stays in the volume's descriptor.
 const DEMOTIONS_MAX: u32 = 20;
 
@@ -64,15 +65,6 @@ impl Launcher {
         }
         command
     }
-}
-
-/// How a daemon ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum End {
-    /// It is to be started again.
-    Died,
-    /// Another instance has replaced it.
-    Replaced,
 }
 
 /// A daemon.
@@ -133,15 +125,20 @@ impl Component {
         self.process().is_some()
     }
 
-    /// Notices its death.
-    pub(crate) fn look(&mut self, now: Duration) -> Option<End> {
+    /// Whether an earlier agent started its process, so that no signal reports its exit.
+    pub(crate) fn is_adopted(&self) -> bool {
+        self.process.is_some() && self.child.is_none()
+    }
+
+    /// The state of its process. An exit is reported once.
+    pub(crate) fn look(&mut self, now: Duration) -> ProcessState {
         let mut ended = None;
         if let Some(child) = &mut self.child
             && let Ok(Some(status)) = child.try_wait()
         {
             let replaced = self.kind == Kind::Instance && status.code() == Some(i32::from(REPLACED));
             // A death is told below, once: a process may be gone a look before its status is there.
-            ended = replaced.then_some(End::Replaced);
+            ended = replaced.then_some(ProcessState::Replaced);
             tracing::warn!(name = %self.name, %status, "process.end");
             self.child = None;
         }
@@ -156,16 +153,19 @@ impl Component {
             } else {
                 1
             };
-            ended = ended.or(Some(End::Died));
+            ended = ended.or(Some(ProcessState::Died));
         }
-        ended
+        ended.unwrap_or(match self.process {
+            Some(_) => ProcessState::Alive,
+            None => ProcessState::Down,
+        })
     }
 
-    /// Starts it if it is dead and shall live. One that an earlier agent had just started is adopted. A storage node is not started
+    /// Starts it once its restart delay is over. One that an earlier agent had just started is adopted. A storage node is not started
     /// while another program listens on its port. An instance finds out by itself: its port is PostgreSQL's, and one that was killed
     /// keeps it for a moment.
     pub(crate) fn start_if_due(&mut self, layout: &Layout, cluster: &Cluster, launcher: &Launcher, now: Duration) {
-        if self.process.is_some() || self.stopped || now < self.rests_until || !self.rule.may_start(now) {
+        if now < self.rests_until || !self.rule.may_start(now) {
             return;
         }
         let adopted = Process::from_file(&layout.pid_file(&self.name), layout.directory());

@@ -1,31 +1,38 @@
-//! The agent: keeps every daemon of a host running. Its children outlive it; the agent that follows adopts them.
+//! The agent: keeps every daemon of a host running. It observes, asks the [`planner`], and carries out its plans.
+//!
+//! The daemons outlive the agent, and the next agent adopts them.
 
 mod abandoned;
 mod backup;
-mod birth;
 mod clusters;
 mod collection;
 mod component;
-mod detector;
-pub mod failover;
+mod desired;
+mod failover;
+mod first_start;
+mod jobs;
 pub mod metrics;
-mod orders;
 mod password;
+mod planning;
 mod readers;
+mod requests;
 mod restart;
 mod storage;
 mod watchdog;
 mod write_quorum;
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use planner::{Change, Generation, Observed, ProcessState};
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 use supervision::Process;
 use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -33,19 +40,22 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::agent_protocol::{Envelope, Reply};
+use cluster_config::daemon::Kind;
+use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
 use cluster_config::setup::ports::replace_taken;
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::order::{Answer, Order};
-use cluster_config::surface::word;
-use component::{Component, End, Launcher};
+use component::{Component, Launcher};
+use control_api::clusters::Event;
+use control_api::word;
+use control_api::{error, fail, require};
 use daemons::metrics_address;
 
-/// How often the daemons are looked at. The death of its own children the agent hears at once.
+/// How often the daemons are observed. The agent learns of the exit of its own children at once.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
-
+/// The same while all clusters are settled and no request is in progress.
+const IDLE_LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How often the roles are compared with the name in the metadata store.
 const ROLES_PAUSE: Duration = Duration::from_secs(1);
 /// Orders carried out at once.
@@ -67,20 +77,27 @@ pub(crate) struct Agent {
     pub(crate) going_down: bool,
     /// A new writer is being named, or the writer is shutting down for a restart.
     pub(crate) failing_over: bool,
+    /// The generation of the planner's assignment. No plan outlives the agent, so it is not stored.
+    generation: Generation,
+    /// The metadata store was seen to name the writer of `cluster`, and no failover has begun since.
+    is_writer_confirmed: bool,
+    /// The last plan was empty, no request has arrived since, and a signal will report the exit of every daemon.
+    is_settled: bool,
+    /// The new instance that the running failover has configured.
+    successor: Option<InstanceEntry>,
     /// The cluster is being stopped or started: its instances and its proxy stay down meanwhile.
     switching: bool,
     /// The first cluster's state has those of the further ones.
     further: Vec<Rc<RefCell<Agent>>>,
+    /// The events that the metadata store does not have yet. No failover waits for it.
+    unrecorded: VecDeque<Event>,
 }
 
 impl Agent {
     fn new(layout: &Layout, program: PathBuf) -> Result<Agent> {
         let cluster = Cluster::load(layout)?;
-        if !cluster.is_current() {
-            bail!(
-                "the daemons of an earlier build are still to be stopped\nhint:  `borealis down`, then `borealis up`"
-            );
-        }
+        require!(cluster.is_current(), InvalidState, "the daemons of an earlier release have to be stopped first";
+            "run `borealis down`, then `borealis up`");
         let mut agent = Agent {
             layout: layout.clone(),
             launcher: Launcher::new(program, layout.directory()),
@@ -88,8 +105,13 @@ impl Agent {
             began: Instant::now(),
             going_down: false,
             failing_over: false,
+            generation: Generation::default(),
+            is_writer_confirmed: false,
+            is_settled: false,
+            successor: None,
             switching: false,
             further: Vec::new(),
+            unrecorded: VecDeque::new(),
             cluster,
         };
         if layout.is_home() {
@@ -104,7 +126,9 @@ impl Agent {
                 agent.add(Kind::Instance, &instance.name);
             }
         }
-        agent.add(Kind::Proxy, "proxy");
+        if agent.cluster.exists() {
+            agent.add(Kind::Proxy, "proxy");
+        }
         if backup_service::config::exists(layout)? {
             agent.add(Kind::Backup, backup_service::NAME);
         }
@@ -123,64 +147,36 @@ impl Agent {
         match setup::choose_metrics_address(&mut self.cluster, name) {
             Ok(true) => self.store(),
             Ok(false) => {}
-            Err(error) => tracing::warn!(name, %error, "metrics.address: it tells none"),
+            Err(error) => tracing::warn!(name, %error, "metrics.address: the daemon serves no metrics"),
         }
     }
 
-    /// Starts what is dead and shall live. `true`: the writer has died, and a failover to a reader has begun.
+    /// Observes the daemons, and carries out the planner's answer. Returns whether a failover has begun, which the caller runs.
     fn look(&mut self) -> bool {
-        let (has_readers, mut begins_failover) = (self.cluster.readers().next().is_some(), false);
-        let (stage, is_held) = (self.cluster.stage(), self.going_down || self.switching);
-        let serves = stage == Stage::Ready && !self.cluster.is_stopped && !is_held;
-        let now = self.began.elapsed();
-        let (mut retired, mut without_port) = (Vec::new(), false);
+        let observed = self.observe();
+        let plan = planner::plan(&self.desired(), &self.assigned(), &observed);
+        if let Err(error) = self.carry_out(&plan) {
+            tracing::error!("plan.apply: {error:#}");
+        }
+        let has_adopted = self.components.iter().any(Component::is_adopted);
+        self.is_settled = plan.changes.is_empty() && !self.failing_over && !has_adopted;
+        plan.changes.contains(&Change::BeginFailover)
+    }
+
+    fn observe(&mut self) -> Observed {
+        let (now, mut observed) = (self.began.elapsed(), Observed::new());
         for component in &mut self.components {
-            let ended = component.look(now);
-            if ended.is_some()
+            let state = component.look(now);
+            if state == ProcessState::Died
                 && component.stopped
                 && component.kind == Kind::Storage
                 && let Err(error) = mark_storage_at_rest(&self.layout, &self.cluster, &component.name)
             {
                 tracing::error!(name = %component.name, "directory.unmark: a copy of it will be refused: {error:#}");
             }
-            let entry = self
-                .cluster
-                .instances
-                .iter()
-                .find(|instance| instance.name == component.name);
-            let is_retired = entry.is_some_and(|instance| instance.retired);
-            let is_writer = entry.is_some_and(|instance| !instance.retired && !instance.reader);
-            if is_writer && has_readers && ended == Some(End::Died) && !component.stopped && serves {
-                begins_failover = !std::mem::replace(&mut self.failing_over, true);
-            }
-            let is_wanted = match component.kind {
-                Kind::Control | Kind::Storage => !self.going_down,
-                Kind::Backup => stage == Stage::Ready && !is_held,
-                // That of a stopped cluster keeps the volume.
-                _ if is_writer => matches!(stage, Stage::Newborn | Stage::Ready) && !is_held && !self.failing_over,
-                _ => serves,
-            };
-            // Among readers a writer that was replaced returns as one of them.
-            if (ended == Some(End::Replaced) && !has_readers) || (is_retired && !component.is_alive()) {
-                retired.push(component.name.clone());
-            } else if is_wanted {
-                component.start_if_due(&self.layout, &self.cluster, &self.launcher, now);
-                without_port |= component.has_lost_its_port(now);
-            }
+            observed.insert(component.name.clone(), state);
         }
-        if without_port {
-            self.replace_ports();
-        }
-        for name in retired {
-            tracing::warn!(%name, "instance.retire: another one is the writer");
-            self.components.retain(|component| component.name != name);
-            let entry = self.cluster.instances.iter_mut().find(|instance| instance.name == name);
-            if let Some(entry) = entry {
-                entry.retired = true;
-            }
-            self.store();
-        }
-        begins_failover
+        observed
     }
 
     /// Gives other ports to daemons that cannot listen because another program does. They are started at the next look.
@@ -211,11 +207,12 @@ impl Agent {
 pub fn run(layout: &Layout) -> Result<ExitCode> {
     // Held to the end of the process, however that comes: two agents would start everything twice.
     let lock = std::fs::File::create(layout.agent_lock()).context("make the agent's lock")?;
-    if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-        bail!(
-            "an agent is running already in {}\nhint:  `borealis status` shows the cluster",
-            layout.directory().display()
-        );
+    match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        Err(Errno::WOULDBLOCK) => {
+            fail!(AlreadyExists, "an agent is running already in {}", layout.directory().display();
+            "`borealis status` shows the cluster")
+        }
+        locked => locked.context("take the agent's lock")?,
     }
     telemetry::log_to(&layout.log_file("agent"))?;
     let own = Process::of(std::process::id()).context("find the agent's own process")?;
@@ -231,7 +228,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     let agent = Rc::new(RefCell::new(Agent::new(layout, program)?));
     clusters::adopt_all(&agent)?;
     // It may be one that is restored.
-    tokio::task::spawn_local(birth::attend(Rc::downgrade(&agent)));
+    tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
     // Without it a copy that is made from now on is not told from a good one. That is no reason to leave the cluster down.
     if let Err(error) = mark_running(layout) {
         tracing::error!("directory.mark: {error:#}");
@@ -250,6 +247,8 @@ async fn serve(layout: &Layout) -> Result<()> {
     let mut looks = tokio::time::interval(LOOK_PAUSE);
     let places = Arc::new(Semaphore::new(ORDERS_MAX));
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+    let mut idle_looks = tokio::time::interval(IDLE_LOOK_PAUSE);
+    idle_looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let address = metrics_address(&agent.borrow().cluster, "agent")?;
     let measured = telemetry::metrics::serve(address, metrics::AGENT, |scrape| {
         look_up(&agent.borrow(), scrape);
@@ -258,18 +257,22 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(finish_failovers(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
+    tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
+    tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
     loop {
+        let is_idle = all(&agent).iter().all(|cluster| cluster.borrow().is_settled);
         tokio::select! {
             never = &mut measured => match never {},
-            _ = looks.tick() => look(&agent),
+            _ = looks.tick(), if !is_idle => look(&agent),
+            _ = idle_looks.tick() => look(&agent),
             _ = child.recv() => look(&agent),
             _ = hangup.recv() => {}
             // The daemons go on without their agent.
             _ = terminate.recv() => return Ok(()),
-            accepted = listener.accept() => {
-                if let Ok((stream, _)) = accepted {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, _)) => {
                     let (agent, place) = (agent.clone(), places.clone().try_acquire_owned().ok());
                     tokio::task::spawn_local(async move {
                         if let Err(error) = converse(stream, &agent, place.is_some()).await {
@@ -278,7 +281,15 @@ async fn serve(layout: &Layout) -> Result<()> {
                         drop(place);
                     });
                 }
-            }
+                Err(error) => {
+                    tracing::warn!(%error, "agent.accept");
+                    // The cause, such as a lack of file descriptors, usually lasts.
+                    tokio::time::sleep(LOOK_PAUSE).await;
+                }
+            },
+        }
+        if places.available_permits() < ORDERS_MAX {
+            agent.borrow_mut().is_settled = false;
         }
         if agent.borrow().is_done() {
             tracing::info!("agent.end");
@@ -310,9 +321,7 @@ fn look(first: &Rc<RefCell<Agent>>) {
 async fn finish_failovers(first: Rc<RefCell<Agent>>) {
     loop {
         for agent in all(&first) {
-            if agent.borrow().cluster.readers().next().is_some() {
-                failover::finish(&agent).await;
-            }
+            failover::follow_store(&agent).await;
         }
         tokio::time::sleep(ROLES_PAUSE).await;
     }
@@ -323,14 +332,16 @@ async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, has_place: boo
     let mut line = String::new();
     let mut reader = BufReader::new(reader.take(ORDER_BYTES_MAX));
     tokio::time::timeout(ORDER_LIMIT, reader.read_line(&mut line)).await??;
-    let answer = match serde_json::from_str::<Order>(&line) {
-        _ if !has_place => Answer::Failed(format!(
-            "{ORDERS_MAX} orders are being carried out\nhint:  wait until one is done, and try again"
-        )),
-        Ok(order) => clusters::carry_out(agent, &order)
-            .await
-            .unwrap_or_else(|error| Answer::Failed(format!("{error:#}"))),
-        Err(error) => Answer::Failed(format!("the order cannot be understood: {error}")),
+    let answer = match serde_json::from_str::<Envelope>(&line) {
+        _ if !has_place => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
+            "wait until one is done, and try again")),
+        Ok(envelope) => {
+            let outcome = clusters::carry_out(agent, envelope).await;
+            outcome.map_or_else(|error| Reply::Error(error.into()), Reply::Done)
+        }
+        // The parser's message may quote a secret.
+        Err(_) => Reply::Error(error!(Unsupported, "the agent does not understand the request";
+            "it may belong to another release: run `borealis down`, then `borealis up`")),
     };
     let mut text = serde_json::to_vec(&answer)?;
     text.push(b'\n');

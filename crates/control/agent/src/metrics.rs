@@ -1,23 +1,23 @@
-//! What the agent tells in numbers.
+//! The agent's metrics.
 
 use telemetry::metrics::{Counter, CounterBy, Sampled};
 
 telemetry::metrics! {
-    /// The agent: whether the daemons of the host live.
+    /// The metrics of the agent.
     pub AGENT;
-    /// Whether the daemon lives (1) or not (0).
+    /// Whether the daemon is running (1) or not (0).
     pub(super) DAEMON_UP: Sampled = Sampled::gauge("agent_daemon_up", &["name", "kind"]);
-    /// Whether the daemon keeps dying young (1).
+    /// Whether the daemon repeatedly exits soon after its start (1) or not (0).
     pub(super) DAEMON_FAILING: Sampled = Sampled::gauge("agent_daemon_failing", &["name", "kind"]);
     /// Whether the daemon is frozen or does not answer health checks (1). A paused daemon does not count.
     pub(super) DAEMON_UNRESPONSIVE: Sampled = Sampled::gauge("agent_daemon_unresponsive", &["name", "kind"]);
     /// Daemons that the agent has killed because they had failed without exiting.
     pub(super) FAILURES_DETECTED: CounterBy<3> =
         CounterBy::new("agent_failures_detected_total", &["failure"], ["frozen", "deadlocked", "spinning"]);
-    /// Readers that were named the writer, in planned and unplanned failovers.
+    /// Readers promoted to writer, in switchovers and failovers.
     pub(super) PROMOTIONS: Counter = Counter::new("agent_promotions_total");
     /// Writer failures after which no reader was promoted, because no write quorum could be confirmed.
     pub(super) PROMOTIONS_WITHHELD: Counter = Counter::new("agent_promotions_withheld_total");
-    /// Times that this agent started the daemon: all but the first are restarts.
+    /// Starts of the daemon by this agent. All but the first are restarts.
     pub(super) DAEMON_STARTS: Sampled = Sampled::counter("agent_daemon_starts_total", &["name", "kind"]);
 }

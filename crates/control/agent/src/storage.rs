@@ -1,64 +1,73 @@
-//! More storage nodes, and fewer.
+//! Adds and removes storage nodes, as [`planner::storage`] decides.
 
-use anyhow::{Context, Result, bail};
-use metadata_store::message::DesiredNodeState;
-
-use super::orders::{Shared, stop};
-use cluster_config::asking::{copies_count, descriptor, kept_volumes};
+use anyhow::{Context, Result};
+use cluster_config::daemon::Kind;
+use cluster_config::layout::StorageEntry;
+use cluster_config::probe::{descriptor, kept_volumes};
 use cluster_config::setup;
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::order::Answer;
+use control_api::{Error, ErrorCode, error};
+use metadata_store::message::DesiredNodeState;
+use units::Zone;
 
-/// Starts one more.
-pub(super) fn add(agent: &Shared, zone: &str) -> Result<Answer> {
+use super::planning::explain;
+use super::requests::{Shared, stop};
+
+/// Starts one more storage node, in this zone or in the one that the planner chooses.
+pub(super) fn add(agent: &Shared, zone: Option<&str>) -> Result<StorageEntry> {
     let mut agent = agent.borrow_mut();
+    let zone = match zone {
+        Some(zone) => parse_zone(zone, ErrorCode::InvalidArgument)?,
+        None => {
+            let nodes = agent.cluster.storage.iter();
+            let zones = nodes.map(|node| parse_zone(&node.zone, ErrorCode::InvalidConfiguration));
+            planner::storage::zone_for_new_node(&zones.collect::<Result<Vec<_>, _>>()?)
+        }
+    };
     let layout = agent.layout.clone();
-    let entry = setup::add_storage(&layout, &mut agent.cluster, zone)?;
-    agent.cluster.store(&layout)?;
+    let entry = agent.change(|cluster| setup::add_storage(&layout, cluster, zone))?;
     agent.add(Kind::Storage, &entry.name);
-    Ok(Answer::Done(format!(
-        "{} is being started in zone {}: a spare, until a copy moves to it",
-        entry.name, entry.zone
-    )))
+    Ok(entry)
 }
 
-/// Ends one that holds no copies.
-pub(super) async fn remove(agent: &Shared, name: &str) -> Result<Answer> {
+/// Stops a storage node that stores no segments, and deletes its files.
+pub(super) async fn remove(agent: &Shared, name: &str) -> Result<()> {
     let layout = agent.borrow().layout.clone();
     let control = layout.control();
-    let cannot_tell =
-        "it is not known whether it holds copies\nhint:  `borealis start control` starts the control process";
-    // First, so that it gets no copy while it is looked at. One that was never heard of is not known, and has none.
-    let fleet = control.storage().await.context(cannot_tell)?;
+    let unknown = || {
+        error!(Unavailable, "it is not known whether {name} stores segments";
+            "`borealis start control` starts the control process")
+    };
+    // The node is drained first, so that it gets no segment meanwhile. A node that has never reported has none.
+    let fleet = control.storage().await.with_context(unknown)?;
     let known = fleet.nodes.iter().find(|node| node.name == name);
     if known.is_some() {
-        control
-            .wish(name.to_owned(), DesiredNodeState::Drain)
-            .await
-            .context(cannot_tell)?;
+        let draining = control.wish(name.to_owned(), DesiredNodeState::Drain).await;
+        draining.with_context(unknown)?;
     }
-    if descriptor(&control).await.context(cannot_tell)?.is_none() {
-        bail!("the volume is being made\nhint:  try again when `borealis status` shows it");
-    }
-    let copies = copies_count(&kept_volumes(&layout).await.context(cannot_tell)?, name);
-    if copies != 0 {
+    let exists = agent.borrow().cluster.exists();
+    let volumes = match descriptor(&control).await.with_context(unknown)? {
+        None if exists => None,
+        _ => Some(kept_volumes(&layout).await.with_context(unknown)?),
+    };
+    if let Err(refusal) = planner::storage::admit_removal(name, volumes.as_deref()) {
         if let Some(known) = known {
-            control
-                .wish(name.to_owned(), known.wish.clone())
-                .await
-                .context("leave it as it was")?;
+            let restored = control.wish(name.to_owned(), known.wish.clone()).await;
+            restored.with_context(|| format!("{refusal}, and {name} is still being drained"))?;
         }
-        bail!("{name} holds {copies} copies\nhint:  `borealis storage drain {name}` moves them to other nodes");
+        return Err(explain(refusal).into());
     }
     stop(agent, name).await?;
-    {
-        let mut agent = agent.borrow_mut();
-        agent.components.retain(|component| component.name != name);
-        agent.cluster.storage.retain(|node| node.name != name);
-        agent.cluster.stopped.retain(|stopped| stopped != name);
-        agent.cluster.store(&layout)?;
-    }
+    agent.borrow_mut().change(|cluster| {
+        cluster.storage.retain(|node| node.name != name);
+        cluster.stopped.retain(|stopped| stopped != name);
+        Ok(())
+    })?;
+    agent.borrow_mut().components.retain(|component| component.name != name);
     setup::remove_daemon(&layout, "storage", name)?;
-    control.forget_storage(name.to_owned()).await.context("forget it")?;
-    Ok(Answer::Done(format!("{name} is no more")))
+    let forgotten = control.forget_storage(name.to_owned()).await;
+    forgotten.with_context(|| format!("remove {name} from the metadata store"))
+}
+
+fn parse_zone(zone: &str, code: ErrorCode) -> Result<Zone, Error> {
+    zone.parse().map_err(|why| Error::new(code, why))
 }

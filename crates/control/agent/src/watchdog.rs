@@ -1,4 +1,4 @@
-//! Feeds the [failure detector](super::detector), and kills a daemon that has failed. The agent then handles that like any crash.
+//! Feeds the [failure detector](planner::detector), and kills a daemon that has failed. The agent then handles that like any crash.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,22 +7,20 @@ use std::time::Duration;
 
 use compute::status::{InstanceState, InstanceStatus};
 use compute::task::Task;
+use planner::detector::{self, Detector, INTERVAL, Observation};
 use rustix::process::Signal;
 use supervision::Process;
 use tokio::sync::oneshot;
 
 use super::Agent;
 use super::component::Component;
-use super::detector::{Detector, INTERVAL, Observation};
 use super::metrics::FAILURES_DETECTED;
+use super::planning::daemon_kind;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::asking::instance_status_without_timeout;
+use cluster_config::daemon::Kind;
 use cluster_config::frozen;
 use cluster_config::layout::Layout;
-use cluster_config::surface::daemon::Kind;
-
-/// Daemons without a standby get this multiple of the failure timeout: restarting the proxy disconnects clients.
-const NO_STANDBY_FACTOR: u32 = 5;
+use cluster_config::probe::{ProbeError, instance_status_without_timeout};
 
 /// Watches the daemons of all clusters for as long as the agent runs.
 pub(super) async fn run(first: Rc<RefCell<Agent>>) {
@@ -32,12 +30,11 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
         let mut previous = std::mem::take(&mut watches);
         for agent in super::all(&first) {
             let agent = &mut *agent.borrow_mut();
-            // A shutdown has its own time limit.
-            let is_stopping = agent.going_down || agent.switching;
+            let desired = agent.desired();
             for component in &mut agent.components {
                 component.unresponsive = None;
-                let is_exempt = is_stopping || component.stopped || component.paused;
-                if let Some(process) = component.process().filter(|_| !is_exempt) {
+                let is_watched = detector::is_watched(&desired, &component.name);
+                if let Some(process) = component.process().filter(|_| is_watched) {
                     let mut watch = previous.remove(&process.pid()).unwrap_or_default();
                     watch.examine(&agent.layout, component, process);
                     watches.insert(process.pid(), watch);
@@ -52,7 +49,7 @@ pub(super) async fn run(first: Rc<RefCell<Agent>>) {
 struct Watch {
     detector: Detector,
     /// The health check in flight. It has no timeout, so that a late answer still counts.
-    health_check: Option<(oneshot::Receiver<Option<InstanceStatus>>, Task)>,
+    health_check: Option<(oneshot::Receiver<Result<InstanceStatus, ProbeError>>, Task)>,
     /// The database server, if the instance was available at its last answer.
     server: Option<Process>,
 }
@@ -100,7 +97,7 @@ impl Watch {
             Some(Err(oneshot::error::TryRecvError::Empty)) => {
                 return self.server.is_some_and(|server| server.is_alive());
             }
-            Some(Ok(Some(status))) if status.state == InstanceState::Available => {
+            Some(Ok(Ok(status))) if status.state == InstanceState::Available => {
                 self.server = status.postmaster_pid.and_then(Process::of);
             }
             _ => self.server = None,
@@ -114,15 +111,9 @@ impl Watch {
 
 /// The failure timeout for this kind of daemon, or `None` if it is never killed.
 fn timeout_of(layout: &Layout, kind: Kind) -> Option<Duration> {
-    let factor = match kind {
-        Kind::Instance => 1,
-        Kind::Control | Kind::Proxy | Kind::Backup => NO_STANDBY_FACTOR,
-        // The quorum tolerates a silent node, and `--replace-after` decides when its segments are rebuilt.
-        Kind::Storage => return None,
-    };
     let config = AgentConfig::load(&layout.home()).unwrap_or_else(|error| {
         tracing::error!("agent.configure: the default failure timeout applies: {error:#}");
         AgentConfig::default()
     });
-    config.failure_timeout().map(|timeout| timeout.saturating_mul(factor))
+    detector::timeout_for(daemon_kind(kind), config.failure_timeout()?)
 }

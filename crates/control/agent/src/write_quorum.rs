@@ -1,72 +1,88 @@
-//! Checks that a new writer could open the volume, before an instance that serves reads is given up for it.
+//! Asks the storage nodes on behalf of the planner's [`QuorumSurvey`].
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Result, bail};
-use tokio::task::JoinSet;
-use volume::VolumeDescriptor;
-use wire_format::Request;
-
-use cluster_config::asking::{ask_node, credentials, descriptor};
+use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::{ask_node, credentials, descriptor, volumes};
+use planner::failover::{STORE_RETRY_PAUSE, STORE_TIMEOUT};
+use planner::{Desired, QuorumSurvey, Refusal};
+use tokio::task::JoinSet;
+use units::SegmentId;
+use wire_format::Request;
+use wire_format::message::NodeStatus;
 
-/// How long the control process may be unavailable during a failover.
-pub(super) const CONTROL_LIMIT: Duration = Duration::from_secs(5);
-pub(super) const CONTROL_HINT: &str =
-    "hint:  `borealis start control` starts it, `borealis logs control` shows what is wrong";
-/// The pause between two attempts to reach it.
-pub(super) const CONTROL_POLL: Duration = Duration::from_millis(20);
+use super::planning::explain;
 
-/// Succeeds as soon as a write quorum of every protection group has answered, without waiting for the other nodes.
+/// Fails unless a new writer could recover the cluster's volume.
 pub(super) async fn require(layout: &Layout) -> Result<()> {
-    let Some(descriptor) = read_descriptor(layout).await? else {
-        return Ok(());
-    };
-    let first = Cluster::load(&layout.home())?;
-    let (credentials, volume) = (credentials(layout, &first)?, descriptor.volume);
-    let mut answers = JoinSet::new();
-    for node in &first.storage {
-        let (credentials, port) = (credentials.clone(), node.port);
-        answers.spawn(async move { ask_node(&credentials, port, &Request::VolumeStatus { volume }).await });
-    }
-    let mut voting = BTreeSet::new();
-    while let Some(answer) = answers.join_next().await {
-        let segments = answer?
-            .into_iter()
-            .filter(|node| node.stopped.is_none())
-            .flat_map(|node| node.segments);
-        voting.extend(
-            segments
-                .filter(|status| status.vouches && !status.copying)
-                .map(|status| status.segment),
-        );
-        if descriptor
-            .groups
-            .iter()
-            .all(|group| group.membership().writable(&voting))
-        {
-            return Ok(());
-        }
-    }
-    let missing = descriptor.listed().filter(|member| !voting.contains(&member.segment));
-    let missing: BTreeSet<&str> = missing.map(|member| member.node.as_str()).collect();
-    bail!(
-        "the volume has no write quorum, so a new writer could not start (unavailable: {})\n\
-         hint:  `borealis status` shows the storage nodes; start or replace those first",
-        Vec::from_iter(missing).join(", ")
-    )
+    Ok(confirm(layout).await?.map_err(explain)?)
 }
 
-async fn read_descriptor(layout: &Layout) -> Result<Option<VolumeDescriptor>> {
-    let deadline = Instant::now() + CONTROL_LIMIT;
+/// Whether a new writer could recover the cluster's volume. A volume that does not exist yet needs no quorum.
+pub(super) async fn confirm(layout: &Layout) -> Result<Result<(), Refusal>> {
+    let volume = match read_store(async || descriptor(&layout.control()).await).await {
+        Ok(Some(volume)) => volume,
+        other => return Ok(other.map(drop)),
+    };
+    let host = Cluster::load(&layout.home())?;
+    let nodes = host.storage.iter().map(|node| node.name.clone());
+    let request = Request::VolumeStatus { volume: volume.volume };
+    conduct(layout, &host, QuorumSurvey::new(&[volume], nodes), request).await
+}
+
+/// Fails unless the volumes of all clusters keep their write quorums without this storage node.
+pub(super) async fn require_without(layout: &Layout, desired: &Desired, node: &str) -> Result<()> {
+    let volumes = read_store(async || volumes(layout).await).await.map_err(explain)?;
+    let volumes: Vec<_> = volumes.into_iter().map(|(_, volume)| volume).collect();
+    let survey = planner::restart::survey_without(desired, &volumes, node);
+    let verdict = conduct(layout, &Cluster::load(&layout.home())?, survey, Request::Status).await?;
+    Ok(verdict.map_err(explain)?)
+}
+
+/// Asks all nodes at once, and returns as soon as the survey has a verdict.
+async fn conduct(
+    layout: &Layout,
+    host: &Cluster,
+    mut survey: QuorumSurvey,
+    request: Request,
+) -> Result<Result<(), Refusal>> {
+    let credentials = credentials(layout, host)?;
+    let mut answers = JoinSet::new();
+    for name in Vec::from_iter(survey.pending().map(str::to_owned)) {
+        let Some(port) = host.storage.iter().find(|node| node.name == name).map(|node| node.port) else {
+            // The node was removed meanwhile.
+            survey.note_answer(&name, None);
+            continue;
+        };
+        let (credentials, request) = (credentials.clone(), request.clone());
+        answers.spawn(async move { (name, ask_node(&credentials, port, &request).await) });
+    }
     loop {
-        match descriptor(&layout.control()).await {
-            Ok(descriptor) => return Ok(descriptor),
-            Err(error) if deadline < Instant::now() => {
-                bail!("without the control process no writer can be named: {error:#}\n{CONTROL_HINT}")
-            }
-            Err(_) => tokio::time::sleep(CONTROL_POLL).await,
+        if let Some(verdict) = survey.verdict() {
+            return Ok(verdict);
+        }
+        let (name, answer) = answers.join_next().await.expect("an answer is outstanding")?;
+        let status = answer.inspect_err(|error| tracing::warn!(name, %error, "quorum.survey"));
+        survey.note_answer(&name, status.ok().map(voting_segments));
+    }
+}
+
+fn voting_segments(node: NodeStatus) -> BTreeSet<SegmentId> {
+    let segments = node.segments.iter().filter(|_| node.stopped.is_none());
+    let voting = segments.filter(|status| status.vouches && !status.copying);
+    voting.map(|status| status.segment).collect()
+}
+
+/// Retries while the control process restarts.
+async fn read_store<T>(read: impl AsyncFn() -> Result<T>) -> Result<T, Refusal> {
+    let deadline = Instant::now() + STORE_TIMEOUT;
+    loop {
+        match read().await {
+            Ok(value) => return Ok(value),
+            Err(error) if deadline < Instant::now() => return Err(Refusal::StoreUnavailable(format!("{error:#}"))),
+            Err(_) => tokio::time::sleep(STORE_RETRY_PAUSE).await,
         }
     }
 }

@@ -1,0 +1,224 @@
+//! Describes a cluster to the [`planner`], and carries out its plans.
+//!
+//! Invariant: the roles of the instances change only in [`Agent::carry_out`], and only if the plan's generation is the current one.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_config::daemon::Kind;
+use cluster_config::engine_name::EngineFacts;
+use cluster_config::layout::{InstanceEntry, Stage, USUAL_TIER};
+use cluster_config::setup;
+use compute::drain::WRITER_NAMED;
+use control_api::{Error, error};
+use planner::{Assigned, Change, Daemon, DaemonKind, Desired, Mode, Plan, Refusal};
+use rustix::process::Signal;
+
+use super::Agent;
+use super::component::Component;
+use super::metrics::PROMOTIONS;
+
+/// The previous writer waits this long before it starts as a reader, which would take CPU time from the promotion.
+const DEMOTION_DELAY: Duration = Duration::from_millis(300);
+
+impl Agent {
+    pub(crate) fn desired(&self) -> Desired {
+        let daemon = |component: &Component| {
+            let instance = self.cluster.instances.iter().find(|one| one.name == component.name);
+            let daemon = Daemon {
+                kind: daemon_kind(component.kind),
+                is_stopped: component.stopped,
+                is_paused: component.paused,
+                promotion_tier: instance.and_then(|instance| instance.tier).unwrap_or(USUAL_TIER),
+            };
+            (component.name.clone(), daemon)
+        };
+        Desired {
+            mode: match self.cluster.stage() {
+                _ if self.going_down => Mode::ShuttingDown,
+                _ if self.switching => Mode::Switching,
+                Stage::Ready if self.cluster.is_stopped => Mode::Stopped,
+                Stage::Ready => Mode::Serving,
+                Stage::Newborn => Mode::Initializing,
+                Stage::Unfinished | Stage::Removed => Mode::Inactive,
+            },
+            daemons: self.components.iter().map(daemon).collect(),
+            shuts_down_for_failover: self.cluster.engine.facts().shuts_down_for_failover,
+        }
+    }
+
+    pub(crate) fn assigned(&self) -> Assigned {
+        let name = |instance: &InstanceEntry| instance.name.clone();
+        let retired = self.cluster.instances.iter().filter(|instance| instance.retired);
+        Assigned {
+            generation: self.generation,
+            writer: self.cluster.writer().map(name),
+            readers: self.cluster.readers().filter(|one| !one.retired).map(name).collect(),
+            retired: retired.map(name).collect(),
+            is_writer_held: self.failing_over,
+        }
+    }
+
+    /// Commits a plan and carries out its changes. After a [`planner::StalePlan`] nothing has changed.
+    pub(crate) fn carry_out(&mut self, plan: &Plan) -> Result<()> {
+        let (previous, mut assigned) = (self.last_writer().unwrap_or_default(), self.assigned());
+        assigned.commit(plan)?;
+        for change in &plan.changes {
+            if let Change::ReplaceWriter(name) = change {
+                let successor = self.take_successor(name)?;
+                self.cluster.instances.push(successor);
+            }
+        }
+        if self.generation != assigned.generation {
+            (self.generation, self.failing_over) = (assigned.generation, assigned.is_writer_held);
+            for instance in &mut self.cluster.instances {
+                instance.reader = assigned.readers.contains(&instance.name);
+                instance.retired = assigned.retired.contains(&instance.name);
+            }
+        }
+        let mut changes = plan.changes.iter();
+        changes.try_for_each(|change| self.perform(change, &previous))
+    }
+
+    /// Carries out a change that needs no observation and is always allowed.
+    pub(crate) fn carry_out_now(&mut self, change: Change) -> Result<()> {
+        self.carry_out(&Plan::of(&self.assigned(), change))
+    }
+
+    /// The writer, or else the instance that was retired last.
+    pub(crate) fn last_writer(&self) -> Option<String> {
+        let retired = || self.cluster.instances.iter().rfind(|instance| !instance.reader);
+        self.cluster.writer().or_else(retired).map(|last| last.name.clone())
+    }
+
+    /// Writes the settings of a new instance that is to replace the writer.
+    pub(crate) fn configure_successor(&self) -> Result<InstanceEntry> {
+        let last = self.last_writer().context("there is no instance")?;
+        setup::configure_successor(&self.layout, &self.cluster, &last)
+    }
+
+    pub(crate) fn component(&self, name: &str) -> Option<&Component> {
+        self.components.iter().find(|component| component.name == name)
+    }
+
+    /// Keeps a daemon down, or lets it start again unless an operator has stopped it.
+    pub(crate) fn keep_down(&mut self, name: &str, is_kept_down: bool) {
+        let is_stopped = self.cluster.stopped.iter().any(|stopped| stopped == name);
+        for component in self.components.iter_mut().filter(|one| one.name == name) {
+            component.stopped = is_kept_down || is_stopped;
+        }
+    }
+
+    /// The entry that a failover has prepared, or the same one again if an earlier agent had prepared it.
+    fn take_successor(&mut self, name: &str) -> Result<InstanceEntry> {
+        let prepared = self.successor.take();
+        let successor = prepared.map_or_else(|| self.configure_successor(), Ok)?;
+        ensure!(
+            successor.name == name,
+            "the metadata store names the unknown writer {name}; `borealis failover` names another one"
+        );
+        Ok(successor)
+    }
+
+    fn perform(&mut self, change: &Change, previous_writer: &str) -> Result<()> {
+        match change {
+            Change::Start(name) => self.start(name),
+            Change::Retire(name) => {
+                tracing::warn!(%name, "instance.retire: another one is the writer");
+                self.components.retain(|component| component.name != *name);
+                self.store();
+            }
+            Change::BeginFailover => self.is_writer_confirmed = false,
+            Change::Promote(writer) => {
+                tracing::warn!(old = previous_writer, writer, "writer.failover");
+                PROMOTIONS.increment();
+                self.note_writer_change(previous_writer, writer);
+                // The file comes second: writes wait meanwhile, and no instance needs it yet.
+                let notified = self.notify_instances(previous_writer);
+                self.cluster.store(&self.layout).and(notified)?;
+            }
+            Change::ReplaceWriter(writer) => {
+                tracing::info!(old = previous_writer, writer, "writer.replace");
+                self.note_writer_change(previous_writer, writer);
+                self.cluster.stopped.retain(|name| name != previous_writer);
+                let stored = self.cluster.store(&self.layout);
+                let killed = self.kill_replaced(previous_writer);
+                self.add(Kind::Instance, writer);
+                stored.and(killed)?;
+            }
+            Change::EndFailover => self.successor = None,
+            Change::BeginRestart(restart) => {
+                tracing::info!(name = restart.name, "process.restart");
+                self.keep_down(&restart.name, true);
+            }
+            Change::EndRestart(restart) => {
+                self.keep_down(&restart.name, false);
+                let restarted = self.components.iter_mut().filter(|one| one.name == restart.name);
+                restarted.for_each(Component::allow_start);
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, name: &str) {
+        let now = self.began.elapsed();
+        let Some(component) = self.components.iter_mut().find(|one| one.name == name) else {
+            return;
+        };
+        component.start_if_due(&self.layout, &self.cluster, &self.launcher, now);
+        if component.has_lost_its_port(now) {
+            self.replace_ports();
+        }
+    }
+
+    fn notify_instances(&mut self, previous_writer: &str) -> Result<()> {
+        for instance in self.components.iter_mut().filter(|one| one.kind == Kind::Instance) {
+            if instance.name == previous_writer {
+                instance.demote(self.began.elapsed(), DEMOTION_DELAY);
+            } else if let Some(process) = instance.process() {
+                process.signal(WRITER_NAMED)?;
+            }
+        }
+        self.kill_replaced(previous_writer)
+    }
+
+    /// The server dies with its instance, which frees the page cache for the next writer. A paused instance is fenced, and exits
+    /// when it is resumed.
+    fn kill_replaced(&self, name: &str) -> Result<()> {
+        let replaced = self.component(name).filter(|component| !component.paused);
+        if let Some(process) = replaced.and_then(Component::process) {
+            process.signal(Signal::KILL)?;
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn daemon_kind(kind: Kind) -> DaemonKind {
+    match kind {
+        Kind::Control => DaemonKind::Control,
+        Kind::Storage => DaemonKind::Storage,
+        Kind::Instance => DaemonKind::Instance,
+        Kind::Proxy => DaemonKind::Proxy,
+        Kind::Backup => DaemonKind::Backup,
+    }
+}
+
+/// The error with which a request that the planner has refused fails.
+pub(crate) fn explain(refusal: Refusal) -> Error {
+    const CHOOSE: &str = "`borealis status` shows the readers; omit --to, and the next writer is chosen automatically";
+    const REPAIR: &str = "`borealis status` shows the storage nodes; start or replace those first";
+    match &refusal {
+        Refusal::Busy => error!(Busy, "{refusal}"; "try again when `borealis status` shows the writer"),
+        Refusal::NoWriteQuorum { .. } | Refusal::QuorumAtRisk { .. } => error!(Unavailable, "{refusal}"; "{REPAIR}"),
+        Refusal::StoreUnavailable(_) => error!(Unavailable, "{refusal}";
+            "`borealis start control` starts it, and `borealis logs control` shows what is wrong"),
+        Refusal::NotAReader(_) => error!(NotFound, "{refusal}"; "{CHOOSE}"),
+        Refusal::Unfit { .. } => error!(InvalidState, "{refusal}"; "{CHOOSE}"),
+        Refusal::NoFitReader => error!(Unavailable, "{refusal}"),
+        Refusal::NotActive(name) => error!(InvalidState, "{refusal}"; "`borealis start {name}` starts it"),
+        Refusal::VolumeNotCreated => error!(Busy, "{refusal}"; "try again when `borealis status` shows it"),
+        Refusal::StoresSegments { node, .. } => {
+            error!(InvalidState, "{refusal}"; "`borealis storage drain {node}` moves them to other nodes")
+        }
+    }
+}
