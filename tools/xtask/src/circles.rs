@@ -1,7 +1,7 @@
 //! No circles between the modules of a crate: what two modules share stands in a file below both.
 //!
 //! A module counts together with those inside of it, and an item that the crate's root passes on counts as its own module's. Tests
-//! may use anything.
+//! may use anything. A module that only declares others is a group: its members count, under names such as `storage::cache`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,16 +20,36 @@ pub fn find(source: &Path, files: &[PathBuf]) -> Result<BTreeSet<Vec<String>>> {
         let path = file.strip_prefix(source)?.with_extension("");
         let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
         if parts.iter().all(|part| part != "tests") {
-            let name = if ["lib", "main"].contains(&&*parts[0]) {
-                ROOT
-            } else {
-                &parts[0]
+            let text = code(&std::fs::read_to_string(file)?);
+            let (name, text) = match parts.as_slice() {
+                [name] if ["lib", "main"].contains(&&**name) => (ROOT.to_owned(), text),
+                [group, member] if is_group(source, group) => (
+                    format!("{group}::{member}"),
+                    text.replace("super::", &format!("crate::{group}::")),
+                ),
+                [group, member, ..] if is_group(source, group) => (format!("{group}::{member}"), text),
+                _ => (parts[0].to_string(), text),
             };
-            *modules.entry(name.to_owned()).or_default() += &code(&std::fs::read_to_string(file)?);
+            *modules.entry(name).or_default() += &text;
         }
     }
     let uses = uses(&modules);
     Ok(uses.keys().filter_map(|module| circle_through(module, &uses)).collect())
+}
+
+fn is_group(source: &Path, module: &str) -> bool {
+    let is_declaration = |line: &str| line.trim().is_empty() || words(line).any(|word| word == "mod");
+    let text = std::fs::read_to_string(source.join(module).with_extension("rs"));
+    text.is_ok_and(|text| code(&text).lines().all(is_declaration))
+}
+
+/// The first names of what follows a `::`: one name, or a list of them.
+fn first_names(path: &str) -> Vec<&str> {
+    let paths = match path.strip_prefix('{') {
+        Some(list) => list.split('}').next().unwrap_or(list).split(',').collect(),
+        None => vec![path],
+    };
+    paths.into_iter().filter_map(|path| words(path).next()).collect()
 }
 
 /// Without comments and tests.
@@ -63,16 +83,17 @@ fn uses(modules: &BTreeMap<String, String>) -> Uses {
         if module == ROOT {
             return modules.keys().filter(|other| *other != ROOT).cloned().collect();
         }
-        let paths = text
-            .split("crate::")
-            .skip(1)
-            .flat_map(|rest| match rest.strip_prefix('{') {
-                Some(list) => list.split('}').next().unwrap_or(list).split(',').collect(),
-                None => vec![rest],
-            });
-        let used = paths
-            .filter_map(|path| words(path).next())
-            .map(|name| *homes.get(name).unwrap_or(&ROOT));
+        let homes_of = |path: &str| -> Vec<&str> {
+            let (group, rest) = path.split_once("::").unwrap_or_default();
+            let members = first_names(rest).into_iter();
+            let members =
+                Vec::from_iter(members.filter_map(|member| homes.get(&*format!("{group}::{member}")).copied()));
+            let others = first_names(path)
+                .into_iter()
+                .map(|name| *homes.get(name).unwrap_or(&ROOT));
+            if members.is_empty() { others.collect() } else { members }
+        };
+        let used = text.split("crate::").skip(1).flat_map(homes_of);
         used.filter(|used| *used != module).map(str::to_owned).collect()
     };
     modules
@@ -112,6 +133,8 @@ mod tests {
                 ("a", "use crate::{b, d};"),
                 ("b", "crate::c::f()"),
                 ("c", last),
+                ("g::e", "use crate::b;"),
+                ("g::f", ""),
                 ("d", "#[macro_export]\nmacro_rules! made {}"),
             ];
             let modules = texts.map(|(name, text)| (name.to_owned(), code(text))).into();
@@ -119,6 +142,8 @@ mod tests {
         };
         assert_eq!(circle("use crate::Two;").as_deref(), Some("a b c"));
         assert_eq!(circle("use crate::helper;").as_deref(), Some("c the root"));
+        assert_eq!(circle("use crate::g::{e, f};").as_deref(), Some("b c g::e"));
+        assert_eq!(circle("use crate::g::f;"), None);
         assert_eq!(circle("use crate::made;"), None);
         assert_eq!(circle("use crate::d; // crate::a\nmod tests {\nuse crate::a;"), None);
     }

@@ -25,34 +25,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("replication-protocol", &["units"]),
     ("segment", &["units", "timeline", "wire-format"]),
     ("volume", &["units", "timeline", "quorum", "wire-format"]),
+    ("planner", &["units", "volume"]),
     ("io", &["units"]),
     ("page-store", &["units", "engine", "timeline", "wire-format", "io"]),
     (
         "node-core",
         &["units", "engine", "timeline", "segment", "page-store", "wire-format"],
     ),
-    (
-        "sim",
-        &[
-            "units",
-            "engine",
-            "timeline",
-            "quorum",
-            "segment",
-            "volume",
-            "wire-format",
-            "page-store",
-            "node-core",
-            "io",
-            "archive",
-            "object-store",
-        ],
-    ),
-    // Nothing: a specification that shares code with what it specifies shares its errors.
-    ("specification", &[]),
     ("node-link", &["units", "wire-format"]),
     ("object-store", &[]),
     ("archive", &["units", "timeline", "wire-format", "object-store"]),
+    ("export", &[]),
     ("supervision", &[]),
     ("telemetry", &[]),
     (
@@ -78,6 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute",
         &[
+            "io",
             "units",
             "engine",
             "timeline",
@@ -140,6 +124,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pg-extension",
         &[
+            "io",
             "units",
             "pg-wal",
             "wire-format",
@@ -155,36 +140,37 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),
     ("build-version", &[]),
-    // The two libraries are shipped inside, not linked.
+    // What front ends see, and what decides. Neither knows any internals.
+    ("control-api", &[]),
+    ("command-line", &["control-api", "units"]),
+];
+
+/// The crates that put the others to work. Each may depend on every crate of an earlier group, and on these of its own.
+const SHELLS: &[(&str, &[&str])] = &[
+    ("cluster-config", &["control-api", "planner"]),
+    ("backup-service", &["control-api", "cluster-config"]),
+    ("daemons", &["control-api", "cluster-config", "backup-service"]),
     (
-        "borealis",
+        "operations",
+        &["control-api", "planner", "cluster-config", "backup-service", "daemons"],
+    ),
+    (
+        "agent",
         &[
-            "archive",
-            "object-store",
-            "units",
-            "timeline",
-            "engine",
-            "io",
-            "pg-redo",
-            "innodb-redo",
-            "compute-mariadb",
-            "mariadb-library",
-            "quorum",
-            "volume",
-            "wire-format",
-            "node-link",
-            "storage-node",
-            "compute",
-            "compute-postgresql",
-            "metadata-store",
-            "proxy",
-            "supervision",
-            "telemetry",
-            "pg-extension",
-            "shipped-library",
-            "build-version",
+            "control-api",
+            "planner",
+            "cluster-config",
+            "backup-service",
+            "daemons",
+            "operations",
         ],
     ),
+    ("borealis", &["command-line", "shipped-library", "build-version"]),
+];
+
+/// The folders of `crates/`. A crate depends only on its own group and on earlier ones.
+const GROUPS: [&str; 9] = [
+    "common", "storage", "compute", "postgres", "mariadb", "proxy", "backup", "control", "cli",
 ];
 
 /// The only crates that may hold `unsafe`.
@@ -195,18 +181,19 @@ const FILE_LINES_MAX: usize = 500;
 /// Fails with every law that is broken.
 pub fn check() -> Result<()> {
     println!("==> arrows and layout");
-    let allowed: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
-    let mut broken = Vec::new();
-    for entry in fs::read_dir("crates").context("list crates/ (run from the top of the checkout)")? {
-        let folder = entry?.path();
-        let name = folder
-            .file_name()
-            .and_then(|name| name.to_str())
-            .context("crate folder name")?
-            .to_owned();
-        check_arrows(&folder, &name, &allowed, &mut broken)?;
-        check_sources(&folder, &name, &mut broken)?;
+    let (crates, mut broken) = (crates()?, Vec::new());
+    for (name, (_, folder)) in &crates {
+        let manifest = fs::read_to_string(folder.join("Cargo.toml")).with_context(|| format!("manifest of {name}"))?;
+        check_arrows(name, &manifest, &crates, &mut broken);
+        check_sources(folder, name, &mut broken)?;
     }
+    for name in ["sim", "specification"] {
+        check_sources(&Path::new("tests").join(name), name, &mut broken)?;
+    }
+    // A specification that shares code with what it specifies shares its errors.
+    let specification = fs::read_to_string("tests/specification/Cargo.toml")?;
+    let shared = dependencies(&specification).filter(|name| crates.contains_key(*name));
+    broken.extend(shared.map(|name| format!("the specification depends on {name}")));
     manual::check(&mut broken)?;
     if !broken.is_empty() {
         bail!("broken laws:\n  {}", broken.join("\n  "));
@@ -214,19 +201,41 @@ pub fn check() -> Result<()> {
     Ok(())
 }
 
-fn check_arrows(folder: &Path, name: &str, allowed: &BTreeMap<&str, &[&str]>, broken: &mut Vec<String>) -> Result<()> {
-    let Some(may) = allowed.get(name) else {
-        broken.push(format!("crate {name} is not on the map in tools/xtask/src/tidy.rs"));
-        return Ok(());
-    };
-    let manifest = fs::read_to_string(folder.join("Cargo.toml")).with_context(|| format!("manifest of {name}"))?;
-    let mut in_dependencies = false;
-    for line in manifest.lines() {
-        if line.starts_with('[') {
-            in_dependencies = line == "[dependencies]";
+/// Every crate by its name, with the index of its group and its folder.
+type Crates = BTreeMap<String, (usize, PathBuf)>;
+
+fn crates() -> Result<Crates> {
+    let mut crates = Crates::new();
+    for group in fs::read_dir("crates").context("list crates/ (run from the top of the checkout)")? {
+        let group = group?;
+        let index = GROUPS.iter().position(|known| group.file_name() == *known);
+        let index =
+            index.with_context(|| format!("{} is not one of the groups in {}", group.path().display(), file!()))?;
+        for entry in fs::read_dir(group.path())? {
+            let entry = entry?;
+            crates.insert(entry.file_name().to_string_lossy().into_owned(), (index, entry.path()));
         }
-        let dependency = line.split(['.', ' ', '=']).next().unwrap_or_default();
-        if in_dependencies && allowed.contains_key(dependency) && !may.contains(&dependency) {
+    }
+    Ok(crates)
+}
+
+fn dependencies(manifest: &str) -> impl Iterator<Item = &str> {
+    let section = manifest.lines().skip_while(|line| *line != "[dependencies]").skip(1);
+    let lines = section.take_while(|line| !line.starts_with('['));
+    lines.filter_map(|line| line.split(['.', ' ', '=']).next())
+}
+
+fn check_arrows(name: &str, manifest: &str, crates: &Crates, broken: &mut Vec<String>) {
+    let listed = |table: &'static [(&str, &[&str])]| table.iter().find(|(known, _)| *known == name);
+    let Some((_, allowed)) = listed(ARROWS).or(listed(SHELLS)) else {
+        return broken.push(format!("crate {name} is not on the map in {}", file!()));
+    };
+    let own_group = crates[name].0;
+    for (dependency, (group, _)) in dependencies(manifest).filter_map(|name| crates.get_key_value(name)) {
+        let is_allowed = allowed.contains(&dependency.as_str()) || (listed(SHELLS).is_some() && *group < own_group);
+        if own_group < *group {
+            broken.push(format!("{name} depends on {dependency}, which is in a later group"));
+        } else if !is_allowed {
             broken.push(format!(
                 "{name} depends on {dependency}, an arrow that is not on the map"
             ));
@@ -238,7 +247,6 @@ fn check_arrows(folder: &Path, name: &str, allowed: &BTreeMap<&str, &[&str]>, br
             "{name} does not take the workspace's lints, which forbid unsafe code"
         ));
     }
-    Ok(())
 }
 
 fn check_sources(folder: &Path, name: &str, broken: &mut Vec<String>) -> Result<()> {
@@ -281,4 +289,31 @@ fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
         }
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_may_not_depend_on_storage_and_no_crate_on_a_later_group() {
+        let groups = [
+            ("volume", 2),
+            ("control-api", 7),
+            ("operations", 7),
+            ("command-line", 8),
+        ];
+        let crates = Crates::from(groups.map(|(name, group)| (name.to_owned(), (group, PathBuf::new()))));
+        let broken_count = |name, dependency| {
+            let manifest = format!("[lints]\nworkspace = true\n\n[dependencies]\n{dependency}.workspace = true\n");
+            let mut broken = Vec::new();
+            check_arrows(name, &manifest, &crates, &mut broken);
+            broken.len()
+        };
+        assert_eq!(broken_count("command-line", "control-api"), 0);
+        assert_eq!(broken_count("command-line", "volume"), 1);
+        assert_eq!(broken_count("command-line", "operations"), 1);
+        assert_eq!(broken_count("operations", "volume"), 0);
+        assert_eq!(broken_count("volume", "control-api"), 1);
+    }
 }

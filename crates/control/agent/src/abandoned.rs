@@ -10,9 +10,9 @@ use volume::abandoned::{self, Holdings};
 use volume::fleet::Identities;
 use wire_format::{Request, Response};
 
-use super::orders::Shared;
-use cluster_config::asking::{ask_node, ask_node_all, credentials};
+use super::requests::Shared;
 use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::probe::{ask_node, ask_node_all, credentials};
 
 /// Between two looks while nothing moves, and while something does.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
@@ -26,14 +26,13 @@ pub(super) async fn run(first: Shared) {
         let directory = first.borrow().cluster.clone();
         for agent in super::all(&first) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
-            if stage != Stage::Ready {
+            if stage != Stage::Ready || !first.borrow().has_control_process() {
                 continue;
             }
             match look(&layout, &directory).await {
                 Ok(true) => pause = BUSY_PAUSE,
                 Ok(false) => {}
-                // Mostly the control process is away, which status shows. The next look tries again.
-                Err(error) => tracing::debug!(cluster = layout.name(), "left.look: {error:#}"),
+                Err(error) => tracing::warn!(cluster = layout.name(), "left.look: {error:#}"),
             }
         }
     }
@@ -79,7 +78,7 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
 async fn holdings(directory: &Cluster, credentials: &Credentials) -> Holdings {
     let mut holdings = Holdings::new();
     for node in &directory.storage {
-        if let Some(status) = ask_node(credentials, node.port, &Request::Status).await {
+        if let Ok(status) = ask_node(credentials, node.port, &Request::Status).await {
             let segments = status.segments.into_iter().map(|held| (held.segment, held));
             holdings.insert(node.name.clone(), segments.collect());
         }

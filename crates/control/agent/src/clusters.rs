@@ -1,28 +1,32 @@
-//! The clusters of a directory: which one an order is for, and how one comes, stops, starts and goes.
+//! The clusters of a directory: which one a request is for, and how one is added, stopped, started and removed.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
+use cluster_config::agent_protocol::{AgentRequest, Envelope, NewCluster};
+use cluster_config::crash_points::crash_point;
+use cluster_config::daemon::Kind;
+use cluster_config::desired;
+use cluster_config::files::{remove_file, remove_folder};
+use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::setup::additional;
+use control_api::{error, fail, require};
+use serde_json::Value;
 
 use super::component::Launcher;
-use super::orders::{self, Shared, end_all};
-use super::{Agent, birth};
-use cluster_config::files::{remove_file, remove_folder};
-use cluster_config::layout::{Cluster, FIRST_NAME, Layout, Stage};
-use cluster_config::setup;
-use cluster_config::surface::daemon::Kind;
-use cluster_config::surface::order::{Answer, Order, Verb};
+use super::requests::{self, Shared, end_all, json};
+use super::{Agent, first_start};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
 const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];
 
-/// Takes over the further clusters as an earlier agent left them.
+/// Takes over the additional clusters as an earlier agent left them.
 pub(super) fn adopt_all(first: &Shared) -> Result<()> {
     let home = first.borrow().layout.clone();
     for folder in home.cluster_folders()? {
         if !Layout::new(folder.clone()).cluster_file().try_exists()? {
-            // Its making or its removal broke off. The control process knows nothing of it.
+            // Its creation or its removal was interrupted. The metadata store knows nothing of it.
             remove_folder(&folder)?;
         }
     }
@@ -33,119 +37,131 @@ pub(super) fn adopt_all(first: &Shared) -> Result<()> {
 fn adopt(first: &Shared, layout: &Layout) -> Result<()> {
     let agent = Agent::new(layout, first.borrow().launcher.program.clone())?;
     let agent = Rc::new(RefCell::new(agent));
-    tokio::task::spawn_local(birth::attend(Rc::downgrade(&agent)));
+    tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
     first.borrow_mut().further.push(agent);
     Ok(())
 }
 
 fn named(first: &Shared, name: &str) -> Result<Shared> {
-    let mut all = super::all(first).into_iter();
-    let found = all.find(|agent| agent.borrow().layout.name() == name);
-    found.with_context(|| format!("there is no cluster {name:?}\nhint:  `borealis cluster list` shows them"))
+    let is_meant = |agent: &Shared| agent.borrow().layout.name() == name && agent.borrow().cluster.exists();
+    let found = super::all(first).into_iter().find(is_meant);
+    found.with_context(|| error!(NotFound, "there is no cluster {name:?}"; "`borealis cluster list` shows them"))
 }
 
-/// Carries an order out, for the cluster that it names or for the directory.
-pub(super) async fn carry_out(first: &Shared, order: &Order) -> Result<Answer> {
-    let agent = named(first, order.cluster.as_deref().unwrap_or(FIRST_NAME))?;
-    let is_common = |kind| !OWN_KINDS.contains(&kind);
+/// Carries a request out, for the cluster that it names or for the host.
+pub(super) async fn carry_out(first: &Shared, Envelope { cluster, request }: Envelope) -> Result<Value> {
+    let agent = cluster.map_or_else(|| Ok(first.clone()), |name| named(first, &name))?;
     let common: Vec<String> = {
         let first = first.borrow();
-        let common = first.components.iter().filter(|one| is_common(one.kind));
+        let common = first.components.iter().filter(|one| !OWN_KINDS.contains(&one.kind));
         common.map(|one| one.name.clone()).collect()
     };
-    match order.verb {
-        Verb::ClusterAdd => add(first, order).await,
-        Verb::ClusterStart => switch(&named(first, &order.name)?, false).await,
-        Verb::ClusterStop => switch(&named(first, &order.name)?, true).await,
-        Verb::ClusterRemove => remove(first, &named(first, &order.name)?).await,
-        Verb::List if !Rc::ptr_eq(first, &agent) => {
-            let mut listed = orders::list(&first.borrow());
+    match &request {
+        AgentRequest::ClusterAdd { name, new } => json(add(first, name, new).await?),
+        AgentRequest::ClusterStart { name } => json(switch(&named(first, name)?, false).await?),
+        AgentRequest::ClusterStop { name } => json(switch(&named(first, name)?, true).await?),
+        AgentRequest::ClusterRemove { name } => json(remove(first, &named(first, name)?).await?),
+        AgentRequest::List if !Rc::ptr_eq(first, &agent) => {
+            let mut listed = requests::list(&first.borrow());
             listed.retain(|one| common.contains(&one.name));
-            listed.extend(orders::list(&agent.borrow()));
-            Ok(Answer::List(listed))
+            listed.extend(requests::list(&agent.borrow()));
+            json(listed)
         }
-        Verb::AzFail | Verb::AzRestore | Verb::StorageAdd | Verb::StorageRemove | Verb::Down => {
-            orders::carry_out(first, order).await
+        AgentRequest::AzFail { .. }
+        | AgentRequest::AzRestore { .. }
+        | AgentRequest::StorageAdd { .. }
+        | AgentRequest::StorageRemove { .. }
+        | AgentRequest::Down => requests::carry_out(first, request).await,
+        AgentRequest::Kill { name }
+        | AgentRequest::Stop { name }
+        | AgentRequest::Start { name }
+        | AgentRequest::Restart { name }
+        | AgentRequest::Pause { name }
+            if common.contains(name) =>
+        {
+            requests::carry_out(first, request).await
         }
-        Verb::Kill | Verb::Stop | Verb::Start | Verb::Restart | Verb::Pause if common.contains(&order.name) => {
-            orders::carry_out(first, order).await
-        }
-        Verb::Failover | Verb::ReaderAdd if !serves(&agent.borrow().cluster) => {
+        AgentRequest::Failover { .. } | AgentRequest::ReaderAdd { .. } if !agent.borrow().cluster.serves() => {
             let name = agent.borrow().layout.name().to_owned();
-            bail!("{name} is not running\nhint:  `borealis cluster start {name}` starts it")
+            fail!(InvalidState, "{name} is not running"; "`borealis cluster start {name}` starts it")
         }
-        _ => orders::carry_out(&agent, order).await,
+        _ => requests::carry_out(&agent, request).await,
     }
 }
 
-fn serves(cluster: &Cluster) -> bool {
-    cluster.stage() == Stage::Ready && !cluster.is_stopped
-}
-
-/// After its first line, the answer has one warning for the user per line.
-async fn add(first: &Shared, order: &Order) -> Result<Answer> {
-    ensure!(!first.borrow().going_down, "everything is being stopped");
-    let new = order.new.as_ref().context("it does not say how the cluster is to be")?;
-    let (layout, warnings) = setup::further::create(&first.borrow().layout, &order.name, new)?;
-    adopt(first, &layout)?;
-    if let Err(error) = layout.control().add_cluster().await {
-        // The collection finishes that.
-        change(&named(first, &order.name)?, |cluster| {
-            set_stage(cluster, Stage::Removed)
-        })?;
-        bail!("{error}\nhint:  `borealis start control` starts the control process");
+/// Returns the warnings about the new cluster's settings. A job that repeats the request finds its cluster by the id.
+async fn add(first: &Shared, name: &str, new: &NewCluster) -> Result<Vec<String>> {
+    require!(!first.borrow().going_down, NotRunning, "everything is being stopped");
+    let mut warnings = Vec::new();
+    if !named(first, name).is_ok_and(|agent| agent.borrow().cluster.identity.id == new.id) {
+        let layout;
+        (layout, warnings) = additional::create(&first.borrow().layout, name, new)?;
+        crash_point("agent-cluster-add");
+        match layout.is_home() {
+            true => reload_first(first)?,
+            false => adopt(first, &layout)?,
+        }
     }
-    Ok(Answer::Done(format!(
-        "{} waits for its volume\n{}",
-        order.name,
-        warnings.join("\n")
-    )))
+    let agent = named(first, name)?;
+    let control = agent.borrow().layout.control();
+    let hint = || error!(Unavailable, "register {name}"; "`borealis start control` starts the control process");
+    control.add_cluster().await.with_context(hint)?;
+    agent.borrow_mut().synchronize()?;
+    Ok(warnings)
 }
 
-/// Nothing changes unless it is stored.
-pub(super) fn change(agent: &Shared, change: impl FnOnce(&mut Cluster)) -> Result<()> {
-    super::readers::change(&mut agent.borrow_mut(), |cluster| {
-        change(cluster);
+/// A cluster was created in the top directory, which had none.
+fn reload_first(first: &Shared) -> Result<()> {
+    let agent = &mut *first.borrow_mut();
+    agent.cluster = Cluster::load(&agent.layout)?;
+    agent.add_missing_instances();
+    agent.add(Kind::Proxy, "proxy");
+    tokio::task::spawn_local(first_start::attend(Rc::downgrade(first)));
+    Ok(())
+}
+
+fn set_stage(agent: &Shared, stage: Stage) -> Result<()> {
+    agent.borrow_mut().change(|cluster| {
+        cluster.set_stage(stage);
         Ok(())
     })
 }
 
-fn set_stage(cluster: &mut Cluster, stage: Stage) {
-    cluster.further.iter_mut().for_each(|further| further.stage = stage);
-}
-
-/// Stops a cluster or starts it. Its writer ends either way: it reads at its start whether it is to run PostgreSQL.
-async fn switch(agent: &Shared, is_stopped: bool) -> Result<Answer> {
+/// Stops a cluster or starts it. Its writer ends either way: it reads at its start whether it is to run a server.
+async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
-    let (name, what) = (layout.name(), if is_stopped { "stopped" } else { "started" });
+    let name = layout.name();
     match cluster.stage() {
         Stage::Ready if cluster.is_stopped != is_stopped => {
-            end_own(agent, |cluster| cluster.is_stopped = is_stopped).await?;
+            return end_own(agent, |cluster| cluster.is_stopped = is_stopped).await;
         }
         Stage::Ready => {}
         Stage::Newborn if !is_stopped => {}
+        // Its writer creates the volume.
+        Stage::Unfinished if !is_stopped && cluster.is_created_empty() => set_stage(agent, Stage::Newborn)?,
         Stage::Unfinished if !is_stopped && layout.control().read().await?.descriptor.is_some() => {
-            change(agent, |cluster| set_stage(cluster, Stage::Newborn))?;
-            super::look(agent);
+            set_stage(agent, Stage::Newborn)?;
         }
-        _ => bail!(
-            "{name} is being made or removed, or that broke off\nhint:  `borealis cluster remove {name}` removes what there is"
-        ),
+        _ => fail!(InvalidState, "{name} is being created or removed";
+            "`borealis jobs` shows the progress; `borealis cluster remove {name}` removes the cluster"),
     }
-    Ok(Answer::Done(format!("{name} is {what}")))
+    super::look(agent);
+    Ok(())
 }
 
 /// Ends the cluster's own daemons in order, and changes it before any starts again.
 async fn end_own(agent: &Shared, then: impl FnOnce(&mut Cluster)) -> Result<()> {
     let is_busy = agent.borrow().failing_over || agent.borrow().switching;
-    ensure!(
-        !is_busy,
-        "the cluster is failing over, stopping or starting\nhint:  try again in a moment"
-    );
+    require!(!is_busy, Busy, "the cluster is failing over, stopping or starting"; "try again in a moment");
     agent.borrow_mut().switching = true;
     let ended = end_all(std::slice::from_ref(agent), &OWN_KINDS).await;
-    let changed = ended.and_then(|()| change(agent, then));
     let agent = &mut *agent.borrow_mut();
+    let changed = ended.and_then(|()| {
+        agent.change(|cluster| {
+            then(cluster);
+            Ok(())
+        })
+    });
     // While it is still switching: these ends are no deaths.
     agent.look();
     let own = agent.components.iter_mut().filter(|one| OWN_KINDS.contains(&one.kind));
@@ -156,36 +172,36 @@ async fn end_own(agent: &Shared, then: impl FnOnce(&mut Cluster)) -> Result<()> 
     changed
 }
 
-async fn remove(first: &Shared, agent: &Shared) -> Result<Answer> {
-    let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
-    let name = layout.name();
-    ensure!(
-        !layout.is_home(),
-        "{name} is the directory's first cluster, and stays\nhint:  `borealis cluster stop {name}` stops it"
-    );
-    ensure!(
-        !serves(&cluster),
-        "{name} is running\nhint:  `borealis cluster stop {name}` stops it; then it can be removed"
-    );
-    end_own(agent, |cluster| set_stage(cluster, Stage::Removed)).await?;
-    finish_removal(first, &layout)
+async fn remove(first: &Shared, agent: &Shared) -> Result<()> {
+    let layout = agent.borrow().layout.clone();
+    agent.borrow().cluster.require_removable(layout.name())?;
+    end_own(agent, |cluster| cluster.set_stage(Stage::Removed)).await?;
+    finish_removal(first, agent)
         .await
-        .context("the agent goes on removing it")?;
-    Ok(Answer::Done(format!("{name} is no more")))
+        .context("the agent continues the removal")
 }
 
 /// Takes a cluster that is [`Stage::Removed`] out of the metadata store, and then out of the directory.
-pub(super) async fn finish_removal(first: &Shared, layout: &Layout) -> Result<()> {
+pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()> {
+    let (layout, id) = (
+        agent.borrow().layout.clone(),
+        agent.borrow().cluster.identity.id.clone(),
+    );
     layout.control().remove_cluster().await?;
-    let further = &mut first.borrow_mut().further;
     // Another task may have finished it meanwhile, and its folder may be another cluster's by now.
-    if let Some(at) = further
-        .iter()
-        .position(|agent| agent.borrow().layout.key() == layout.key())
-    {
-        remove_file(&layout.cluster_file())?;
-        further.remove(at);
-        remove_folder(layout.directory())?;
+    let is_it = |agent: &Shared| agent.borrow().cluster.exists() && agent.borrow().cluster.identity.id == id;
+    if !super::all(first).iter().any(is_it) {
+        return Ok(());
     }
-    Ok(())
+    desired::forget(&layout.store()?, &id)?;
+    crash_point("agent-cluster-remove");
+    if layout.is_home() {
+        let first = &mut *first.borrow_mut();
+        first.cluster = additional::vacate(&layout, &first.cluster)?;
+        first.components.retain(|one| !OWN_KINDS.contains(&one.kind));
+        return Ok(());
+    }
+    remove_file(&layout.cluster_file())?;
+    first.borrow_mut().further.retain(|other| !Rc::ptr_eq(other, agent));
+    remove_folder(layout.directory())
 }

@@ -13,11 +13,11 @@ use volume::VolumeDescriptor;
 use wire_format::{Request, Response};
 
 use super::clusters::finish_removal;
-use super::orders::Shared;
-use backup_service::ways;
-use cluster_config::asking::{ask_node, ask_node_all, credentials};
+use super::requests::Shared;
+use backup_service::sources;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::probe::{ask_node, ask_node_all, credentials};
 
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.
@@ -28,27 +28,31 @@ pub(super) async fn run(first: Shared) {
     let mut seen_at = BTreeMap::new();
     loop {
         tokio::time::sleep(PAUSE).await;
+        // `status` reports a control process that is unavailable.
+        if !first.borrow().has_control_process() {
+            continue;
+        }
         for agent in super::all(&first) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
             let collected = match stage {
-                Stage::Removed => finish_removal(&first, &layout).await,
+                Stage::Removed if !agent.borrow().cluster.exists() => Ok(()),
+                Stage::Removed => finish_removal(&first, &agent).await,
                 Stage::Ready => discard_left(&layout).await,
                 Stage::Unfinished | Stage::Newborn => Ok(()),
             };
-            // Mostly the control process is away, which status shows. The next round tries again.
-            collected.unwrap_or_else(|error| tracing::debug!(cluster = layout.name(), "cluster.collect: {error:#}"));
+            collected.unwrap_or_else(|error| tracing::warn!(cluster = layout.name(), "cluster.collect: {error:#}"));
         }
         let (layout, cluster) = (first.borrow().layout.clone(), first.borrow().cluster.clone());
         let removed = remove_discarded(&layout, &cluster, &mut seen_at).await;
-        removed.unwrap_or_else(|error| tracing::debug!("volume.collect: {error:#}"));
+        removed.unwrap_or_else(|error| tracing::warn!("volume.collect: {error:#}"));
         let removed = remove_ways(&first, &layout, &cluster).await;
-        removed.unwrap_or_else(|error| tracing::debug!("restore.collect: {error:#}"));
+        removed.unwrap_or_else(|error| tracing::warn!("restore.collect: {error:#}"));
     }
 }
 
 /// In this order: a restore has its way before its layers, and those before its cluster is finished.
 async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Result<()> {
-    let files = ways::files(layout)?;
+    let files = sources::files(layout)?;
     let is_unfinished = |agent: &Shared| agent.borrow().cluster.stage() == Stage::Unfinished;
     if files.is_empty() || super::all(first).iter().any(is_unfinished) {
         return Ok(());
@@ -56,7 +60,7 @@ async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Resu
     let credentials = credentials(layout, cluster)?;
     for node in &cluster.storage {
         let status = ask_node(&credentials, node.port, &Request::Status).await;
-        if status.is_none_or(|status| status.segments.iter().any(|segment| 0 < segment.unfetched_bytes)) {
+        if !status.is_ok_and(|status| status.segments.iter().all(|segment| segment.unfetched_bytes == 0)) {
             return Ok(());
         }
     }
@@ -106,7 +110,7 @@ async fn remove_discarded(layout: &Layout, cluster: &Cluster, seen_at: &mut BTre
                 epoch: held.promised,
             });
         let removals: Vec<Request> = removals.collect();
-        is_all_gone &= status.is_some() && removals.is_empty();
+        is_all_gone &= status.is_ok() && removals.is_empty();
         if !removals.is_empty() {
             let answers = ask_node_all(&credentials, node.port, &removals)
                 .await

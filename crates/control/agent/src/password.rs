@@ -7,30 +7,29 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result};
 use compute::status::InstanceState;
 use tokio::sync::Mutex;
 
-use super::orders::Shared;
-use cluster_config::asking::instance_status;
+use super::requests::Shared;
 use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
-use cluster_config::surface::order::{Answer, Password};
+use cluster_config::probe::instance_status;
+use control_api::{Error, error, require};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Held while a pending file is written or applied.
 static RESETTING: Mutex<()> = Mutex::const_new(());
 
-pub(super) async fn reset(agent: &Shared, Password(password): &Password) -> Result<Answer> {
+pub(super) async fn reset(agent: &Shared, password: &str) -> Result<()> {
     let _resetting = RESETTING.lock().await;
     let layout = agent.borrow().layout.clone();
     let writer = available_writer(agent).await.context("the password is unchanged")?;
     compute::files::replace(&pending_file(&layout), format!("{password}\n").as_bytes())?;
-    apply(&layout, &writer).await.map_err(|error| {
-        anyhow!("{error:#}\nhint:  the reset is retried until it succeeds; `borealis connection-string` then shows the new password")
-    })?;
-    Ok(Answer::Done("the password is reset".to_owned()))
+    let hint = "the reset is retried until it succeeds; `borealis connection-string` then shows the new password";
+    let applied = apply(&layout, &writer).await;
+    Ok(applied.map_err(|error| Error::from(error).with_hint(hint))?)
 }
 
 /// Completes the interrupted resets of all clusters. It never returns.
@@ -51,12 +50,9 @@ pub(super) async fn complete_interrupted(first: Shared) {
 
 async fn available_writer(agent: &Shared) -> Result<String> {
     let (layout, writer) = (agent.borrow().layout.clone(), agent.borrow().cluster.writer().cloned());
-    let writer = writer.context("no instance is the writer")?.name;
+    let writer = writer.context(error!(InvalidState, "no instance is the writer"))?.name;
     let status = instance_status(&layout, &writer).await.unwrap_or_default();
-    ensure!(
-        status.state == InstanceState::Available,
-        "the writer is not available\nhint:  `borealis status` shows why"
-    );
+    require!(status.state == InstanceState::Available, Unavailable, "the writer is not available"; "`borealis status` shows why");
     super::write_quorum::require(&layout).await?;
     Ok(writer)
 }
