@@ -40,7 +40,8 @@ Examples:
 
 const REPLACE_HELP: &str = "\
 The segments are rebuilt from the remaining five, on other nodes of the same zone. If NAME has returned without its files and
-there is no other node, they are rebuilt on NAME. If NAME returns with its segments before the new ones are complete, it keeps them.
+there is no other node, they are rebuilt on NAME. If NAME returns with its segments before the new ones are complete, it keeps
+them.
 
 This happens automatically once a node has been unreachable for the time set with `borealis up --replace-after`. If only three
 of six segments remain, which is too few for writes, run the command for each node that is lost permanently.
