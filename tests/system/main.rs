@@ -2,6 +2,7 @@
 //! Each module is an area that `make test AREA=name` runs.
 
 mod backup;
+mod control;
 mod failover;
 mod network;
 mod operations;

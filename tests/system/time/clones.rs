@@ -154,10 +154,10 @@ fn what_is_refused_leaves_nothing_behind() -> Result<()> {
     refuses(&["clone", "two", "--at", "3h"], "before the window")?;
     refuses(
         &["clone", "two", "--port", &cluster.port().to_string()],
-        "not to be had",
+        "is in use",
     )?;
     refuses(&["cluster", "remove", "one"], "is running")?;
-    refuses(&["cluster", "remove", "main"], "stays")?;
+    refuses(&["cluster", "remove", "main"], "is running")?;
     refuses(&["down", "--cluster", "one"], "cluster stop one")?;
     cluster.lose_quorum()?;
     refuses(&["clone", "two"], "missing: storage-1, storage-2, storage-3")?;

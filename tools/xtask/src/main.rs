@@ -24,12 +24,13 @@ usage: cargo xtask COMMAND
                  names contain it)
   test-long      the same tests with all repetitions, time limits and a fresh seed, and those that take minutes (same options)
   sim            simulated histories of the volume, on all cores, until it is stopped (--seeds COUNT|FROM..TO, --minutes M,
-                 --seed N: one; --coverage FILE: which faults hit which states; mistakes: every broken rule is found)
+                 --seed N: one; --coverage FILE: which faults hit which states; injected-bugs: every injected bug is found)
   oracle         redo of every kind of record against stock PostgreSQL, page by page; the table of what is covered
                  (SCENARIO…: only these; --help tells more)
   instructions   build, then count what decoding and redo take, and compare with the committed numbers (--renew: write them)
   metrics        write docs/reference/metrics.md, the operator's page, from the declarations of the metrics
   limits         write the tables of docs/reference/limits.md and docs/reference/settings.md from the types that hold limits and settings
+  cli            write docs/reference/cli.md and docs/reference/errors.md from the help texts and the error codes
   bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
                  (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
                  in memory; --help tells the parts, and more)
@@ -84,6 +85,7 @@ fn main() -> Result<()> {
         ["instructions", "--renew"] => steps::build().and_then(|()| instructions::run(true)),
         ["metrics"] => steps::metrics(),
         ["limits"] => steps::limits(),
+        ["cli"] => steps::cli(),
         ["bench", options @ ..] => bench(options),
         ["bench-redo"] => bench_redo::run(),
         ["bench-full"] => bench(&["--full"]),

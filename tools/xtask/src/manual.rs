@@ -84,12 +84,16 @@ fn read(path: &Path) -> Result<String> {
     fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
 }
 
-/// The directories in which a reference is looked up, so that prose can write `page-store/src/layer.rs` without the
-/// crate's group.
+/// The directories in which a reference is looked up. Prose may write `page-store/src/layer.rs` without the crate's
+/// group, and a page about one crate may write `layer/blocks.rs`.
 fn roots() -> Result<Vec<PathBuf>> {
     let mut roots = ["", "tests", "tools"].map(PathBuf::from).to_vec();
     for group in fs::read_dir("crates").context("list crates/")? {
-        roots.push(group?.path());
+        let group = group?.path();
+        for member in fs::read_dir(&group).with_context(|| format!("list {}", group.display()))? {
+            roots.push(member?.path().join("src"));
+        }
+        roots.push(group);
     }
     Ok(roots)
 }

@@ -96,6 +96,11 @@ pub fn limits() -> Result<()> {
     renew("BOREALIS_RENEW_LIMITS_PAGE", "limits_page")
 }
 
+/// Regenerates the command-line reference and the table of error codes.
+pub fn cli() -> Result<()> {
+    renew("BOREALIS_RENEW_CLI_PAGES", "cli_page")
+}
+
 /// Runs the test that compares a page with the code, and that writes it where `variable` is set.
 fn renew(variable: &str, test: &str) -> Result<()> {
     let arguments = [

@@ -7,14 +7,15 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use control_api::clusters::ChangeTags;
+use control_api::engine::EngineName;
 use control_api::{Error, ErrorCode, error, fail, require};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::backup::{BackupSettings, RestoreSource};
 use crate::layout::{Layout, Selection};
-use crate::surface::backup::{ArchiveWay, BackupSettings};
-use crate::surface::order::NewCluster;
 
 /// Stopping everything without a quorum takes longest.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -54,8 +55,10 @@ pub enum AgentRequest {
     EndpointAdd { name: String, members: Selection },
     /// Removes a custom endpoint: `()`.
     EndpointRemove { name: String },
+    /// Changes the tags of the cluster, an instance or an endpoint: all tags that it then has.
+    Tag { change: ChangeTags },
     /// Creates the folder of a cluster that has no volume yet: the warnings about its settings.
-    ClusterAdd { name: String, new: NewCluster },
+    ClusterAdd { name: String, new: Box<NewCluster> },
     /// Starts a cluster: `()`.
     ClusterStart { name: String },
     /// Stops a cluster: `()`.
@@ -67,11 +70,45 @@ pub enum AgentRequest {
     /// Ends the continuous backup: `()`.
     BackupOff,
     /// Lets the storage nodes read from a backup: `()`.
-    Restore { way: Box<ArchiveWay> },
+    Restore { way: Box<RestoreSource> },
     /// Resets the administrator's password: `()`.
     PasswordReset { password: String },
     /// Stops everything. The result is to be ignored, because it differs between releases.
     Down,
+}
+
+/// A cluster that is to be added.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct NewCluster {
+    /// Its lasting id.
+    pub id: String,
+    /// What it runs.
+    pub engine: EngineName,
+    /// Where its settings and its data come from.
+    pub template: Template,
+    /// What it is made of, in words.
+    pub origin: String,
+    /// Its subscriptions and scheduled jobs run.
+    pub with_jobs: bool,
+    /// The port of its cluster endpoint, if the user named one.
+    pub port: Option<u16>,
+}
+
+/// Where a new cluster's settings and data come from.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Template {
+    /// It gets the engine's defaults and an empty volume.
+    Empty,
+    /// It is a clone of the cluster of this name.
+    Cluster(String),
+    /// It is restored from a backup.
+    Backup {
+        /// The cluster whose daemon settings it gets, if that exists.
+        like: String,
+        /// The engine's settings files in the backup, by their names.
+        files: Vec<(String, Vec<u8>)>,
+    },
 }
 
 /// A request, and the cluster that it is for.

@@ -1,26 +1,24 @@
 //! What a cluster's directory looks like.
 
-mod further;
+mod additional;
+mod cluster;
 
-use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::engine_name::EngineFacts;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use compute::config::Readers;
+use control_api::{fail, require};
 use node_link::Addresses;
-use serde::{Deserialize, Serialize};
 
-use crate::engine_name::EngineName;
 use crate::network::Network;
-use crate::place::Place;
-pub use further::CLUSTERS_MAX;
-pub use further::{FIRST_NAME, Further, Stage};
+pub use additional::CLUSTERS_MAX;
+pub use additional::{Additional, FIRST_NAME, Stage};
+pub use cluster::{Cluster, ENDPOINTS_MAX, EndpointEntry, InstanceEntry, Ports, Selection, StorageEntry, USUAL_TIER};
 
 /// Version of the whole directory, raised whenever the format of anything in it changes: so an older build refuses it before any
 /// daemon starts.
-pub const FORMAT_VERSION: u32 = 5;
+pub const FORMAT_VERSION: u32 = 6;
 /// The oldest version that `up` brings to [`FORMAT_VERSION`].
 const FORMAT_VERSION_MIN: u32 = 2;
 
@@ -41,216 +39,9 @@ pub struct Layout {
     further: Option<(PathBuf, String, String)>,
 }
 
-/// `DIR/cluster.json`: what the cluster is made of.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Cluster {
-    /// [`FORMAT_VERSION`].
-    pub format_version: u32,
-    /// Identity of the cluster.
-    pub cluster: String,
-    /// What it runs.
-    #[serde(default, skip_serializing_if = "EngineName::is_usual")]
-    pub engine: EngineName,
-    /// Port of the cluster endpoint.
-    pub port: u16,
-    /// The storage nodes.
-    pub storage: Vec<StorageEntry>,
-    /// The instances, oldest first.
-    pub instances: Vec<InstanceEntry>,
-    /// Port of the reader endpoint, from the first reader on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader_port: Option<u16>,
-    /// Endpoints that people have named.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub endpoints: Vec<EndpointEntry>,
-    /// What is to stay down until it is started by name.
-    pub stopped: Vec<String>,
-    /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.
-    #[serde(default)]
-    pub metrics: BTreeMap<String, String>,
-    /// Where ports of daemons are chosen; if nobody says, anywhere that no outgoing connection gets one by itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ports: Option<Ports>,
-    /// The directory, as it was when the cluster was started last: a copy is another one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<Place>,
-    /// It runs no PostgreSQL and has no endpoints until `cluster start`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_stopped: bool,
-    /// What only further clusters have. Their storage nodes are the first cluster's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub further: Option<Further>,
-    /// Where it was loaded from.
-    #[serde(skip)]
-    pub layout: Option<Layout>,
-}
-
-/// A range of ports.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Ports {
-    /// The lowest.
-    pub first: u16,
-    /// The highest, not below the first.
-    pub last: u16,
-}
-
-/// A storage node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct StorageEntry {
-    /// Such as `storage-1`.
-    pub name: String,
-    /// `a`, `b` or `c`.
-    pub zone: String,
-    /// Its port.
-    pub port: u16,
-}
-
-/// An instance.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct InstanceEntry {
-    /// Such as `instance-1`.
-    pub name: String,
-    /// Port of its PostgreSQL.
-    pub port: u16,
-    /// Another instance is the writer now: it is not started again.
-    pub retired: bool,
-    /// It follows the writer.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub reader: bool,
-    /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub tier: Option<u8>,
-}
-
-/// The promotion tier of an instance for which none was named.
-pub const USUAL_TIER: u8 = 1;
-/// The last promotion tier.
-pub const TIER_MAX: u8 = 15;
-/// Endpoints that people may name.
-pub const ENDPOINTS_MAX: usize = 32;
-
-/// A custom endpoint.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EndpointEntry {
-    /// As its maker called it.
-    pub name: String,
-    /// Its port.
-    pub port: u16,
-    /// Who takes its clients.
-    pub members: Selection,
-}
-
-/// Some of the instances, in whichever role they are.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Selection {
-    /// These.
-    Only(Vec<String>),
-    /// All others, also those that are added later.
-    Except(Vec<String>),
-}
-
-impl Selection {
-    /// Whether an instance is among them.
-    pub fn has(&self, name: &String) -> bool {
-        match self {
-            Selection::Only(names) => names.contains(name),
-            Selection::Except(names) => !names.contains(name),
-        }
-    }
-
-    /// The instances that it names.
-    pub fn names(&mut self) -> &mut Vec<String> {
-        let (Selection::Only(names) | Selection::Except(names)) = self;
-        names
-    }
-}
-
-impl Cluster {
-    /// Reads it; an error that says what to do if there is none, or one of another build.
-    pub fn load(layout: &Layout) -> Result<Cluster> {
-        let path = layout.cluster_file();
-        let text = match std::fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => bail!(
-                "there is no cluster in {}\nhint:  `borealis up` makes one; --dir names another directory",
-                layout.directory().display()
-            ),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => bail!(layout.of_somebody_else()),
-            Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
-        };
-        #[derive(Deserialize)]
-        struct Version {
-            format_version: u32,
-        }
-        let Version { format_version } =
-            serde_json::from_str(&text).with_context(|| format!("{} cannot be understood", path.display()))?;
-        if !(FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&format_version) {
-            bail!(
-                "{} has format version {format_version}, this build reads versions {FORMAT_VERSION_MIN} to \
-                 {FORMAT_VERSION}\nhint:  start it with the build that made it, which can move the data with pg_dump; --dir names another directory for a new cluster",
-                layout.directory().display()
-            );
-        }
-        let cluster =
-            serde_json::from_str(&text).with_context(|| format!("{} cannot be understood", path.display()))?;
-        let layout = Some(layout.clone());
-        Ok(Cluster { layout, ..cluster })
-    }
-
-    /// Writes it.
-    pub fn store(&self, layout: &Layout) -> Result<()> {
-        write_atomically(&layout.cluster_file(), &serde_json::to_vec_pretty(self)?)
-    }
-
-    /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.
-    pub fn is_current(&self) -> bool {
-        self.format_version == FORMAT_VERSION
-    }
-
-    /// Whether it knows its place and marks what is being written, as it does from version 3 on.
-    pub fn is_movable(&self) -> bool {
-        3 <= self.format_version
-    }
-
-    /// The writer.
-    pub fn writer(&self) -> Option<&InstanceEntry> {
-        self.instances
-            .iter()
-            .rev()
-            .find(|instance| !instance.retired && !instance.reader)
-    }
-
-    /// The readers.
-    pub fn readers(&self) -> impl Iterator<Item = &InstanceEntry> {
-        self.instances.iter().filter(|instance| instance.reader)
-    }
-}
-
-impl StorageEntry {
-    /// Where it listens.
-    pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
-    }
-}
-
-/// Writes a file under another name first, so that nobody ever reads half of it. It is synced, and so is its name.
+/// Creates or replaces a file atomically and durably.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
-    let next = path.with_extension("next");
-    std::fs::write(&next, bytes).with_context(|| format!("write {}", next.display()))?;
-    std::fs::File::open(&next)
-        .and_then(|file| file.sync_all())
-        .with_context(|| format!("sync {}", next.display()))?;
-    std::fs::rename(&next, path).with_context(|| format!("rename {}", next.display()))?;
-    let folder = path.parent().context("a file has a folder")?;
-    std::fs::File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .with_context(|| format!("sync {}", folder.display()))
+    io::replace_file(path, bytes, io::Access::Default).with_context(|| format!("write {}", path.display()))
 }
 
 impl Layout {
@@ -278,23 +69,19 @@ impl Layout {
     pub fn check_name(&self) -> Result<()> {
         let is_unfit = |letter: char| letter == ':' || letter.is_control();
         match self.directory.to_str() {
-            None => bail!(
-                "the name of {} is not UTF-8\nhint:  name another directory with --dir",
-                self.directory.display()
-            ),
-            Some(name) if name.contains(is_unfit) => bail!(
-                "{name:?} has a colon or a control character in its name, which PostgreSQL's list of library folders cannot \
-                 have\nhint:  name another directory with --dir, or rename this one"
-            ),
+            None => {
+                fail!(InvalidArgument, "the name of {} is not UTF-8", self.directory.display(); "name another directory with --dir")
+            }
+            Some(name) if name.contains(is_unfit) => {
+                fail!(InvalidArgument, "{name:?} has a colon or a control character in its name, which PostgreSQL's list of library folders cannot \
+                 have"; "name another directory with --dir, or rename this one")
+            }
             Some(_) => {}
         }
         let surplus = self.directory.as_os_str().len().saturating_sub(DIRECTORY_BYTES_MAX);
         if surplus != 0 {
-            bail!(
-                "{} is {surplus} bytes too long: the kernel takes sockets of {SOCKET_PATH_BYTES_MAX} bytes at most\nhint:  name a \
-                 shorter directory with --dir",
-                self.directory.display()
-            );
+            fail!(InvalidArgument, "{} is {surplus} bytes too long: the kernel takes sockets of {SOCKET_PATH_BYTES_MAX} bytes at most", self.directory.display(); "name a \
+                 shorter directory with --dir");
         }
         Ok(())
     }
@@ -383,6 +170,19 @@ impl Layout {
         self.home().directory.join("control/metadata.redb")
     }
 
+    /// The metadata store, for records. It is refused in a copy or an older format, which only `up` may change.
+    pub fn store(&self) -> Result<metadata_store::Connection> {
+        let home = self.home();
+        let first = Cluster::load(&home)?;
+        let here = crate::place::Place::of(&home.directory)?;
+        require!(first.is_current() && first.place.is_some_and(|place| place.is_same_file(&here)),
+            NotRunning, "this release has not started {} yet", home.directory.display(); "`borealis up` starts it");
+        Ok(metadata_store::Connection::new(
+            &self.control_socket(),
+            &self.metadata_file(),
+        ))
+    }
+
     /// What the daemons of all clusters in the directory know each other by.
     pub fn cluster_secret_file(&self) -> PathBuf {
         self.home().secret_file("cluster")
@@ -440,8 +240,8 @@ mod tests {
             volume::descriptor::DESCRIPTOR_VERSION,
             u32::from(wire_format::BATCH_VERSION),
         ];
-        assert_eq!(formats, [5, 1, 5, 2, 1], "raise the directory's version, too");
-        assert_eq!(metadata_store::FORMAT_VERSION, 1, "raise the directory's version, too");
+        assert_eq!(formats, [6, 1, 5, 2, 1], "raise the directory's version, too");
+        assert_eq!(metadata_store::FORMAT_VERSION, 2, "raise the directory's version, too");
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 pub mod agent_protocol;
 pub mod agent_settings;
-pub mod asking;
 pub mod backup;
 pub mod crash_points;
+pub mod daemon;
 pub mod desired;
 pub mod engine_name;
 pub mod engines;
@@ -20,4 +20,4 @@ pub mod probe;
 pub mod records;
 pub mod settings_bundle;
 pub mod setup;
-pub mod surface;
+pub mod validation;

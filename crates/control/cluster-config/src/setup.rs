@@ -1,30 +1,30 @@
 //! Making a cluster's directory.
 
+pub mod additional;
 pub mod arrival;
 pub mod certificates;
 pub mod configuration;
-pub mod further;
 pub mod ports;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::engine_name::EngineFacts;
-use anyhow::{Context, Result, bail};
-use compute::config::READERS_MAX;
+use anyhow::{Context, Result};
 use compute_postgresql::config::InstanceConfig;
 use metadata_store::ControlConfig;
 use proxy::ProxyConfig;
 use storage_node::StorageConfig;
 use volume::SegmentKinds;
 
-use crate::engine_name::{EngineName, Feature};
+use crate::engine_name::EngineName;
 use crate::engines;
 use crate::files::{make_folder, remove_file, remove_folder};
-use crate::layout::{Cluster, FORMAT_VERSION, Further, InstanceEntry, Layout, Ports, StorageEntry};
+use crate::identity::Identity;
+use crate::layout::{Additional, Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
+use crate::validation;
 
 const ZONES: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
 /// What may be in a directory that is not a cluster yet.
@@ -63,19 +63,10 @@ pub fn choose_metrics_address(cluster: &mut Cluster, name: &str) -> Result<bool>
     Ok(true)
 }
 
-/// Keeps a secret, in place of the one before it if there is one.
+/// Creates or replaces a file that only its owner may read, atomically and durably. A newline is appended.
 pub fn write_secret(path: &Path, text: &str) -> Result<()> {
-    use std::io::Write;
-    let next = path.with_extension("next");
-    remove_file(&next)?;
-    let write = || {
-        let mut options = fs::OpenOptions::new();
-        let mut file = options.write(true).create_new(true).mode(0o600).open(&next)?;
-        writeln!(file, "{text}")?;
-        file.sync_all()?;
-        fs::rename(&next, path)
-    };
-    write().with_context(|| format!("write {}", path.display()))
+    io::replace_file(path, format!("{text}\n").as_bytes(), io::Access::OwnerOnly)
+        .with_context(|| format!("write {}", path.display()))
 }
 
 /// What a new volume is like, as far as it is not as usual.
@@ -96,6 +87,9 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
     Cluster {
         format_version: FORMAT_VERSION,
         cluster: identity,
+        identity: Identity::default(),
+        generation: 0,
+        is_vacant: false,
         engine: EngineName::default(),
         port,
         storage: Vec::new(),
@@ -119,7 +113,7 @@ pub fn create(
     ports: Option<Ports>,
     initdb_arguments: &[String],
     volume: NewVolume,
-    restored: Option<Further>,
+    restored: Option<Additional>,
 ) -> Result<Cluster> {
     let directory = layout.directory();
     make_folder(directory)?;
@@ -136,6 +130,7 @@ pub fn create(
         fs::write(directory.join(name), text)?;
     }
     let mut cluster = Cluster {
+        identity: Identity::new()?,
         engine: volume.engine,
         place: Some(Place::of(directory)?),
         further: restored,
@@ -174,11 +169,7 @@ pub fn refuse_others(directory: &Path) -> Result<()> {
     for entry in fs::read_dir(directory).with_context(|| format!("list {}", directory.display()))? {
         let name = entry?.file_name();
         if !OURS_ALREADY.iter().any(|ours| name == *ours) {
-            bail!(
-                "{} is not empty and holds no cluster (it has {})\nhint:  name an empty directory with --dir",
-                directory.display(),
-                name.display()
-            );
+            control_api::fail!(InvalidArgument, "{} is not empty and holds no cluster (it has {})", directory.display(), name.display(); "name an empty directory with --dir");
         }
     }
     Ok(())
@@ -214,22 +205,13 @@ pub fn configure_control(layout: &Layout, change: impl FnOnce(&mut ControlConfig
     configuration::store(layout, "control", &settings)
 }
 
-/// One more storage node, of the zone with the fewest if none is named. The cluster has to be stored after that.
-pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: &str) -> Result<StorageEntry> {
-    let in_zone = |zone: &str| cluster.storage.iter().filter(|node| node.zone == zone).count();
-    let zone = match zone {
-        "" => ["a", "b", "c"]
-            .into_iter()
-            .min_by_key(|zone| in_zone(zone))
-            .context("there are three")?,
-        zone if ZONES.contains(&zone) => zone,
-        other => bail!("there is no zone {other}; there are a, b and c"),
-    };
+/// Adds a storage node in this zone. The cluster has to be stored after that.
+pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: units::Zone) -> Result<StorageEntry> {
     let number = |node: &StorageEntry| node.name.strip_prefix("storage-")?.parse::<u32>().ok();
     let last = cluster.storage.iter().filter_map(number).max().unwrap_or(0);
     let entry = StorageEntry {
         name: format!("storage-{}", last + 1),
-        zone: zone.to_owned(),
+        zone: zone.to_string(),
         port: ports::next(cluster)?,
     };
     configure_storage(layout, &entry)?;
@@ -259,17 +241,8 @@ pub fn configure_successor(layout: &Layout, cluster: &Cluster, old: &str) -> Res
 
 /// One more reader, with the writer's settings. The cluster has to be stored after that.
 pub fn add_reader(layout: &Layout, cluster: &mut Cluster, tier: Option<u8>) -> Result<InstanceEntry> {
-    cluster.engine.require(Feature::Readers)?;
-    if READERS_MAX <= cluster.readers().count() {
-        bail!(
-            "the cluster has {READERS_MAX} readers, and cannot have more\nhint:  `borealis reader remove NAME` removes one"
-        );
-    }
-    let writer = cluster
-        .writer()
-        .context("no instance is the writer\nhint:  `borealis failover` starts a new one")?
-        .name
-        .clone();
+    validation::check_new_reader(cluster, tier)?;
+    let writer = validation::writer(cluster)?.name.clone();
     if cluster.reader_port.is_none() {
         cluster.reader_port = Some(ports::beside_endpoint(cluster)?);
     }
@@ -308,6 +281,7 @@ fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
     let number = |entry: &InstanceEntry| entry.name.strip_prefix(stem)?.strip_prefix('-')?.parse::<u32>().ok();
     let last = cluster.instances.iter().filter_map(number).max().unwrap_or(0);
     Ok(InstanceEntry {
+        identity: Identity::new()?,
         name: format!("{stem}-{}", last + 1),
         port: ports::next(cluster)?,
         retired: false,
@@ -394,14 +368,12 @@ mod tests {
     }
 
     #[test]
-    fn a_storage_node_is_added_where_fewest_are_and_leaves_nothing_behind() {
+    fn a_storage_node_gets_the_next_number_and_leaves_nothing_behind() {
         let layout = layout("added");
         let mut cluster = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
-        let mut add = |zone: &str| add_storage(&layout, &mut cluster, zone).expect("a free port");
-        assert_eq!((add("b").name.as_str(), add("b").zone.as_str()), ("storage-7", "b"));
-        assert_eq!(add("").zone, "a");
-        assert_eq!(add("").zone, "c");
-        assert!(add_storage(&layout, &mut cluster, "d").is_err());
+        let mut add = || add_storage(&layout, &mut cluster, units::Zone::B).expect("a free port");
+        assert_eq!((add().name.as_str(), add().zone.as_str()), ("storage-7", "b"));
+        assert_eq!([add().name, add().name], ["storage-9", "storage-10"]);
         assert!(layout.config_file("storage-10").exists());
         remove_daemon(&layout, "storage", "storage-10").expect("ours");
         assert!(!layout.config_file("storage-10").exists());

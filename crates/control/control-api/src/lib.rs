@@ -17,19 +17,13 @@ pub mod hosts;
 pub mod instances;
 mod notice;
 mod service;
+pub mod status;
 pub mod storage;
 pub mod time;
+mod word;
 
 pub use error::{Error, ErrorCode};
 pub use notice::{Notice, Observer};
 pub use operation::{Effect, Operation, Plan};
 pub use service::{Call, Request, Service};
-
-/// The word that stands for a value in JSON, or a dash for none.
-pub fn word(value: &impl serde::Serialize) -> String {
-    match serde_json::to_value(value).expect("words and numbers are JSON") {
-        serde_json::Value::Null => "-".to_owned(),
-        serde_json::Value::String(word) => word,
-        number => number.to_string(),
-    }
-}
+pub use word::word;

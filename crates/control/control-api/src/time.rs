@@ -1,6 +1,7 @@
 //! Points in time, and recovery targets.
 
-use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// A point in time. In JSON it is an RFC 3339 string.
@@ -28,6 +29,32 @@ impl Time {
     pub fn of_micros(at_us: u64) -> Time {
         let at = Timestamp::from_microsecond(i64::try_from(at_us).unwrap_or(i64::MAX));
         Time(at.unwrap_or(Timestamp::MAX))
+    }
+}
+
+/// A writer's wall clock, in microseconds since 1970.
+pub fn of_micros(at_us: u64) -> Timestamp {
+    Time::of_micros(at_us).0
+}
+
+/// In local time and to the second, in a form that the command line accepts.
+pub fn shown(at: Timestamp) -> String {
+    let local = at.to_zoned_datetime(TimeZone::system());
+    local.strftime("%F %T%:z").to_string()
+}
+
+/// The same for the first whole second that is not earlier.
+pub fn shown_from(at: Timestamp) -> String {
+    shown(at.checked_add(SignedDuration::from_micros(999_999)).unwrap_or(at))
+}
+
+/// How long ago, roughly.
+pub fn age(at: Timestamp) -> String {
+    match Timestamp::now().duration_since(at).as_secs().max(0) {
+        1 => "1 second".to_owned(),
+        seconds @ ..120 => format!("{seconds} seconds"),
+        seconds @ ..7200 => format!("{} minutes", seconds / 60),
+        seconds => format!("{} hours", seconds / 3600),
     }
 }
 

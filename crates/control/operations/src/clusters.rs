@@ -1,11 +1,37 @@
 //! Operations on clusters, their jobs and the event log.
 
+mod backtrack;
+mod backup_state;
+mod creation;
+mod description;
+pub(crate) mod first_restore;
+pub mod jobs;
+mod lifecycle;
+mod timelines;
+
 use anyhow::Result;
 use control_api::clusters::ClusterRequest;
 use serde_json::Value;
 
 use crate::context::Context;
+pub(crate) use description::listed;
+pub(crate) use lifecycle::{start_notices, wait_for_additional};
 
-pub(crate) fn dispatch(_context: &Context<'_>, request: ClusterRequest) -> Result<Value> {
-    match request {}
+pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result<Value> {
+    match request {
+        ClusterRequest::ListClusters(request) => context.query(*request),
+        ClusterRequest::DescribeCluster(request) => context.query(*request),
+        ClusterRequest::DescribeBacktrackWindow(request) => context.query(*request),
+        ClusterRequest::ListTags(request) => context.query(*request),
+        ClusterRequest::ListJobs(request) => context.query(*request),
+        ClusterRequest::ListEvents(request) => context.query(*request),
+        ClusterRequest::CreateCluster(request) => context.change(*request),
+        ClusterRequest::CloneCluster(request) => context.change(*request),
+        ClusterRequest::RestoreCluster(request) => context.change(*request),
+        ClusterRequest::StartCluster(request) => context.change(*request),
+        ClusterRequest::StopCluster(request) => context.change(*request),
+        ClusterRequest::RemoveCluster(request) => context.change(*request),
+        ClusterRequest::Backtrack(request) => context.change(*request),
+        ClusterRequest::ChangeTags(request) => context.change(*request),
+    }
 }

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use cluster_config::engines::Libraries;
-use cluster_config::layout::{FIRST_NAME, Layout};
-use control_api::{Notice, Observer, Operation, Plan};
+use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use control_api::{Notice, Observer, Operation, Plan, require};
 use serde_json::Value;
 
 /// The surroundings of one call.
@@ -13,6 +13,7 @@ pub struct Context<'a> {
     /// The engines' libraries, which `up` installs.
     pub libraries: Libraries,
     pub(crate) cluster: Option<&'a str>,
+    pub(crate) idempotency_key: Option<&'a str>,
     pub(crate) is_dry_run: bool,
     pub(crate) observer: &'a dyn Observer,
 }
@@ -31,10 +32,42 @@ pub(crate) trait Change: Operation {
     fn apply(self, context: &Context<'_>) -> Result<Self::Output>;
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    /// For a job that the agent resumes. No job installs libraries.
+    pub(crate) fn unattended(home: &'a Layout, observer: &'a dyn Observer) -> Context<'a> {
+        Context {
+            home,
+            libraries: Libraries {
+                postgresql: &[],
+                mariadb: &[],
+            },
+            cluster: None,
+            idempotency_key: None,
+            is_dry_run: false,
+            observer,
+        }
+    }
+
     /// The cluster that the call is for.
     pub fn layout(&self) -> Result<Layout> {
-        self.home.named(self.cluster.unwrap_or(FIRST_NAME))
+        self.named(self.cluster.unwrap_or(FIRST_NAME))
+    }
+
+    /// The cluster of this name. `main` need not have been created yet, but it must not have been removed.
+    pub fn named(&self, name: &str) -> Result<Layout> {
+        let layout = self.home.named(name)?;
+        let is_removed = layout.is_home() && Cluster::load(&layout).is_ok_and(|cluster| !cluster.exists());
+        require!(!is_removed, NotFound, "there is no cluster {name:?}";
+            "`borealis cluster list` shows the clusters, and --cluster NAME names one");
+        Ok(layout)
+    }
+
+    /// The host's configuration, which has the storage nodes. It remains when `main` is removed.
+    pub fn host(&self) -> Result<Cluster> {
+        if self.cluster.is_some() {
+            self.layout()?;
+        }
+        Cluster::load(self.home)
     }
 
     /// Reports a step.

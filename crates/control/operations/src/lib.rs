@@ -7,7 +7,11 @@ mod clusters;
 mod context;
 mod hosts;
 mod instances;
+mod requests;
+mod status;
 mod storage;
+mod stores;
+mod times;
 
 use std::path::PathBuf;
 
@@ -16,7 +20,9 @@ use cluster_config::layout::Layout;
 use control_api::{Call, Error, Observer, Request, Service};
 use serde_json::Value;
 
+pub use clusters::jobs;
 use context::Context;
+pub use requests::expire_records;
 
 /// The control plane of one directory.
 pub struct Operations {
@@ -38,15 +44,21 @@ impl Service for Operations {
             home: &self.home,
             libraries: self.libraries,
             cluster: call.cluster.as_deref(),
+            idempotency_key: call.idempotency_key.as_deref(),
             is_dry_run: call.is_dry_run,
             observer,
         };
-        Ok(match call.request {
+        if context.cluster.is_some() {
+            // An unknown cluster is refused even by an operation that concerns the whole directory.
+            context.layout()?;
+        }
+        Ok(requests::carry_out(&context, call.request, |request| match request {
             Request::Cluster(request) => clusters::dispatch(&context, request),
             Request::Instance(request) => instances::dispatch(&context, request),
             Request::Storage(request) => storage::dispatch(&context, request),
             Request::Backup(request) => backups::dispatch(&context, request),
             Request::Host(request) => hosts::dispatch(&context, request),
-        }?)
+            Request::Status(request) => status::dispatch(&context, request),
+        })?)
     }
 }

@@ -1,22 +1,19 @@
-//! `borealis clone`: a further cluster that begins with the layers of another one.
+//! `borealis clone`.
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Args;
-use compute::fork::Forking;
-use jiff::Timestamp;
+use control_api::clusters::CloneCluster;
 
-use super::cluster::{self, MakingArguments};
-use super::moment::{self, Moment, of_micros, shown};
-use super::places::Places;
-use cluster_config::layout::Layout;
-use cluster_config::setup::further::check_name;
+use super::cluster::{CopyArguments, print_created};
+use super::recovery_target::{self, ParsedTarget};
+use crate::session::Session;
 
 const HELP: &str = "\
-A clone has everything that was committed in the original, and its settings; unlogged tables are empty. Nothing is copied: on each
-storage node both name the same files, and only what either changes takes more disk. From then on they are free of each other. The
-clone has an endpoint and a superuser's password of its own, and `--cluster NAME` names it to every command.
+A clone has everything that was committed in the original, and its settings; unlogged tables are empty. Nothing is copied: both
+clusters share their files on the storage nodes, and only their changes take more disk. The clone has its own endpoint and its own
+superuser password. `--cluster NAME` selects it for any command.
 
 Examples:
   borealis clone staging
@@ -29,39 +26,21 @@ Examples:
 #[command(after_help = HELP)]
 pub struct CloneArguments {
     #[command(flatten)]
-    making: MakingArguments,
+    copy: CopyArguments,
     /// The original [default: main]
     #[arg(long, value_name = "CLUSTER")]
     from: Option<String>,
-    /// A time, an age or an LSN within the original's retention window [default: now]
-    #[arg(long, value_name = "TIME|LSN", value_parser = moment::parse, allow_hyphen_values = true)]
-    at: Option<Moment>,
+    /// A time, an age or an LSN within the original's retention period [default: now]
+    #[arg(long, value_name = "TIME|LSN", value_parser = recovery_target::parse, allow_hyphen_values = true)]
+    at: Option<ParsedTarget>,
 }
 
-/// Does it.
-pub fn run(layout: &Layout, arguments: CloneArguments) -> Result<ExitCode> {
-    let original = layout.named(arguments.from.as_deref().unwrap_or(layout.name()))?;
-    check_name(layout, &arguments.making.name)?;
-    super::block_on(async {
-        let (now, places) = (Timestamp::now(), Places::of(&original).await?);
-        let (history, flush) = match &arguments.at {
-            Some(moment) => places.find(moment).await?,
-            None => (&places.present, places.end_of(&places.present).await?),
-        };
-        let at = match arguments.at {
-            Some(Moment::Time { at, .. }) => at,
-            Some(Moment::Lsn(_)) => of_micros(flush.written_at_us),
-            None => now,
-        };
-        let origin = format!("{} was at {}", original.name(), shown(at));
-        let share = async |forking: &mut Forking<'_>| {
-            if arguments.at.is_some() {
-                forking.note_earlier_state();
-            }
-            let (source, placed) = (&history.descriptor, &places.present.descriptor);
-            Ok(forking.share(source, placed, flush.end, None).await.map(drop)?)
-        };
-        cluster::make(&original, &arguments.making, origin, None, share).await
-    })?;
-    Ok(ExitCode::SUCCESS)
+pub fn run(session: &Session, arguments: CloneArguments) -> Result<ExitCode> {
+    let request = CloneCluster {
+        options: arguments.copy.new.options(),
+        from: arguments.from,
+        at: arguments.at.as_ref().map(ParsedTarget::resolve),
+        with_jobs: arguments.copy.with_jobs,
+    };
+    session.run(request, print_created)
 }

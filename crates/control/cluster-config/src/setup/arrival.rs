@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use supervision::Process;
 
-use super::{FOLDERS, configuration, further, make_folder, ports, random_hex, write_secret};
+use super::{FOLDERS, additional, configuration, make_folder, ports, random_hex, write_secret};
 use crate::layout::{Cluster, FORMAT_VERSION, Layout};
 use crate::place::{Place, copied_while_running, mark, shared, unmark};
 
@@ -65,12 +65,13 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
     cluster.place = Some(place);
     // Version 4 names the engine in the volume's descriptor and in each segment's state. The daemons add that with their next write.
     // Version 5 may have further clusters, layers that several segments name, and images beside deltas: nothing that is there changes.
+    // Version 6 has the desired state in the metadata store: `desired::adopt` completes that migration.
     cluster.format_version = FORMAT_VERSION;
     Ok(arrival)
 }
 
 fn take_further_over(layout: &Layout, mut cluster: Cluster, arrival: Arrival) -> Result<()> {
-    further::prepare(layout)?;
+    additional::prepare(layout)?;
     if arrival != Arrival::None {
         clear(&layout.directory().join("run"))?;
         restore_rights(layout)?;
@@ -153,13 +154,11 @@ fn folders_of_data(layout: &Layout, cluster: &Cluster) -> Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-fn torn(directory: &Path) -> String {
-    format!(
-        "{} was copied while its cluster ran: its files are of different moments, and no database\nhint:  stop the original \
-         with `borealis down`, and copy it again. If the files are of one moment all the same, since they come from a snapshot of the \
-         whole file system, or nothing ran any more: `borealis up --trust-copy`",
-        directory.display()
-    )
+fn torn(directory: &Path) -> control_api::Error {
+    control_api::error!(InvalidState,
+        "{} was copied while its cluster ran: its files are of different moments, and no database", directory.display();
+        "stop the original with `borealis down`, and copy it again. If the files are consistent all the same, because they come \
+         from a snapshot of the whole file system, or nothing ran any more: `borealis up --trust-copy`")
 }
 
 /// Refuses a copy that would write to files of its original.
@@ -170,23 +169,15 @@ fn refuse_shared(layout: &Layout, cluster: &Cluster) -> Result<()> {
     for folder in &folders {
         let is_elsewhere = |folder: &PathBuf| !folder.starts_with(&inside);
         if let Some(folder) = fs::canonicalize(folder).ok().filter(is_elsewhere) {
-            bail!(
-                "{} was copied, but not {}, where a part of its data is\nhint:  copy that, too, and name the copy in {}; or, if \
-                 nobody else uses it: `borealis up --trust-copy`",
-                directory.display(),
-                folder.display(),
-                directory.join("config").display()
-            );
+            control_api::fail!(InvalidState, "{} was copied, but not {}, where a part of its data is", directory.display(), folder.display(); "copy that, too, and name the copy in {}; or, if \
+                 nobody else uses it: `borealis up --trust-copy`", directory.join("config").display());
         }
     }
     let names = ["metadata.redb", "node.json"];
     let files = folders.iter().flat_map(|folder| names.map(|name| folder.join(name)));
     if let Some(file) = shared(files) {
-        bail!(
-            "{} is in another directory, too: a copy of hard links changes with its original\nhint:  copy the files themselves, \
-             as `cp -a` does",
-            file.display()
-        );
+        control_api::fail!(InvalidState, "{} is in another directory, too: a copy of hard links changes with its original", file.display(); "copy the files themselves, \
+             as `cp -a` does");
     }
     Ok(())
 }
@@ -198,11 +189,9 @@ fn refuse_in_use(layout: &Layout, cluster: &Cluster) -> Result<()> {
         .map(|folder| folder.join("node.json"));
     for file in nodes.chain([layout.agent_lock()]) {
         match File::open(&file) {
-            Ok(opened) if opened.try_lock().is_err() => bail!(
-                "the cluster in {} is in use: a process that cannot be seen from here holds {}\nhint:  stop it where it was started",
-                layout.directory().display(),
-                file.display()
-            ),
+            Ok(opened) if opened.try_lock().is_err() => {
+                control_api::fail!(InvalidState, "the cluster in {} is in use: a process that cannot be seen from here holds {}", layout.directory().display(), file.display(); "stop it where it was started")
+            }
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("open {}", file.display()));
             }

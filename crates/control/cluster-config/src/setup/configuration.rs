@@ -48,7 +48,7 @@ pub fn read_optional<T: DeserializeOwned>(layout: &Layout, name: &str) -> Result
 }
 
 /// The settings of a daemon that cannot do without.
-pub(super) fn read<T: DeserializeOwned>(layout: &Layout, name: &str) -> Result<T> {
+pub fn read<T: DeserializeOwned>(layout: &Layout, name: &str) -> Result<T> {
     read_optional(layout, name)?.with_context(|| format!("{} is missing", layout.config_file(name).display()))
 }
 
@@ -87,8 +87,9 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         cluster_key: layout.key(),
         is_remote: layout.network()?.is_remote(),
         is_keeper: cluster.is_stopped,
+        is_being_created: cluster.is_created_empty() && cluster.stage() == crate::layout::Stage::Newborn,
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
-        storage: first_nodes(&cluster.storage),
+        storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(),
         readers: layout.readers(),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),

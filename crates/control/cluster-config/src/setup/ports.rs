@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::layout::{Cluster, Layout, Ports};
 use crate::network::Network;
@@ -41,9 +41,7 @@ pub fn next(cluster: &Cluster) -> Result<u16> {
         .filter_map(|port| u16::try_from(port).ok())
         .find(|port| !taken.contains(port) && is_free(&network, *port))
         .with_context(|| {
-            format!(
-                "no port from {first} to {last} is free on 127.0.0.1\nhint:  `borealis up --ports FIRST-LAST` names others"
-            )
+            control_api::error!(LimitExceeded, "no port from {first} to {last} is free on 127.0.0.1"; "`borealis up --ports FIRST-LAST` names others")
         })
 }
 
@@ -67,10 +65,7 @@ fn first_free(cluster: &Cluster, behind: u16, count: usize) -> Result<u16> {
 /// The port that a person names, unless another cluster of the directory or another program has it.
 pub fn require_free(cluster: &Cluster, port: u16) -> Result<u16> {
     let is_free = !of_all(cluster)?.contains(&port) && is_free(&network_of(cluster)?, port);
-    ensure!(
-        is_free,
-        "port {port} is not to be had\nhint:  choose another with --port"
-    );
+    control_api::require!(is_free, AlreadyExists, "port {port} is in use"; "choose another with --port");
     Ok(port)
 }
 

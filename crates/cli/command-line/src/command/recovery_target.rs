@@ -1,12 +1,12 @@
-//! Places in time as people write them, and as they are told.
+//! Recovery targets as people write them.
 
 mod clock;
 mod zones;
 
+use control_api::time::{RecoveryTarget, shown};
 use jiff::civil::{DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp, ToSpan, ZonedDateTime};
-use timeline::Doubt;
 use units::Lsn;
 
 use super::values;
@@ -17,9 +17,9 @@ const FORMS: &str =
 /// A time of day that is further ahead than this is yesterday's. A nearer one is more likely a mistake, and is refused.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(3);
 
-/// A place in a cluster's history.
+/// A recovery target, as it was parsed.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Moment {
+pub enum ParsedTarget {
     /// What users saw then.
     Time {
         /// When.
@@ -32,15 +32,15 @@ pub enum Moment {
 }
 
 /// What `--to` and `--at` take. A time without an offset or a zone is local.
-pub fn parse(text: &str) -> Result<Moment, String> {
+pub fn parse(text: &str) -> Result<ParsedTarget, String> {
     parse_at(text, &ZonedDateTime::now())
 }
 
-fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<ParsedTarget, String> {
     let text = text.trim();
-    let exact = |at| Moment::Time { at, is_twice: false };
-    let moment = if let Ok(lsn) = text.parse() {
-        Moment::Lsn(lsn)
+    let exact = |at| ParsedTarget::Time { at, is_twice: false };
+    let target = if let Ok(lsn) = text.parse() {
+        ParsedTarget::Lsn(lsn)
     } else if let Some(seconds) = text.strip_prefix('@') {
         exact(Timestamp::from_second(seconds.parse().map_err(|_| FORMS)?).map_err(|_| FORMS)?)
     } else if let Some(age) = values::span(text).filter(|_| text.starts_with('-') || text.contains(char::is_alphabetic))
@@ -50,14 +50,14 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
     } else {
         of_reading(&Reading::parse(text).ok_or(FORMS)?, now)?
     };
-    match moment {
-        Moment::Time { at, .. } if now.timestamp() < at => Err(format!("{} is in the future", shown(at))),
-        Moment::Time { at, .. } if at < Timestamp::UNIX_EPOCH => Err(FORMS.to_owned()),
-        moment => Ok(moment),
+    match target {
+        ParsedTarget::Time { at, .. } if now.timestamp() < at => Err(format!("{} is in the future", shown(at))),
+        ParsedTarget::Time { at, .. } if at < Timestamp::UNIX_EPOCH => Err(FORMS.to_owned()),
+        target => Ok(target),
     }
 }
 
-fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<Moment, String> {
+fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<ParsedTarget, String> {
     let time = reading.time.unwrap_or(Time::midnight());
     let written = reading.date.map(|date| date.to_datetime(time));
     let near = written.map_or(Ok(now.timestamp()), |written| now.time_zone().to_timestamp(written));
@@ -79,65 +79,38 @@ fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<Moment, Stri
         }
     });
     match (on_the_clock(local, zone)?, reading.offset, &named) {
-        (Moment::Time { at, .. }, Some(offset), Some(named)) if named.to_offset(at) != offset => Err(format!(
+        (ParsedTarget::Time { at, .. }, Some(offset), Some(named)) if named.to_offset(at) != offset => Err(format!(
             "the offset {offset} contradicts the time zone: give only one of them"
         )),
-        (moment, ..) => Ok(moment),
+        (target, ..) => Ok(target),
     }
 }
 
-fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<Moment, String> {
+fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<ParsedTarget, String> {
     let candidates = zone.to_ambiguous_timestamp(local);
     let is_twice = match candidates.offset() {
         AmbiguousOffset::Gap { .. } => return Err(format!("the clocks skipped {local}")),
         offset => matches!(offset, AmbiguousOffset::Fold { .. }),
     };
     let at = candidates.later().map_err(|_| FORMS)?;
-    Ok(Moment::Time { at, is_twice })
+    Ok(ParsedTarget::Time { at, is_twice })
 }
 
-/// A writer's wall clock.
-pub fn of_micros(at_us: u64) -> Timestamp {
-    cluster_config::surface::backup::Time::of_micros(at_us).0
-}
-
-/// Says which one counts of a time that the local clock showed twice.
-pub fn tell_if_twice(moment: &Moment) {
-    if let Moment::Time { at, is_twice: true } = *moment {
-        println!(
-            "the clocks here showed that time twice: the later one counts, {}",
-            shown(at)
-        );
-    }
-}
-
-/// Says which one counts of a time that the writer's clock may have shown twice.
-pub fn tell_doubt(Doubt { is_jump, other }: Doubt) {
-    let (counts, not) = if is_jump {
-        ("first", "second")
-    } else {
-        ("second", "first")
-    };
-    eprintln!(
-        "warning: the writer's clock was set back, and then jumped over that time or passed it again while nothing was written: \
-         the {counts} passage counts\nhint:  for the {not} one, give {other} in the place of the time"
-    );
-}
-
-/// In local time, to the second; `parse` takes it.
-pub fn shown(at: Timestamp) -> String {
-    at.to_zoned_datetime(TimeZone::system())
-        .strftime("%F %T%:z")
-        .to_string()
-}
-
-/// How long ago, roughly.
-pub fn age(at: Timestamp) -> String {
-    match Timestamp::now().duration_since(at).as_secs().max(0) {
-        1 => "1 second".to_owned(),
-        seconds @ ..120 => format!("{seconds} seconds"),
-        seconds @ ..7200 => format!("{} minutes", seconds / 60),
-        seconds => format!("{} hours", seconds / 3600),
+impl ParsedTarget {
+    /// The target. If the local clock showed that time twice, a note says which one is used.
+    pub fn resolve(&self) -> RecoveryTarget {
+        match *self {
+            ParsedTarget::Time { at, is_twice } => {
+                if is_twice {
+                    eprintln!(
+                        "note: the clocks here showed that time twice: the later one counts, {}",
+                        shown(at)
+                    );
+                }
+                RecoveryTarget::Time(control_api::time::Time(at))
+            }
+            ParsedTarget::Lsn(lsn) => RecoveryTarget::Lsn(lsn.raw()),
+        }
     }
 }
 
@@ -148,10 +121,10 @@ mod tests {
     fn check(text: &str, now: &str) -> Result<String, String> {
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
         let now = now.parse::<Timestamp>().expect("a time").to_zoned_datetime(berlin);
-        parse_at(text, &now).map(|moment| match moment {
-            Moment::Time { at, is_twice: false } => at.to_string(),
-            Moment::Time { at, is_twice: true } => format!("{at}, the later"),
-            Moment::Lsn(lsn) => lsn.to_string(),
+        parse_at(text, &now).map(|target| match target {
+            ParsedTarget::Time { at, is_twice: false } => at.to_string(),
+            ParsedTarget::Time { at, is_twice: true } => format!("{at}, the later"),
+            ParsedTarget::Lsn(lsn) => lsn.to_string(),
         })
     }
 

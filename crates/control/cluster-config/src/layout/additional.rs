@@ -1,10 +1,11 @@
-//! Further clusters. Each has a numbered folder in `DIR/clusters` that looks like a cluster's directory, without storage nodes, control
+//! Additional clusters. Each has a numbered folder in `DIR/clusters` that looks like a cluster's directory, without storage nodes, control
 //! process and agent: those of `DIR` serve all. A number keeps the names of its sockets short, whatever the cluster is called.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use control_api::{fail, require};
 use metadata_store::Client;
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +13,14 @@ use super::{Cluster, Layout};
 
 /// The cluster that a directory is made for.
 pub const FIRST_NAME: &str = "main";
-/// Further clusters of one directory.
+/// Additional clusters of one directory.
 pub const CLUSTERS_MAX: usize = 99;
 const FOLDER: &str = "clusters";
 
-/// What only a further cluster has.
+/// What only an additional cluster has.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Further {
+pub struct Additional {
     /// As its maker called it.
     pub name: String,
     /// What the control process knows it by: random, so that a name may be used again.
@@ -33,9 +34,12 @@ pub struct Further {
     /// Its superuser has the original's password: there was no role `postgres` to give another one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_old_password: bool,
+    /// It began with an empty volume, not with that of another cluster or of a backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_created_empty: bool,
 }
 
-/// The life of a further cluster.
+/// The life of an additional cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Stage {
@@ -49,24 +53,53 @@ pub enum Stage {
     Removed,
 }
 
-impl Further {
+impl Additional {
     /// Of a cluster that has no volume yet.
-    pub fn unfinished(name: &str, key: String, origin: &str) -> Further {
-        Further {
+    pub fn unfinished(name: &str, key: String, origin: &str) -> Additional {
+        Additional {
             name: name.to_owned(),
             key,
             stage: Stage::Unfinished,
             origin: origin.to_owned(),
             born_lsn: 0,
             has_old_password: false,
+            is_created_empty: false,
         }
     }
 }
 
 impl Cluster {
-    /// The first cluster is always ready.
+    /// A cluster that `up` has created is ready from the start.
     pub fn stage(&self) -> Stage {
         self.further.as_ref().map_or(Stage::Ready, |further| further.stage)
+    }
+
+    /// Moves it to another stage.
+    pub fn set_stage(&mut self, stage: Stage) {
+        let first = || Additional::unfinished(FIRST_NAME, String::new(), "");
+        self.further.get_or_insert_with(first).stage = stage;
+    }
+
+    /// Whether there is a cluster. The top directory has none after `cluster remove main`.
+    pub fn exists(&self) -> bool {
+        !self.is_vacant
+    }
+
+    /// Whether it is to have a running server and endpoints.
+    pub fn serves(&self) -> bool {
+        self.stage() == Stage::Ready && !self.is_stopped
+    }
+
+    /// Whether `cluster create` has created it.
+    pub fn is_created_empty(&self) -> bool {
+        self.further.as_ref().is_some_and(|further| further.is_created_empty)
+    }
+
+    /// Refuses the removal of a cluster that runs.
+    pub fn require_removable(&self, name: &str) -> Result<()> {
+        require!(!self.serves(), InvalidState, "{name} is running";
+            "`borealis cluster stop {name}` stops it; then it can be removed");
+        Ok(())
     }
 }
 
@@ -86,7 +119,7 @@ impl Layout {
         self.further.as_ref().map_or(FIRST_NAME, |(_, name, _)| name)
     }
 
-    /// What the control process knows a further cluster by.
+    /// What the control process knows an additional cluster by.
     pub fn key(&self) -> Option<String> {
         self.further.as_ref().map(|(.., key)| key.clone())
     }
@@ -118,9 +151,13 @@ impl Layout {
                 Err(error) => return Err(error),
             };
             let Some(further) = &cluster.further else {
-                bail!("{} names no further cluster", plain.cluster_file().display());
+                fail!(
+                    InvalidConfiguration,
+                    "{} names no additional cluster",
+                    plain.cluster_file().display()
+                );
             };
-            let layout = home.of_further(plain.directory, further);
+            let layout = home.of_additional(plain.directory, further);
             clusters.push((
                 layout.clone(),
                 Cluster {
@@ -137,31 +174,31 @@ impl Layout {
         if name == FIRST_NAME {
             return Ok(self.home());
         }
-        let clusters = self.clusters()?;
+        let mut clusters = self.clusters()?;
+        clusters.retain(|(_, cluster)| cluster.exists());
         let names: Vec<&str> = clusters.iter().map(|(layout, _)| layout.name()).collect();
         match names.iter().position(|known| *known == name) {
             Some(at) => Ok(clusters[at].0.clone()),
-            None => bail!("there is no cluster {name:?}\nhint:  there are: {}", names.join(", ")),
+            None => fail!(NotFound, "there is no cluster {name:?}"; "there are: {}", names.join(", ")),
         }
     }
 
     /// Where one more cluster is to live.
-    pub fn next_further(&self, further: &Further) -> Result<Layout> {
+    pub fn next_additional(&self, further: &Additional) -> Result<Layout> {
         let taken = self.cluster_folders()?;
         let folders = (1..=CLUSTERS_MAX).map(|number| self.home().directory.join(FOLDER).join(number.to_string()));
         let Some(folder) = folders.into_iter().find(|folder| !taken.contains(folder)) else {
-            bail!(
-                "the directory has {CLUSTERS_MAX} further clusters, and cannot have more\nhint:  `borealis cluster remove NAME` removes one"
-            );
+            fail!(LimitExceeded, "the directory has {CLUSTERS_MAX} additional clusters, and cannot have more";
+                "`borealis cluster remove NAME` removes one");
         };
-        let layout = self.of_further(folder, further);
+        let layout = self.of_additional(folder, further);
         layout
             .check_name()
-            .context("the directory has no room for a further cluster")?;
+            .context("the directory has no room for an additional cluster")?;
         Ok(layout)
     }
 
-    fn of_further(&self, directory: PathBuf, further: &Further) -> Layout {
+    fn of_additional(&self, directory: PathBuf, further: &Additional) -> Layout {
         let further = Some((self.home().directory, further.name.clone(), further.key.clone()));
         Layout { directory, further }
     }

@@ -1,0 +1,80 @@
+//! The lasting id and the tags of a cluster, an instance or an endpoint.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, anyhow};
+use control_api::clusters::ChangeTags;
+use control_api::require;
+use control_api::time::Time;
+use serde::{Deserialize, Serialize};
+
+/// The tags of one resource. The three limits are those of RDS.
+pub const TAGS_MAX: usize = 50;
+const KEY_CHARACTERS_MAX: usize = 128;
+const VALUE_CHARACTERS_MAX: usize = 256;
+
+/// What stays with a resource, whichever name and role it has.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Identity {
+    /// Never used again. It is empty in the files of earlier releases until `up` has migrated them.
+    pub id: String,
+    /// The operator's labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tags: BTreeMap<String, String>,
+}
+
+impl Identity {
+    /// A new id, without tags.
+    pub fn new() -> Result<Identity> {
+        new_id().map(Identity::of)
+    }
+
+    /// This id, without tags.
+    pub fn of(id: String) -> Identity {
+        let tags = BTreeMap::new();
+        Identity { id, tags }
+    }
+
+    /// Applies a change of tags. After an error the caller has to discard this value.
+    pub(crate) fn change_tags(&mut self, ChangeTags { set, remove, .. }: &ChangeTags) -> Result<()> {
+        for key in remove {
+            require!(self.tags.remove(key).is_some(), NotFound, "there is no tag {key:?}"; "`borealis tag` lists the tags");
+        }
+        for (key, value) in set {
+            require!(
+                (1..=KEY_CHARACTERS_MAX).contains(&key.chars().count()),
+                InvalidArgument,
+                "a tag's key has 1 to {KEY_CHARACTERS_MAX} characters"
+            );
+            require!(
+                value.chars().count() <= VALUE_CHARACTERS_MAX,
+                InvalidArgument,
+                "a tag's value has at most {VALUE_CHARACTERS_MAX} characters"
+            );
+            require!(
+                !key.chars().chain(value.chars()).any(char::is_control),
+                InvalidArgument,
+                "a tag cannot contain control characters"
+            );
+            self.tags.insert(key.clone(), value.clone());
+        }
+        require!(
+            self.tags.len() <= TAGS_MAX,
+            LimitExceeded,
+            "a resource has at most {TAGS_MAX} tags"
+        );
+        Ok(())
+    }
+}
+
+/// A unique id of hexadecimal digits. Ids sort by the time of their creation.
+pub fn new_id() -> Result<String> {
+    let random = getrandom::u32().map_err(|error| anyhow!("random bytes: {error}"))?;
+    Ok(format!("{}{random:08x}", id_prefix(Time::now())))
+}
+
+/// What the ids that are created at this time begin with.
+pub fn id_prefix(at: Time) -> String {
+    format!("{:014x}", at.0.as_microsecond().max(0))
+}

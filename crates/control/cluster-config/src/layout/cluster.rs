@@ -1,0 +1,271 @@
+//! A cluster's file, `cluster.json`.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+
+use anyhow::{Context, Result};
+use control_api::clusters::{ChangeTags, Resource};
+use control_api::engine::EngineName;
+use control_api::{error, fail};
+use serde::{Deserialize, Serialize};
+
+use super::{Additional, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
+use crate::identity::Identity;
+use crate::place::Place;
+
+/// `DIR/cluster.json`: what the cluster is made of.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cluster {
+    /// [`FORMAT_VERSION`].
+    pub format_version: u32,
+    /// The identity that all clusters of the directory show to the storage nodes.
+    pub cluster: String,
+    /// Its id and tags.
+    #[serde(default)]
+    pub identity: Identity,
+    /// The generation of the desired state that this file renders.
+    #[serde(default)]
+    pub generation: u64,
+    /// The cluster of the top directory was removed. The file only describes the host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_vacant: bool,
+    /// What it runs.
+    #[serde(default, skip_serializing_if = "EngineName::is_usual")]
+    pub engine: EngineName,
+    /// Port of the cluster endpoint.
+    pub port: u16,
+    /// The storage nodes.
+    pub storage: Vec<StorageEntry>,
+    /// The instances, oldest first.
+    pub instances: Vec<InstanceEntry>,
+    /// Port of the reader endpoint, from the first reader on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader_port: Option<u16>,
+    /// Endpoints that people have named.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<EndpointEntry>,
+    /// What is to stay down until it is started by name.
+    pub stopped: Vec<String>,
+    /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.
+    #[serde(default)]
+    pub metrics: BTreeMap<String, String>,
+    /// Where ports of daemons are chosen; if nobody says, anywhere that no outgoing connection gets one by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ports: Option<Ports>,
+    /// The directory, as it was when the cluster was started last: a copy is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub place: Option<Place>,
+    /// It runs no PostgreSQL and has no endpoints until `cluster start`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopped: bool,
+    /// What only additional clusters have. Their storage nodes are the first cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub further: Option<Additional>,
+    /// Where it was loaded from.
+    #[serde(skip)]
+    pub layout: Option<Layout>,
+}
+
+/// A range of ports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ports {
+    /// The lowest.
+    pub first: u16,
+    /// The highest, not below the first.
+    pub last: u16,
+}
+
+/// A storage node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StorageEntry {
+    /// Such as `storage-1`.
+    pub name: String,
+    /// `a`, `b` or `c`.
+    pub zone: String,
+    /// Its port.
+    pub port: u16,
+}
+
+/// An instance.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InstanceEntry {
+    /// Its id and tags.
+    #[serde(default)]
+    pub identity: Identity,
+    /// Such as `instance-1`.
+    pub name: String,
+    /// Port of its PostgreSQL.
+    pub port: u16,
+    /// Another instance is the writer now: it is not started again.
+    pub retired: bool,
+    /// It follows the writer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reader: bool,
+    /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier: Option<u8>,
+}
+
+/// The promotion tier of an instance for which none was named.
+pub const USUAL_TIER: u8 = 1;
+/// Endpoints that people may name.
+pub const ENDPOINTS_MAX: usize = 32;
+
+/// A custom endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndpointEntry {
+    /// Its id and tags.
+    #[serde(default)]
+    pub identity: Identity,
+    /// As its maker called it.
+    pub name: String,
+    /// Its port.
+    pub port: u16,
+    /// Who takes its clients.
+    pub members: Selection,
+}
+
+/// Some of the instances, in whichever role they are.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Selection {
+    /// These.
+    Only(Vec<String>),
+    /// All others, also those that are added later.
+    Except(Vec<String>),
+}
+
+impl Selection {
+    /// Whether an instance is among them.
+    pub fn has(&self, name: &String) -> bool {
+        match self {
+            Selection::Only(names) => names.contains(name),
+            Selection::Except(names) => !names.contains(name),
+        }
+    }
+
+    /// The instances that it names.
+    pub fn names(&mut self) -> &mut Vec<String> {
+        let (Selection::Only(names) | Selection::Except(names)) = self;
+        names
+    }
+}
+
+impl Cluster {
+    /// Reads it; an error that says what to do if there is none, or one of another build.
+    pub fn load(layout: &Layout) -> Result<Cluster> {
+        let path = layout.cluster_file();
+        let text = match std::fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                fail!(NotFound, "there is no cluster in {}", layout.directory().display();
+                "`borealis up` creates one; --dir names another directory")
+            }
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(layout.of_somebody_else().into()),
+            Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
+        };
+        #[derive(Deserialize)]
+        struct Version {
+            format_version: u32,
+        }
+        let Version { format_version } = serde_json::from_str(&text)
+            .with_context(|| error!(InvalidConfiguration, "{} cannot be understood", path.display()))?;
+        if !(FORMAT_VERSION_MIN..=FORMAT_VERSION).contains(&format_version) {
+            fail!(Unsupported, "{} has format version {format_version}, this build reads versions {FORMAT_VERSION_MIN} to {FORMAT_VERSION}", layout.directory().display();
+                "start it with the build that made it, which can move the data with pg_dump; --dir names another directory for a new cluster");
+        }
+        let cluster = serde_json::from_str(&text)
+            .with_context(|| error!(InvalidConfiguration, "{} cannot be understood", path.display()))?;
+        let layout = Some(layout.clone());
+        Ok(Cluster { layout, ..cluster })
+    }
+
+    /// Writes it.
+    pub fn store(&self, layout: &Layout) -> Result<()> {
+        write_atomically(&layout.cluster_file(), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// Whether `up` of this build has seen it: else its daemons are still to be those of an earlier one.
+    pub fn is_current(&self) -> bool {
+        self.format_version == FORMAT_VERSION
+    }
+
+    /// Whether it knows its place and marks what is being written, as it does from version 3 on.
+    pub fn is_movable(&self) -> bool {
+        3 <= self.format_version
+    }
+
+    /// The writer.
+    pub fn writer(&self) -> Option<&InstanceEntry> {
+        self.instances
+            .iter()
+            .rev()
+            .find(|instance| !instance.retired && !instance.reader)
+    }
+
+    /// The readers.
+    pub fn readers(&self) -> impl Iterator<Item = &InstanceEntry> {
+        self.instances.iter().filter(|instance| instance.reader)
+    }
+
+    /// Removes an instance, and every mention of it.
+    pub fn forget_instance(&mut self, name: &str) {
+        self.instances.retain(|instance| instance.name != name);
+        self.metrics.remove(name);
+        let lists = self.endpoints.iter_mut().map(|endpoint| endpoint.members.names());
+        for names in lists.chain([&mut self.stopped]) {
+            names.retain(|listed| listed != name);
+        }
+    }
+
+    /// Changes the tags of one resource, and returns all that it has. After an error the caller has to discard the cluster.
+    pub fn change_tags(&mut self, change: &ChangeTags) -> Result<BTreeMap<String, String>> {
+        let identity = self.identity_of(&change.resource)?;
+        identity.change_tags(change)?;
+        Ok(identity.tags.clone())
+    }
+
+    /// The id and the tags of the cluster, or of one of its instances or endpoints.
+    pub fn identity_of(&mut self, resource: &Resource) -> Result<&mut Identity> {
+        Ok(match resource {
+            Resource::Cluster => &mut self.identity,
+            Resource::Instance(name) => {
+                let found = self.instances.iter_mut().find(|one| !one.retired && one.name == *name);
+                let missing =
+                    error!(NotFound, "there is no instance {name:?}"; "`borealis status` shows the instances");
+                &mut found.context(missing)?.identity
+            }
+            Resource::Endpoint(name) => {
+                let found = self.endpoints.iter_mut().find(|one| one.name == *name);
+                let missing =
+                    error!(NotFound, "there is no custom endpoint {name:?}"; "`borealis endpoint list` shows them");
+                &mut found.context(missing)?.identity
+            }
+        })
+    }
+
+    /// Gives an id to each resource that an earlier release has created. Returns whether there was one.
+    pub(crate) fn assign_ids(&mut self) -> Result<bool> {
+        let instances = self.instances.iter_mut().map(|one| &mut one.identity);
+        let endpoints = self.endpoints.iter_mut().map(|one| &mut one.identity);
+        let mut is_changed = false;
+        for identity in instances.chain(endpoints).chain([&mut self.identity]) {
+            if identity.id.is_empty() {
+                (*identity, is_changed) = (Identity::new()?, true);
+            }
+        }
+        Ok(is_changed)
+    }
+}
+
+impl StorageEntry {
+    /// Where it listens.
+    pub fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.port)
+    }
+}

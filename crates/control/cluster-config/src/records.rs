@@ -1,0 +1,63 @@
+//! JSON records in the metadata store.
+
+use anyhow::{Context, Result};
+use control_api::error;
+use metadata_store::{Entry, Outcome, Store, StoreError, Transaction};
+use serde::de::DeserializeOwned;
+
+/// The deletions of one transaction, which stays below etcd's limit of 128 operations.
+const DELETIONS_MAX: usize = 100;
+
+/// The entries whose keys begin with `prefix`, in the order of their keys.
+pub fn read(store: &dyn Store, prefix: &str) -> Result<Vec<Entry>> {
+    Ok(store.read(prefix).map_err(explain)?.entries)
+}
+
+/// The record under exactly this key, and its revision.
+pub fn get<T: DeserializeOwned>(store: &dyn Store, key: &str) -> Result<Option<(T, u64)>> {
+    let entry = read(store, key)?.into_iter().find(|entry| entry.key == key);
+    entry.map(|entry| Ok((parse(&entry)?, entry.revision))).transpose()
+}
+
+/// Decodes an entry. The error does not quote it, because it may hold credentials.
+pub fn parse<T: DeserializeOwned>(entry: &Entry) -> Result<T> {
+    let unfit = || {
+        error!(
+            Corruption,
+            "the metadata store's record {} cannot be decoded", entry.key
+        )
+    };
+    serde_json::from_str(&entry.value).ok().with_context(unfit)
+}
+
+/// Commits a transaction and returns its revision, or `None` if one of its conditions does not hold.
+pub fn try_commit(store: &dyn Store, transaction: &Transaction) -> Result<Option<u64>> {
+    Ok(match store.commit(transaction).map_err(explain)? {
+        Outcome::Committed { revision } => Some(revision),
+        Outcome::Refused => None,
+    })
+}
+
+/// The same, where a condition that does not hold is an error.
+pub fn commit(store: &dyn Store, transaction: &Transaction) -> Result<u64> {
+    let revision = try_commit(store, transaction)?;
+    revision.context(error!(Busy, "another process has changed the same record"; "try again"))
+}
+
+/// Deletes any number of keys, in as many transactions as that takes.
+pub fn delete(store: &dyn Store, keys: &[String]) -> Result<()> {
+    keys.chunks(DELETIONS_MAX).try_for_each(|keys| {
+        let transaction = Transaction {
+            delete: keys.to_vec(),
+            ..Transaction::default()
+        };
+        commit(store, &transaction).map(drop)
+    })
+}
+
+fn explain(error: StoreError) -> control_api::Error {
+    match error.is_unavailable() {
+        true => error!(Unavailable, "{error}"; "`borealis status` shows whether the control process runs"),
+        false => error!(Internal, "{error}"),
+    }
+}

@@ -1,0 +1,88 @@
+//! The three ways to a new cluster: empty, as a clone, and from a backup.
+
+use serde::{Deserialize, Serialize};
+
+use super::StartedCluster;
+use crate::backups::StoreOptions;
+use crate::engine::EngineName;
+use crate::time::RecoveryTarget;
+
+/// What every new cluster is given.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ClusterOptions {
+    /// Its name.
+    pub name: String,
+    /// The port of its cluster endpoint; the next free one if none is named.
+    pub port: Option<u16>,
+}
+
+/// Creates an empty cluster.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CreateCluster {
+    /// Its name and port.
+    #[serde(flatten)]
+    pub options: ClusterOptions,
+    /// What it runs.
+    pub engine: EngineName,
+    /// How many readers it has; one by default if the engine has readers.
+    pub readers_count: Option<usize>,
+}
+
+/// Creates a copy-on-write clone.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct CloneCluster {
+    /// Its name and port.
+    #[serde(flatten)]
+    pub options: ClusterOptions,
+    /// The original, if it is not the call's cluster.
+    pub from: Option<String>,
+    /// A state within the original's retention period, if it is not the present one.
+    pub at: Option<RecoveryTarget>,
+    /// Its subscriptions and scheduled jobs run.
+    pub with_jobs: bool,
+}
+
+/// Creates a cluster from a backup or a snapshot.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RestoreCluster {
+    /// Its name and port.
+    #[serde(flatten)]
+    pub options: ClusterOptions,
+    /// What it is restored from.
+    pub source: RestoreSource,
+    /// Its subscriptions and scheduled jobs run.
+    pub with_jobs: bool,
+}
+
+/// A state of a backup, and how that is reached.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct RestoreSource {
+    /// The store's URL. Without one, and without a link, it is the backup of the call's cluster.
+    pub url: Option<String>,
+    /// The link of a shared snapshot. It is a secret.
+    pub link: Option<String>,
+    /// The recovery target. Without one, and without a snapshot, it is the newest state.
+    pub at: Option<RecoveryTarget>,
+    /// The name of a snapshot.
+    pub snapshot: Option<String>,
+    /// Everything is fetched and checked before the cluster starts.
+    pub fetch_first: bool,
+    /// How the store is reached.
+    pub store: StoreOptions,
+}
+
+/// A new cluster that answers.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CreatedCluster {
+    /// Its name and its endpoints.
+    #[serde(flatten)]
+    pub started: StartedCluster,
+    /// Its lasting id.
+    pub id: String,
+    /// What it runs.
+    pub engine: EngineName,
+    /// What it was made of, in words.
+    pub origin: String,
+    /// The bytes that the storage nodes still read from the store and fetch in the background, if any.
+    pub unfetched_bytes: Option<u64>,
+}

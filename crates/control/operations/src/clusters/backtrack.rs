@@ -1,0 +1,302 @@
+//! The job that backtracks a cluster. It records the request, which the writer's instance carries out.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe::instance_status;
+use compute::pin::Pin;
+use compute::status::{InstanceState, InstanceStatus};
+use control_api::clusters::{
+    AbandonedTimeline, Backtrack, BacktrackRange, BacktrackWindow, Backtracked, DescribeBacktrackWindow, JobStep,
+};
+use control_api::engine::EngineName;
+use control_api::time::Time;
+use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use jiff::Timestamp;
+use metadata_store::{ControlError, message};
+use serde::{Deserialize, Serialize};
+use units::{ByteCount, Lsn};
+use volume::VolumeDescriptor;
+
+use super::jobs::{self, OwnedJob, Progress, Task};
+use super::timelines::{ForkPoint, Target, Timelines, explain};
+use crate::context::{Change, Context, Query, block_on};
+use crate::times::{age, of_micros, shown};
+
+/// How long the job waits for the writer. The request stays in force after that.
+const WRITER_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long it waits for the readers after that.
+const READERS_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(20);
+
+/// A backtrack that is to happen.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct BacktrackTask {
+    pub(super) cluster: String,
+    to: ForkPoint,
+    time: Time,
+    /// The volume that the cluster has until the backtrack.
+    from_volume: String,
+    was_available: bool,
+}
+
+impl Change for Backtrack {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        block_on(async {
+            let timelines = Timelines::of(&layout).await?;
+            let target = find_target(context, self, &layout, &timelines).await?;
+            let consequence = format!(
+                "Later commits disappear and busy clients are disconnected. `borealis backtrack --undo` reverts that until {}.",
+                shown(Timestamp::now() + timelines.window())
+            );
+            Ok(
+                Plan::new(format!("backtrack {} to {}", layout.name(), shown(target.time)))
+                    .with_consequence(consequence),
+            )
+        })
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Backtracked> {
+        let layout = context.layout()?;
+        block_on(async {
+            let timelines = Timelines::of(&layout).await?;
+            let target = find_target(context, &self, &layout, &timelines).await?;
+            announce(context, &timelines, &target);
+            let status = instance_status(&layout, &writer_of(&Cluster::load(&layout)?)?).await;
+            let task = BacktrackTask {
+                cluster: layout.name().to_owned(),
+                to: target.fork_point(),
+                time: Time(target.time),
+                from_volume: timelines.present.descriptor.volume.to_string(),
+                was_available: status.is_ok_and(|status| status.state == InstanceState::Available),
+            };
+            // `timelines` keeps the target's page versions meanwhile.
+            jobs::submit(context, Task::Backtrack(task), None).await
+        })
+    }
+}
+
+impl Query for DescribeBacktrackWindow {
+    fn run(self, context: &Context<'_>) -> Result<BacktrackWindow> {
+        let layout = context.layout()?;
+        block_on(async {
+            let timelines = Timelines::of(&layout).await?;
+            let abandonments = timelines.abandoned.iter().filter_map(|timeline| timeline.leaving);
+            let abandoned = abandonments.map(|abandonment| AbandonedTimeline {
+                abandoned_at: Time::of_micros(abandonment.at_us),
+                end_lsn: Lsn::from_raw(abandonment.end).to_string(),
+                target_lsn: Lsn::from_raw(abandonment.to).to_string(),
+                kept_until: Time(of_micros(abandonment.at_us) + timelines.window()),
+            });
+            let is_retained = !timelines.window().is_zero();
+            Ok(BacktrackWindow {
+                retention_seconds: timelines.present.descriptor.retention_seconds,
+                range: if is_retained {
+                    Some(range(&layout, &timelines).await?)
+                } else {
+                    None
+                },
+                abandoned: abandoned.filter(|_| is_retained).collect(),
+            })
+        })
+    }
+}
+
+async fn range(layout: &Layout, timelines: &Timelines) -> Result<BacktrackRange> {
+    let (search, born) = (timelines.search(&timelines.present).await?, born_lsn(layout)?);
+    let mut first = search.first().await.map_err(explain)?;
+    if first.end.lsn < born {
+        first = search.of_lsn(born).await.map_err(explain)?;
+    }
+    Ok(BacktrackRange {
+        since: Time(of_micros(first.written_at_us).max(Timestamp::now() - timelines.window())),
+        first_lsn: first.end.lsn.to_string(),
+        last_lsn: timelines.present.end.to_string(),
+    })
+}
+
+async fn find_target<'a>(
+    context: &Context<'_>,
+    request: &Backtrack,
+    layout: &Layout,
+    timelines: &'a Timelines,
+) -> Result<Target<'a>> {
+    require!(!timelines.window().is_zero(), InvalidState, "old versions are not kept, so a backtrack could not be undone";
+        "`borealis retention 1h` keeps them from now on");
+    let target = match request.to {
+        Some(target) => timelines.find(context, target).await?,
+        None => {
+            let missing = error!(
+                NotRestorable,
+                "there is no backtrack to undo, or it was more than a window ago"
+            );
+            timelines.end_of(timelines.abandoned.last().context(missing)?).await?
+        }
+    };
+    let name = layout.name();
+    require!(born_lsn(layout)? <= target.position.lsn, NotRestorable, "{name} was not a cluster of its own yet";
+        "`borealis clone NAME --from {name} --at TIME` creates a clone of that state");
+    Ok(target)
+}
+
+fn born_lsn(layout: &Layout) -> Result<Lsn> {
+    let additional = Cluster::load(layout)?.further;
+    Ok(Lsn::from_raw(additional.map_or(0, |additional| additional.born_lsn)))
+}
+
+fn writer_of(cluster: &Cluster) -> Result<String> {
+    let writer = cluster
+        .writer()
+        .context(error!(InvalidState, "no instance is the writer"))?;
+    Ok(writer.name.clone())
+}
+
+fn announce(context: &Context<'_>, timelines: &Timelines, target: &Target<'_>) {
+    let (age, lsn) = (age(target.time), target.position.lsn);
+    let distance = match target.timeline.leaving {
+        Some(_) => format!("{age} ago, in an abandoned timeline"),
+        None => format!(
+            "{age} and {} of log ago",
+            target.timeline.end.bytes_since(lsn).unwrap_or(ByteCount(0))
+        ),
+    };
+    let (at, until) = (shown(target.time), shown(Timestamp::now() + timelines.window()));
+    context.step(format!(
+        "{at} is {lsn}: {distance}. What came after stays until {until}."
+    ));
+}
+
+impl BacktrackTask {
+    /// Carries out the job's present step.
+    pub(super) async fn attempt(&self, context: &Context<'_>, job: &OwnedJob) -> Result<Progress> {
+        let layout = context.named(&self.cluster)?;
+        if job.job().step == JobStep::Requesting {
+            self.request(&layout, job.job().resumptions_count == 0).await?;
+            return Ok(Progress::Next(JobStep::Backtracking));
+        }
+        let cluster = Cluster::load(&layout)?;
+        let writer = writer_of(&cluster)?;
+        let (is_pending, mut notices) = (cluster.stopped.contains(&writer), vec![pending_changes(cluster.engine)]);
+        if !is_pending {
+            // The writer looks for the request at once while this lives. One that does not answer looks within a second.
+            let _alert = Pin::take(&layout.feed_socket(&writer)).await.ok();
+            let status = wait_for_instances(&layout, self.wait_for_fork(&layout).await?).await?;
+            match status.failure {
+                Some(failure) if self.was_available => {
+                    let text = format!(
+                        "the backtrack has happened, but the writer does not start; `borealis backtrack --undo` reverts it\n{failure}"
+                    );
+                    return Err(Error::from_text(ErrorCode::InvalidConfiguration, &text).into());
+                }
+                Some(failure) => context.warn(format!("the writer still does not start: {failure}")),
+                None if status.state == InstanceState::Available => notices = status.notices,
+                None => {}
+            }
+        }
+        let backtracked = Backtracked {
+            cluster: self.cluster.clone(),
+            time: self.time,
+            lsn: self.to.position().lsn.to_string(),
+            is_pending,
+            notices,
+        };
+        Ok(Progress::Done(serde_json::to_value(backtracked)?))
+    }
+
+    /// Records the request, unless an earlier attempt has. A resumed job makes no new one: the cluster may have been in use since.
+    async fn request(&self, layout: &Layout, is_first_owner: bool) -> Result<()> {
+        let busy = error!(Busy, "another backtrack is under way"; "try again when it has ended");
+        let ForkPoint { volume, epoch, lsn } = self.to.clone();
+        let (control, mut wanted) = (
+            layout.control(),
+            message::Backtrack {
+                number: 0,
+                volume,
+                epoch,
+                lsn,
+            },
+        );
+        let histories = control.histories().await?;
+        if let Some(pending) = &histories.present.backtrack {
+            wanted.number = pending.number;
+            return if *pending == wanted { Ok(()) } else { Err(busy.into()) };
+        }
+        if present_volume(&histories)?.volume.to_string() != self.from_volume {
+            let was_ours = histories
+                .left
+                .last()
+                .is_some_and(|abandoned| abandoned.leaving.to == lsn);
+            return if was_ours { Ok(()) } else { Err(busy.into()) };
+        }
+        require!(is_first_owner, Cancelled, "the backtrack was interrupted before it was requested, and nothing has changed";
+            "run it again");
+        match control.order_backtrack(wanted).await {
+            Err(ControlError::Refused(_)) => Err(busy.into()),
+            recorded => recorded.context(error!(Unavailable, "it is not known whether the backtrack is recorded";
+                "`borealis backtrack --list` shows it")),
+        }
+    }
+
+    /// Waits until the cluster has its new volume, and returns that volume's latest epoch.
+    async fn wait_for_fork(&self, layout: &Layout) -> Result<u64> {
+        let (control, began) = (layout.control(), Instant::now());
+        let settled = loop {
+            match control.histories().await {
+                Ok(histories) if histories.present.backtrack.is_none() => break histories,
+                _ if began.elapsed() < WRITER_TIMEOUT => tokio::time::sleep(POLL).await,
+                _ => fail!(Timeout, "the backtrack has not happened yet";
+                    "the writer carries it out as soon as it can; `borealis status` shows what is missing"),
+            }
+        };
+        let descriptor = present_volume(&settled)?;
+        require!(descriptor.volume.to_string() != self.from_volume, Unavailable, "{}", settled.refusal.unwrap_or_default();
+            "the cluster goes on where it was; `borealis status` shows which storage nodes answer");
+        Ok(descriptor.last().map_or(0, |timeline| timeline.epoch.raw()))
+    }
+}
+
+fn present_volume(histories: &message::Histories) -> Result<VolumeDescriptor> {
+    let descriptor = histories.present.descriptor.as_ref().context("the volume is gone")?;
+    Ok(VolumeDescriptor::parse(descriptor)?)
+}
+
+/// Without a running server it is not known whether the cluster replicates.
+fn pending_changes(engine: EngineName) -> String {
+    let changes = match engine {
+        EngineName::Postgresql => "disables all subscriptions",
+        EngineName::Mariadb => "resets the binlog, which stops its replicas, and stops replication into the cluster",
+    };
+    format!("the next start {changes}")
+}
+
+/// Waits until the writer, and every reader that answers, is in `epoch` or a later one, or until the writer fails to start.
+async fn wait_for_instances(layout: &Layout, epoch: u64) -> Result<InstanceStatus> {
+    let began = Instant::now();
+    loop {
+        let cluster = Cluster::load(layout)?;
+        let working = if cluster.is_stopped {
+            InstanceState::Stopped
+        } else {
+            InstanceState::Available
+        };
+        let (mut writer, mut has_readers) = (None, true);
+        for instance in cluster.instances.iter().filter(|instance| !instance.retired) {
+            let status = instance_status(layout, &instance.name).await.ok();
+            let is_there = status
+                .as_ref()
+                .map(|status| status.state == working && Some(epoch) <= status.epoch);
+            match instance.reader {
+                true => has_readers &= is_there != Some(false) || READERS_TIMEOUT < began.elapsed(),
+                false => writer = status.filter(|status| is_there == Some(true) || status.failure.is_some()),
+            }
+        }
+        if let Some(writer) = writer.filter(|writer| has_readers || writer.failure.is_some()) {
+            return Ok(writer);
+        }
+        require!(began.elapsed() < WRITER_TIMEOUT, Timeout, "the backtrack has happened, but the writer does not answer yet";
+            "`borealis status` shows why");
+        tokio::time::sleep(POLL).await;
+    }
+}

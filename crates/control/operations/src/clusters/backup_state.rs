@@ -1,0 +1,301 @@
+//! The state of a backup that a restore begins with.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use archive::{ArchiveError, Catalog, Wanted};
+use backup_service::protocol::{self, Request};
+use backup_service::restore::VolumeRestore;
+use backup_service::{config, error_code, explain, random};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::backup::{self, BackupSource};
+use cluster_config::engines::{self, Files};
+use cluster_config::layout::Layout;
+use compute::fork::Forking;
+use control_api::clusters::{JobProgress, RestoreSource};
+use control_api::engine::EngineName;
+use control_api::time::{RecoveryTarget, Time};
+use control_api::{Error, error, require};
+use jiff::SignedDuration;
+use object_store::{Access, Location, Route, Store};
+use serde::{Deserialize, Serialize};
+use timeline::Doubt;
+use units::Lsn;
+
+use crate::context::Context;
+use crate::stores;
+use crate::times::{of_micros, shown, shown_from, warn_of_doubt};
+
+/// Names a state of a backup so that another process finds it again. It holds credentials.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Choice {
+    source: BackupSource,
+    snapshot: Option<String>,
+    at: Option<RecoveryTarget>,
+    fetch_first: bool,
+    /// The epoch and the LSN of the state that was found.
+    found: Option<(u64, u64)>,
+}
+
+/// A state that a backup has.
+pub(super) struct BackupState {
+    restore: VolumeRestore,
+    pub(super) choice: Choice,
+    pub(super) engine: EngineName,
+    /// Its settings files.
+    pub(super) files: Files,
+}
+
+impl Choice {
+    fn wanted(&self) -> Wanted {
+        match (&self.snapshot, self.at, self.found) {
+            (Some(name), ..) => Wanted::Snapshot(name.clone()),
+            (None, Some(RecoveryTarget::Time(at)), _) => Wanted::Time(at.0.as_microsecond().unsigned_abs()),
+            (None, Some(RecoveryTarget::Lsn(lsn)), _) | (None, None, Some((_, lsn))) => Wanted::Lsn(Lsn::from_raw(lsn)),
+            (None, None, None) => Wanted::Newest,
+        }
+    }
+
+    /// Reads the plan. `remark` gets the manifests that cannot be read, and a doubt about the time.
+    fn open(&self, remark: impl FnOnce(&Catalog, Option<Doubt>)) -> Result<VolumeRestore> {
+        match &self.source {
+            BackupSource::Link {
+                link,
+                authorities,
+                proxy,
+            } => {
+                let route = Route {
+                    authorities: authorities.as_deref(),
+                    proxy: proxy.as_ref(),
+                };
+                let (plan, store) = archive::open_share(link, route, stores::PATIENCE).map_err(explain)?;
+                let store = store.into();
+                Ok(VolumeRestore { store, plan })
+            }
+            BackupSource::Store { location, access } => {
+                let store: Arc<dyn Store> = stores::open(location, access)?.into();
+                let catalog = Catalog::load(&*store).map_err(explain)?;
+                let planned = catalog.plan_with_doubt(&*store, &self.wanted());
+                remark(&catalog, planned.as_ref().ok().and_then(|(_, doubt)| *doubt));
+                let (plan, _) = planned.map_err(|error| refusal(error, &catalog))?;
+                Ok(VolumeRestore { store, plan })
+            }
+        }
+    }
+}
+
+/// How the store of a restore is reached: its URL unless it is behind a link, and its settings.
+pub(super) fn reach(
+    context: &Context<'_>,
+    layout: &Layout,
+    wanted: &RestoreSource,
+) -> Result<(Option<Location>, Access)> {
+    if wanted.link.is_some() {
+        return Ok((None, stores::for_link(context, &wanted.store)?));
+    }
+    let location = wanted.url.as_deref().map(stores::location).transpose()?;
+    let (location, access) = stores::reach(context, layout, &wanted.store, location.as_ref())?;
+    Ok((Some(location), access))
+}
+
+impl BackupState {
+    /// Looks for the state in the store that is named, or else in the backup of the cluster of `layout`. Nothing changes here.
+    pub(super) fn find(context: &Context<'_>, layout: &Layout, wanted: &RestoreSource) -> Result<BackupState> {
+        let names = [wanted.link.is_some(), wanted.at.is_some(), wanted.snapshot.is_some()];
+        require!(names.iter().filter(|is_named| **is_named).count() <= 1,
+            InvalidArgument, "a link gives one state, and so does a snapshot or a recovery target";
+            "give only one of a link, --at and --snapshot");
+        let source = match reach(context, layout, wanted)? {
+            (Some(location), access) => BackupSource::Store {
+                location,
+                access: access.into(),
+            },
+            (None, access) => BackupSource::Link {
+                link: wanted.link.clone().unwrap_or_default(),
+                authorities: access.authorities,
+                proxy: access.proxy,
+            },
+        };
+        let choice = Choice {
+            source,
+            snapshot: wanted.snapshot.clone(),
+            at: wanted.at,
+            fetch_first: wanted.fetch_first,
+            found: None,
+        };
+        if let BackupSource::Store { location, .. } = &choice.source
+            && choice.snapshot.is_none()
+            && config::load(layout)?.is_some_and(|own| own.settings.location == *location)
+        {
+            catch_up(context, layout, choice.at);
+        }
+        let restore = choice.open(|catalog, doubt| {
+            catalog.unread.iter().for_each(|lost| context.warn(lost.to_string()));
+            doubt.into_iter().for_each(|doubt| warn_of_doubt(context, doubt));
+        })?;
+        let state = BackupState::of(choice, restore)?;
+        if let Some(BackupSource::Store { access, .. }) = state.lazy_source() {
+            stores::warn_if_expiring(context, access, "data that is not fetched yet becomes unreadable");
+        }
+        Ok(state)
+    }
+
+    /// Opens the state that an earlier process has found.
+    pub(super) fn reopen(choice: &Choice) -> Result<BackupState> {
+        let state = BackupState::of(choice.clone(), choice.open(|_, _| {})?)?;
+        require!(state.choice.found == choice.found, NotRestorable, "the backup no longer has the state that was chosen";
+            "run the restore again");
+        Ok(state)
+    }
+
+    fn of(choice: Choice, restore: VolumeRestore) -> Result<BackupState> {
+        let (engine, files) = restore.settings()?;
+        engines::of(engine).check_programs()?;
+        let cut = restore.plan.cut.position;
+        let found = Some((cut.epoch.raw(), cut.lsn.raw()));
+        Ok(BackupState {
+            restore,
+            choice: Choice { found, ..choice },
+            engine,
+            files,
+        })
+    }
+
+    /// Completes "a cluster of its own, as …".
+    pub(super) fn origin(&self) -> String {
+        let at = match self.choice.at {
+            Some(RecoveryTarget::Time(Time(at))) => shown(at),
+            _ => shown(of_micros(self.restore.plan.cut.at_us)),
+        };
+        match (&self.choice.source, &self.choice.snapshot) {
+            (BackupSource::Link { .. }, _) => format!("a shared snapshot was at {at}"),
+            (BackupSource::Store { location, .. }, Some(name)) => format!("the snapshot {name} in {location} is"),
+            (BackupSource::Store { location, .. }, None) => format!("{location} was at {at}"),
+        }
+    }
+
+    /// Where the storage nodes read large objects from later; `None` if they get everything at once.
+    fn lazy_source(&self) -> Option<&BackupSource> {
+        Some(&self.choice.source).filter(|_| !self.choice.fetch_first && self.restore.has_large_objects())
+    }
+
+    /// From now on the directory gives no epoch that the backup's page versions have. It comes before the new volume takes its first.
+    pub(super) async fn skip_epochs(&self, layout: &Layout) -> Result<()> {
+        let skipped = layout
+            .home()
+            .control()
+            .skip_epochs(self.restore.plan.epoch_max.raw())
+            .await;
+        skipped.context(
+            error!(Unavailable, "reserve the backup's epochs"; "`borealis start control` starts the control process"),
+        )
+    }
+
+    /// Creates the volume. What the result does not count as done stays in the store for now.
+    pub(super) async fn fill(
+        &self,
+        context: &Context<'_>,
+        layout: &Layout,
+        forking: &mut Forking<'_>,
+        record: &mut dyn FnMut(JobProgress),
+    ) -> Result<JobProgress> {
+        let is_latest = matches!(
+            self.choice,
+            Choice {
+                source: BackupSource::Store { .. },
+                snapshot: None,
+                at: None,
+                ..
+            }
+        );
+        if !is_latest {
+            forking.note_earlier_state();
+        }
+        let (archive, total_bytes) = (self.offer_source(context)?, self.restore.plan.bytes());
+        let mut report = |done_bytes: u64| {
+            let done_bytes = done_bytes.min(total_bytes);
+            context.progress(archive.map_or("fetched", |_| "looked at"), done_bytes, total_bytes);
+            record(JobProgress {
+                done_bytes,
+                total_bytes,
+            });
+        };
+        let filled = self.restore.fill((layout, forking), archive, &mut report).await?;
+        report(total_bytes);
+        filled.warnings.into_iter().for_each(|warning| context.warn(warning));
+        let done_bytes = total_bytes.saturating_sub(filled.left_bytes);
+        Ok(JobProgress {
+            done_bytes,
+            total_bytes,
+        })
+    }
+
+    /// The number by which the storage nodes reach the store, if they are to and can. They may run as another user.
+    fn offer_source(&self, context: &Context<'_>) -> Result<Option<u64>> {
+        let Some(source) = self.lazy_source().cloned() else {
+            return Ok(None);
+        };
+        let (archive, object) = (random()?, self.restore.plan.settings.text());
+        let way = Box::new(backup::RestoreSource {
+            archive,
+            source,
+            object,
+        });
+        let offered = ask::<()>(context.home, AgentRequest::Restore { way }).inspect_err(|error| {
+            context.warn(format!(
+                "everything is fetched first, since the storage nodes cannot rely on the store: {error:#}"
+            ));
+        });
+        Ok(offered.ok().map(|()| archive))
+    }
+}
+
+/// Has the cluster's backup process upload what is new, unless the store has the target. A restore does without that process.
+fn catch_up(context: &Context<'_>, layout: &Layout, target: Option<RecoveryTarget>) {
+    let asked = protocol::ask(layout, &Request::Report).and_then(|report| {
+        // While nothing is written, the process knows of later times than the store does.
+        let known = report
+            .spans
+            .last()
+            .map(|span| span.until.0 - SignedDuration::from_hours(1));
+        match (target, known) {
+            (_, None) => Ok(report),
+            (Some(RecoveryTarget::Time(at)), Some(known)) if at.0 < known => Ok(report),
+            _ => protocol::ask(layout, &Request::UploadAndCheck),
+        }
+    });
+    if let Err(error) = asked {
+        context.warn(format!(
+            "the last commits may not be in the store: {}",
+            Error::from(error).message
+        ));
+    }
+}
+
+/// Why there is no plan, with what the backup has instead.
+fn refusal(error: ArchiveError, catalog: &Catalog) -> anyhow::Error {
+    let has = match error {
+        ArchiveError::NotThen { before_us, after_us } => {
+            match (
+                before_us.map(of_micros).map(shown),
+                after_us.map(of_micros).map(shown_from),
+            ) {
+                (Some(before), Some(after)) => {
+                    format!("it lies in a gap; the nearest seconds are {before} and {after}")
+                }
+                (Some(before), None) => format!("its newest second is {before}"),
+                (None, Some(after)) => format!("its oldest second is {after}"),
+                (None, None) => return explain(ArchiveError::Empty),
+            }
+        }
+        ArchiveError::Empty if !catalog.manifest.snapshots.is_empty() => {
+            let only_snapshots = error!(NotRestorable, "the store has only snapshots";
+                "`borealis snapshot list --from URL` shows them, --snapshot names one");
+            return only_snapshots.into();
+        }
+        error => return explain(error),
+    };
+    Error::new(error_code(&error), format!("{error}: {has}"))
+        .with_hint(error.hint())
+        .into()
+}

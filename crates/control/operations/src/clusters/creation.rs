@@ -1,0 +1,371 @@
+//! The job that creates a cluster: empty, as a clone, or from a backup.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, NewCluster, Template, ask};
+use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::engines;
+use cluster_config::identity::new_id;
+use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_config::probe::caller;
+use cluster_config::setup::additional;
+use compute::config::READERS_MAX;
+use compute::fork::Forking;
+use control_api::clusters::{
+    CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, JobKind, JobProgress, JobStep, RestoreCluster,
+};
+use control_api::engine::EngineName;
+use control_api::{Plan, error, require};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use units::Epoch;
+
+use super::backup_state::{BackupState, Choice};
+use super::jobs::{self, OwnedJob, Progress, Task};
+use super::lifecycle::{self, Removal};
+use super::timelines::{ForkPoint, Timelines};
+use crate::context::{Change, Context, block_on};
+use crate::stores::report_outages;
+use crate::times::shown;
+
+/// How often a restore's progress is written to its job.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A cluster that is to be created.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Creation {
+    pub(super) name: String,
+    id: String,
+    engine: EngineName,
+    port: Option<u16>,
+    with_jobs: bool,
+    /// Completes "a cluster of its own, as …".
+    origin: String,
+    content: Content,
+}
+
+/// Where its data comes from.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Content {
+    Empty {
+        readers_count: usize,
+    },
+    Clone {
+        of: String,
+        at: ForkPoint,
+        is_earlier_state: bool,
+    },
+    Backup {
+        like: String,
+        choice: Box<Choice>,
+    },
+}
+
+/// That content, opened.
+pub(super) enum Source {
+    /// It keeps the original's old page versions until the clone has them.
+    Timelines(Box<Timelines>),
+    Backup(Box<BackupState>),
+}
+
+impl Change for CreateCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        prepare_empty(context, self)?;
+        let title = self.engine.facts().title;
+        Ok(Plan::new(format!(
+            "create the empty {title} cluster {}",
+            self.options.name
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
+        block_on(prepare_empty(context, &self)?.submit(context, None))
+    }
+}
+
+impl Change for CloneCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Ok(block_on(prepare_clone(context, self))?.0.plan())
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
+        block_on(async {
+            let (creation, source) = prepare_clone(context, &self).await?;
+            creation.submit(context, Some(source)).await
+        })
+    }
+}
+
+impl Change for RestoreCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Ok(report_outages(context, || prepare_restore(context, self))?.0.plan())
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
+        report_outages(context, || {
+            let (creation, source) = prepare_restore(context, &self)?;
+            block_on(creation.submit(context, Some(source)))
+        })
+    }
+}
+
+fn prepare_empty(context: &Context<'_>, request: &CreateCluster) -> Result<Creation> {
+    let CreateCluster { options, engine, .. } = request;
+    additional::check(context.home, &options.name, options.port)?;
+    let has_readers = engine.require(Feature::Readers);
+    let readers_count = request.readers_count.unwrap_or(usize::from(has_readers.is_ok()));
+    require!(
+        readers_count <= READERS_MAX,
+        LimitExceeded,
+        "a cluster has at most {READERS_MAX} readers"
+    );
+    if 0 < readers_count {
+        has_readers?;
+    }
+    engines::of(*engine).check_programs()?;
+    let content = Content::Empty { readers_count };
+    Creation::new(options, *engine, true, "an empty cluster".to_owned(), content)
+}
+
+async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
+    let original = request
+        .from
+        .as_ref()
+        .map_or_else(|| context.layout(), |name| context.named(name))?;
+    additional::check(context.home, &request.options.name, request.options.port)?;
+    let (now, timelines) = (Timestamp::now(), Timelines::of(&original).await?);
+    let target = match request.at {
+        Some(target) => timelines.find(context, target).await?,
+        None => timelines.end_of(&timelines.present).await?.at(now),
+    };
+    let origin = format!("{} was at {}", original.name(), shown(target.time));
+    let content = Content::Clone {
+        of: original.name().to_owned(),
+        at: target.fork_point(),
+        is_earlier_state: request.at.is_some(),
+    };
+    let engine = Cluster::load(&original)?.engine;
+    let creation = Creation::new(&request.options, engine, request.with_jobs, origin, content)?;
+    Ok((creation, Source::Timelines(timelines.into())))
+}
+
+fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(Creation, Source)> {
+    let home = context.home;
+    let is_created = home.cluster_file().try_exists().context(home.of_somebody_else())?;
+    require!(is_created, NotFound, "there is no cluster in {}", home.directory().display();
+        "`borealis up --restore URL` creates a directory from a backup; --dir names another one");
+    // The backup of a cluster that was removed can be restored, too.
+    let like = home.named(context.cluster.unwrap_or(FIRST_NAME))?;
+    additional::check(home, &request.options.name, request.options.port)?;
+    let state = BackupState::find(context, &like, &request.source)?;
+    let content = Content::Backup {
+        like: like.name().to_owned(),
+        choice: state.choice.clone().into(),
+    };
+    let creation = Creation::new(
+        &request.options,
+        state.engine,
+        request.with_jobs,
+        state.origin(),
+        content,
+    )?;
+    Ok((creation, Source::Backup(state.into())))
+}
+
+impl Creation {
+    fn new(
+        options: &ClusterOptions,
+        engine: EngineName,
+        with_jobs: bool,
+        origin: String,
+        content: Content,
+    ) -> Result<Creation> {
+        Ok(Creation {
+            name: options.name.clone(),
+            id: new_id()?,
+            engine,
+            port: options.port,
+            with_jobs,
+            origin,
+            content,
+        })
+    }
+
+    pub(super) fn kind(&self) -> JobKind {
+        match self.content {
+            Content::Empty { .. } => JobKind::Create,
+            Content::Clone { .. } => JobKind::Clone,
+            Content::Backup { .. } => JobKind::Restore,
+        }
+    }
+
+    fn plan(&self) -> Plan {
+        Plan::new(format!("create the cluster {}, as {}", self.name, self.origin))
+    }
+
+    async fn submit(self, context: &Context<'_>, source: Option<Source>) -> Result<CreatedCluster> {
+        jobs::submit(context, Task::Creation(self.into()), source).await
+    }
+
+    /// Carries out the job's present step.
+    pub(super) async fn attempt(
+        &self,
+        context: &Context<'_>,
+        job: &mut OwnedJob,
+        source: &mut Option<Source>,
+    ) -> Result<Progress> {
+        match job.job().step {
+            JobStep::Registering => {
+                self.register(context, source)?;
+                Ok(Progress::Next(JobStep::CreatingVolume))
+            }
+            JobStep::CreatingVolume => {
+                self.create_volume(context, job, source).await?;
+                *source = None;
+                Ok(Progress::Next(JobStep::Starting))
+            }
+            JobStep::RollingBack => {
+                Removal::new(&self.name, &self.id).attempt(context)?;
+                let error = job
+                    .job()
+                    .error
+                    .clone()
+                    .context("a job is rolled back without a cause")?;
+                let hint = "nothing has changed; `borealis status` shows which storage nodes answer";
+                Ok(Progress::Failed(error.or_hint(hint)))
+            }
+            _ => Ok(Progress::Done(serde_json::to_value(self.start(context, job)?)?)),
+        }
+    }
+
+    fn register(&self, context: &Context<'_>, source: &mut Option<Source>) -> Result<()> {
+        let template = match &self.content {
+            Content::Empty { .. } => Template::Empty,
+            Content::Clone { of, .. } => Template::Cluster(of.clone()),
+            Content::Backup { like, choice } => Template::Backup {
+                like: like.clone(),
+                files: open_backup(choice, source)?.files.clone(),
+            },
+        };
+        let new = Box::new(NewCluster {
+            id: self.id.clone(),
+            engine: self.engine,
+            template,
+            origin: self.origin.clone(),
+            with_jobs: self.with_jobs,
+            port: self.port,
+        });
+        let name = self.name.clone();
+        let warnings: Vec<String> = ask(context.home, AgentRequest::ClusterAdd { name, new })?;
+        warnings.into_iter().for_each(|warning| context.warn(warning));
+        Ok(())
+    }
+
+    /// The new cluster. Another one may have its name if it was removed meanwhile.
+    fn layout(&self, context: &Context<'_>) -> Result<Layout> {
+        let found = lifecycle::with_id(context.home, &self.id)?;
+        found.context(error!(NotFound, "{} was removed meanwhile", self.name))
+    }
+
+    /// Taking an epoch fences an earlier attempt, and planning the fork discards what that has created.
+    async fn create_volume(
+        &self,
+        context: &Context<'_>,
+        job: &mut OwnedJob,
+        source: &mut Option<Source>,
+    ) -> Result<()> {
+        let layout = self.layout(context)?;
+        let (control, caller) = (layout.control(), caller(&layout)?);
+        if control.read().await?.descriptor.is_some() {
+            return Ok(());
+        }
+        let begin = async || {
+            let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
+            anyhow::Ok(Forking::new(&control, &caller, epoch).with_jobs(self.with_jobs))
+        };
+        match &self.content {
+            // Its writer creates it.
+            Content::Empty { .. } => Ok(()),
+            Content::Clone {
+                of,
+                at,
+                is_earlier_state,
+            } => {
+                let timelines = match source.take() {
+                    Some(Source::Timelines(timelines)) => *timelines,
+                    _ => Timelines::of(&context.named(of)?).await?,
+                };
+                let (original, mut forking) = (timelines.containing(at)?, begin().await?);
+                if *is_earlier_state {
+                    forking.note_earlier_state();
+                }
+                let placed_like = &timelines.present.descriptor;
+                forking
+                    .share(&original.descriptor, placed_like, at.position(), None)
+                    .await?;
+                Ok(())
+            }
+            Content::Backup { choice, .. } => {
+                let state = open_backup(choice, source)?;
+                state.skip_epochs(&layout).await?;
+                let mut recorded_at = Instant::now();
+                let mut record = |progress: JobProgress| {
+                    if PROGRESS_INTERVAL < recorded_at.elapsed() {
+                        recorded_at = Instant::now();
+                        if let Err(error) = job.record_progress(progress) {
+                            context.note(format!("the job's progress is not recorded: {error:#}"));
+                        }
+                    }
+                };
+                let progress = state.fill(context, &layout, &mut begin().await?, &mut record).await?;
+                job.record_progress(progress)
+            }
+        }
+    }
+
+    fn start(&self, context: &Context<'_>, job: &OwnedJob) -> Result<CreatedCluster> {
+        let layout = self.layout(context)?;
+        let cluster = lifecycle::start_writer(&layout)?;
+        if let Content::Empty { readers_count } = self.content {
+            for _ in cluster.readers().count()..readers_count {
+                ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None })?;
+            }
+        }
+        let mut started = lifecycle::wait_for_endpoints(&layout)?;
+        if !cluster.is_created_empty() {
+            let (what, state) = (self.engine.facts().jobs, if self.with_jobs { "on" } else { "off" });
+            context.step(format!(
+                "{} is a cluster of its own, as {}, with {what} {state}",
+                self.name, self.origin
+            ));
+        }
+        if cluster.further.is_some_and(|additional| additional.has_old_password) {
+            let notice = "it has no role postgres, so all passwords are the original's; `borealis password reset` creates that role";
+            started.notices.push(notice.to_owned());
+        }
+        let unfetched_bytes = job
+            .job()
+            .progress
+            .map(|progress| progress.total_bytes - progress.done_bytes);
+        Ok(CreatedCluster {
+            started,
+            id: self.id.clone(),
+            engine: self.engine,
+            origin: self.origin.clone(),
+            unfetched_bytes: unfetched_bytes.filter(|bytes| 0 < *bytes),
+        })
+    }
+}
+
+/// The backup that the submitter has opened, or else the same state of it.
+fn open_backup<'a>(choice: &Choice, source: &'a mut Option<Source>) -> Result<&'a BackupState> {
+    if source.is_none() {
+        *source = Some(Source::Backup(BackupState::reopen(choice)?.into()));
+    }
+    match source {
+        Some(Source::Backup(state)) => Ok(state),
+        _ => unreachable!("a restore has no other source"),
+    }
+}

@@ -1,0 +1,117 @@
+//! `up --restore`: the first cluster of a new directory comes from a backup.
+//!
+//! Invariant: the cluster is unfinished until its volume exists. No server of it has run until then, and another attempt starts over.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::engine_name::EngineFacts;
+use cluster_config::layout::{Additional, Cluster, FIRST_NAME, Layout, Stage};
+use cluster_config::probe::caller;
+use cluster_config::{engines, setup};
+use compute::fork::Forking;
+use control_api::clusters::RestoreSource;
+use control_api::engine::EngineName;
+use control_api::fail;
+use units::{ByteCount, Epoch};
+
+use super::backup_state::{self, BackupState};
+use crate::context::{Context, block_on};
+use crate::stores::{RESOLVED_ACCESS, report_outages};
+
+/// How long the control process may take to start.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+
+/// A restore that can begin.
+pub(crate) struct Restoring {
+    state: BackupState,
+    with_jobs: bool,
+}
+
+/// Whether an earlier `up --restore` was interrupted, or `None` if the directory has no cluster.
+fn is_interrupted(home: &Layout) -> Result<Option<bool>> {
+    let cluster = home.cluster_file().exists().then(|| Cluster::load(home)).transpose()?;
+    // A job's cluster has a key, and the agent completes it.
+    let is_ours = |first: Additional| first.stage == Stage::Unfinished && first.key.is_empty();
+    Ok(cluster.map(|cluster| cluster.further.is_some_and(is_ours)))
+}
+
+/// Refuses a restore over a cluster, and a start of one that is not restored yet. Returns whether the caller has to stop what an earlier
+/// attempt has left running.
+pub(crate) fn make_way(home: &Layout, is_wanted: bool) -> Result<bool> {
+    let directory = home.directory().display();
+    match (is_interrupted(home)?, is_wanted) {
+        (Some(true), true) => Ok(true),
+        (Some(true), false) => fail!(InvalidState, "the restore into {directory} is not finished";
+            "`borealis up --restore URL` starts it again"),
+        (Some(false), true) => fail!(AlreadyExists, "there is a cluster in {directory} already";
+            "`borealis restore NAME --from URL` restores beside it; --dir names another directory"),
+        _ => Ok(false),
+    }
+}
+
+/// The variable that passes the store's settings, as this user resolves them, to an `up` that runs as another user.
+pub(crate) fn resolved_access(context: &Context<'_>, source: &RestoreSource) -> Result<(&'static str, String)> {
+    let (_, access) = backup_state::reach(context, context.home, source)?;
+    Ok((RESOLVED_ACCESS, serde_json::to_string(&access)?))
+}
+
+/// Finds the state that is wanted. Unless this is a dry run, what an earlier attempt has left is given up then.
+pub(crate) fn find(context: &Context<'_>, source: &RestoreSource, with_jobs: bool) -> Result<Restoring> {
+    let state = report_outages(context, || BackupState::find(context, context.home, source))?;
+    if !context.is_dry_run && is_interrupted(context.home)? == Some(true) {
+        setup::abandon(context.home)?;
+    }
+    Ok(Restoring { state, with_jobs })
+}
+
+impl Restoring {
+    pub(crate) fn engine(&self) -> EngineName {
+        self.state.engine
+    }
+
+    /// What the new cluster's file says of it.
+    pub(crate) fn unfinished(&self) -> Additional {
+        Additional::unfinished(FIRST_NAME, String::new(), &self.state.origin())
+    }
+
+    /// Writes the settings files of that time.
+    pub(crate) fn bring_settings(&self, context: &Context<'_>) -> Result<()> {
+        let (home, files) = (context.home, Some(&self.state.files));
+        let warnings = engines::of(self.engine()).inherit_settings(home, home, self.with_jobs, files)?;
+        warnings.into_iter().for_each(|warning| context.warn(warning));
+        Ok(io::sync_tree(home.directory(), home.directory())?)
+    }
+
+    /// Creates the volume while the agent runs. After an error the caller stops everything.
+    pub(crate) fn bring_data(&self, context: &Context<'_>) -> Result<()> {
+        let home = context.home;
+        let fill = async {
+            let (control, caller, began) = (home.control(), caller(home)?, Instant::now());
+            while control.read().await.is_err() && began.elapsed() < CONTROL_TIMEOUT {
+                tokio::time::sleep(POLL).await;
+            }
+            self.state.skip_epochs(home).await?;
+            let epoch = Epoch::from_raw(control.take_epoch().await?.epoch);
+            let mut forking = Forking::new(&control, &caller, epoch).with_jobs(self.with_jobs);
+            self.state.fill(context, home, &mut forking, &mut |_| {}).await
+        };
+        let progress = report_outages(context, || block_on(fill))?;
+        let name = FIRST_NAME.to_owned();
+        ask::<()>(home, AgentRequest::ClusterStart { name })?;
+        let (what, state) = (self.engine().facts().jobs, if self.with_jobs { "on" } else { "off" });
+        let origin = self.state.origin();
+        context.step(format!(
+            "{FIRST_NAME} is restored as {origin}, with {what} {state}, and has no backup yet"
+        ));
+        if progress.done_bytes < progress.total_bytes {
+            let left = ByteCount(progress.total_bytes - progress.done_bytes);
+            context.step(format!(
+                "{left} are read from the store when needed, and fetched meanwhile: `borealis status` shows how far"
+            ));
+        }
+        Ok(())
+    }
+}

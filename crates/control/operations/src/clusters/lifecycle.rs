@@ -1,0 +1,184 @@
+//! Starts, stops and removes clusters.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::engines;
+use cluster_config::layout::{Cluster, Layout, Stage};
+use cluster_config::probe::instance_status_blocking;
+use compute::status::InstanceState;
+use control_api::clusters::{ClusterName, ClusterState, RemoveCluster, StartCluster, StartedCluster, StopCluster};
+use control_api::{Error, ErrorCode, Plan, error, fail, require};
+use serde::{Deserialize, Serialize};
+use supervision::Process;
+
+use super::description::state_of;
+use super::jobs::{self, Progress, Task};
+use crate::context::{Change, Context, block_on};
+use crate::instances::wait_for_readers;
+
+/// How long an operation waits for a cluster. The agent goes on trying.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a stop waits for the instance that maintains the volume.
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(10);
+
+/// A cluster that is to be removed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Removal {
+    pub(super) name: String,
+    id: String,
+}
+
+impl Change for StartCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Cluster::load(&context.named(&self.name)?)?;
+        Ok(Plan::new(format!("start the cluster {}", self.name)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<StartedCluster> {
+        let layout = context.named(&self.name)?;
+        start_writer(&layout)?;
+        wait_for_endpoints(&layout)
+    }
+}
+
+impl Change for StopCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Cluster::load(&context.named(&self.name)?)?;
+        Ok(Plan::new(format!(
+            "stop the cluster {} and disconnect its clients",
+            self.name
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
+        let (layout, name) = (context.named(&self.name)?, self.name.clone());
+        ask::<()>(context.home, AgentRequest::ClusterStop { name })?;
+        wait_until(&layout, ClusterState::Stopped)?;
+        Ok(ClusterName { name: self.name })
+    }
+}
+
+impl Change for RemoveCluster {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Removal::of(context, &self.name)?;
+        let consequence = "Its data and its settings are deleted permanently. Its clones and its backups stay.";
+        Ok(Plan::new(format!("remove the cluster {}", self.name)).with_consequence(consequence))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
+        let task = Task::Removal(Removal::of(context, &self.name)?);
+        block_on(jobs::submit(context, task, None))
+    }
+}
+
+impl Removal {
+    pub(super) fn new(name: &str, id: &str) -> Removal {
+        let (name, id) = (name.to_owned(), id.to_owned());
+        Removal { name, id }
+    }
+
+    fn of(context: &Context<'_>, name: &str) -> Result<Removal> {
+        let cluster = Cluster::load(&context.named(name)?)?;
+        cluster.require_removable(name)?;
+        Ok(Removal::new(name, &cluster.identity.id))
+    }
+
+    /// Removes the cluster, unless it is gone. A later cluster of the same name stays.
+    pub(super) fn attempt(&self, context: &Context<'_>) -> Result<Progress> {
+        let name = self.name.clone();
+        if with_id(context.home, &self.id)?.is_some() {
+            let removed = ask::<()>(context.home, AgentRequest::ClusterRemove { name: name.clone() });
+            // The agent may have completed an earlier attempt meanwhile.
+            if removed.is_err() && with_id(context.home, &self.id)?.is_some() {
+                removed?;
+            }
+        }
+        Ok(Progress::Done(serde_json::to_value(ClusterName { name })?))
+    }
+}
+
+/// The cluster with this id, if it exists.
+pub(super) fn with_id(home: &Layout, id: &str) -> Result<Option<Layout>> {
+    let mut clusters = home.clusters()?.into_iter();
+    let found = clusters.find(|(_, cluster)| cluster.exists() && cluster.identity.id == id);
+    Ok(found.map(|(layout, _)| layout))
+}
+
+/// Starts a cluster, and returns when its cluster endpoint answers.
+pub(super) fn start_writer(layout: &Layout) -> Result<Cluster> {
+    let name = layout.name().to_owned();
+    ask::<()>(&layout.home(), AgentRequest::ClusterStart { name })?;
+    wait_until(layout, ClusterState::Available)
+}
+
+/// Waits for the readers of a cluster whose writer answers.
+pub(super) fn wait_for_endpoints(layout: &Layout) -> Result<StartedCluster> {
+    let cluster = Cluster::load(layout)?;
+    let started = cluster
+        .readers()
+        .filter(|reader| !cluster.stopped.contains(&reader.name));
+    wait_for_readers(layout, started.map(|reader| reader.name.as_str()))?;
+    Ok(StartedCluster {
+        name: layout.name().to_owned(),
+        endpoint: layout.url(cluster.port)?,
+        reader_endpoint: cluster.reader_port.map(|port| layout.url(port)).transpose()?,
+        notices: start_notices(layout, &cluster),
+    })
+}
+
+/// What the writer had to change in order to start.
+pub(crate) fn start_notices(layout: &Layout, cluster: &Cluster) -> Vec<String> {
+    let writer = cluster.writer();
+    let status = writer.and_then(|writer| instance_status_blocking(layout, &writer.name).ok());
+    status.map(|status| status.notices).unwrap_or_default()
+}
+
+/// The names and URLs of the additional clusters, once they answer. One that does not is a warning, because the others are usable.
+pub(crate) fn wait_for_additional(context: &Context<'_>) -> Result<Vec<(String, String)>> {
+    let mut available = Vec::new();
+    for (layout, cluster) in context.home.clusters()?.iter().skip(1) {
+        if !cluster.is_stopped && matches!(cluster.stage(), Stage::Newborn | Stage::Ready) {
+            match wait_until(layout, ClusterState::Available) {
+                Ok(cluster) => available.push((layout.name().to_owned(), layout.url(cluster.port)?)),
+                Err(error) => context.warn(format!("{error:#}")),
+            }
+        }
+    }
+    Ok(available)
+}
+
+/// An available cluster answers at its endpoint, and the instance of a stopped one holds its volume.
+fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
+    let (began, name, home) = (Instant::now(), layout.name(), layout.home());
+    loop {
+        let cluster = Cluster::load(layout)?;
+        let writer = cluster
+            .writer()
+            .context(error!(InvalidState, "no instance is the writer"))?;
+        // An instance that does not answer is still starting.
+        let status = instance_status_blocking(layout, &writer.name).unwrap_or_default();
+        if let Some(failure) = status.failure {
+            return Err(Error::from_text(ErrorCode::InvalidConfiguration, &format!("{name}: {failure}")).into());
+        }
+        let is_there = match wanted {
+            // It is stopped all the same while too few storage nodes answer.
+            ClusterState::Stopped => status.state == InstanceState::Stopped || KEEPER_TIMEOUT < began.elapsed(),
+            _ => {
+                state_of(&cluster, Some(status.state)) == wanted && engines::of(cluster.engine).answers(cluster.port)?
+            }
+        };
+        if is_there {
+            return Ok(cluster);
+        }
+        // Only the agent starts daemons.
+        let has_agent = Process::from_file(&home.pid_file("agent"), home.directory()).is_some();
+        require!(has_agent, NotRunning, "the agent has ended"; "`borealis up` starts it again");
+        if READY_TIMEOUT < began.elapsed() || cluster.stopped.contains(&writer.name) {
+            fail!(Timeout, "{name} does not answer yet"; "`borealis status --cluster {name}` shows what is missing");
+        }
+        std::thread::sleep(POLL.max(began.elapsed() / 32));
+    }
+}
