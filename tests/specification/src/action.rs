@@ -12,20 +12,20 @@ use crate::names::{Epoch, Flush, Lsn, Slot};
     reason = "the fields say who and what, and stand in the traces by their names"
 )]
 pub enum Action {
-    /// An opener takes the next epoch and reads the descriptor.
+    /// A recovery takes the next epoch and reads the descriptor.
     Take,
     /// A segment promises the epoch and answers with what it holds.
     Promise { epoch: Epoch, slot: Slot },
     /// A segment answers without a promise.
     Look { epoch: Epoch, slot: Slot },
-    /// An opener has answers enough; it may replace a lost segment.
+    /// A recovery has answers enough; it may replace a lost segment.
     Decide {
         epoch: Epoch,
         replaced: Option<(Slot, Slot)>,
     },
     /// An older batch is brought to a segment.
     Copy { epoch: Epoch, slot: Slot, flush: Flush },
-    /// The compare-and-swap of an opener succeeds; it may go back to an earlier point.
+    /// The compare-and-swap of a recovery succeeds; it may go back to an earlier point.
     Open {
         epoch: Epoch,
         back_to: Option<(Epoch, Lsn)>,
@@ -74,25 +74,25 @@ impl fmt::Display for Action {
             Action::Take => write!(f, "the next epoch is taken, and the descriptor read"),
             Action::Promise { epoch, slot } => write!(f, "{slot:?} promises {epoch:?} and says what it holds"),
             Action::Look { epoch, slot } => write!(f, "{slot:?} tells {epoch:?} what it holds, without a promise"),
-            Action::Decide { epoch, replaced: None } => write!(f, "opener {epoch:?} has answers enough and decides"),
+            Action::Decide { epoch, replaced: None } => write!(f, "recovery {epoch:?} has answers enough and decides"),
             Action::Decide {
                 epoch,
                 replaced: Some((leaving, coming)),
             } => {
                 write!(
                     f,
-                    "opener {epoch:?} has answers enough, decides, and replaces {leaving:?} by {coming:?}"
+                    "recovery {epoch:?} has answers enough, decides, and replaces {leaving:?} by {coming:?}"
                 )
             }
             Action::Copy { epoch, slot, flush } => write!(f, "epoch {epoch:?} has {flush:?} copied to {slot:?}"),
-            Action::Open { epoch, back_to: None } => write!(f, "opener {epoch:?} records its timeline"),
+            Action::Open { epoch, back_to: None } => write!(f, "recovery {epoch:?} records its timeline"),
             Action::Open {
                 epoch,
                 back_to: Some((timeline, lsn)),
             } => {
                 write!(
                     f,
-                    "opener {epoch:?} records its timeline, going back to {lsn:?} of timeline {timeline:?}"
+                    "recovery {epoch:?} records its timeline, going back to {lsn:?} of timeline {timeline:?}"
                 )
             }
             Action::Send { epoch, wide } => {

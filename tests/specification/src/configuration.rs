@@ -23,7 +23,7 @@ pub struct Configuration {
     pub flushes: [u8; EPOCHS_MAX],
     /// Flushes carry the durable LSN of the moment when they are sent.
     pub announcements: bool,
-    /// An opener may choose any sealed point to go on from.
+    /// A recovery may choose any sealed point to go on from.
     pub backtrack: bool,
     /// Receiving and syncing are two steps, and power may go between them.
     pub restarts: bool,
@@ -31,7 +31,7 @@ pub struct Configuration {
     pub repair: bool,
     /// Writers may replace the last member of group 0 by a new one.
     pub joint: bool,
-    /// Openers may replace lost members outright.
+    /// Recoveries may replace lost members outright.
     pub replacements: bool,
     /// So many of the copies keep log only, and discard what every full copy has. In group 0 alone, without changes of its list.
     pub tails: u8,
@@ -59,7 +59,7 @@ pub const PLAIN: Configuration = Configuration {
 };
 
 impl Configuration {
-    /// Slots that are empty in the beginning: one for a joint change, one for each opener that may replace.
+    /// Slots that are empty in the beginning: one for a joint change, one for each recovery that may replace.
     fn spares(&self) -> u8 {
         u8::from(self.joint) + if self.replacements { self.epochs - 1 } else { 0 }
     }
@@ -129,14 +129,14 @@ impl Configuration {
         self.joint.then(change)
     }
 
-    /// Whom an opener may replace by whom. Names do not matter: the member that the second epoch replaces is called the last
+    /// Whom a recovery may replace by whom. Names do not matter: the member that the second epoch replaces is called the last
     /// one, the one that the third replaces the last but one.
     pub fn replacement(&self, epoch: Epoch) -> Option<(Slot, Slot)> {
-        let openers_before = epoch.index().checked_sub(1)? as u8;
+        let recoveries_before = epoch.index().checked_sub(1)? as u8;
         let slots = || {
             (
-                Slot(self.copies - 1 - openers_before),
-                Slot(self.copies + openers_before),
+                Slot(self.copies - 1 - recoveries_before),
+                Slot(self.copies + recoveries_before),
             )
         };
         self.replacements.then(slots)

@@ -1,5 +1,5 @@
 //! The volume's descriptor in the metadata store, as far as the model needs it: taken epoch, opened timelines with their ends,
-//! group 0's membership. Every change is a compare-and-swap; who may change it, the openers and writers decide.
+//! group 0's membership. Every change is a compare-and-swap; who may change it, the recoveries and writers decide.
 //!
 //! A compare-and-swap whose outcome is unknown is read again before the next step. In the model that is one step which takes
 //! long: a writer that does not know yet does nothing.
@@ -94,7 +94,7 @@ impl Descriptor {
         Epoch::up_to(self.taken).filter_map(|epoch| self.timeline(epoch).map(|timeline| (epoch, timeline)))
     }
 
-    /// The timeline that was opened last: the one that an opener recovers.
+    /// The timeline that was opened last: the one that a recovery starts from.
     pub fn last_opened(&self) -> Epoch {
         let last = self.opened().next_back();
         last.expect("the first timeline is open from the beginning").0

@@ -5,17 +5,17 @@
 pub enum InjectedBug {
     /// Step 5 changes the descriptor without looking whether it still says what was read (hole 1).
     NoCheckOfDescriptor,
-    /// An opener is content with one promise fewer.
+    /// A recovery is content with one promise fewer.
     OnePromiseFewer,
     /// A batch links to the LSN before it, whatever epoch's (hole 2a).
     LinksByLsnAlone,
-    /// An opener takes a flush of any epoch for the next one of the chain that it follows (hole 2b).
+    /// A recovery takes a flush of any epoch for the next one of the chain that it follows (hole 2b).
     CandidateOfAnyEpoch,
-    /// An opener starts from the highest durable LSN announced in any epoch (hole 2c).
+    /// A recovery starts from the highest durable LSN announced in any epoch (hole 2c).
     DurableLsnOfAnyEpoch,
     /// The flush header does not say which groups have a part (hole 3).
     NoListOfParts,
-    /// An opener looks at what a segment holds before the segment promises (hole 6).
+    /// A recovery looks at what a segment holds before the segment promises (hole 6).
     LookBeforeFencing,
     /// Step 4 is skipped.
     SkippedCopying,

@@ -24,7 +24,7 @@ impl Model {
             let writer = state.writer(epoch);
             let counts = writer.counts.expect("an open reign counts by some list");
             let recorded = writer.recorded.expect("an open reign knows what it recorded");
-            // Bound to the epoch: once an opener took the next one, the descriptor is frozen for everybody else.
+            // Bound to the epoch: once a recovery took the next one, the descriptor is frozen for everybody else.
             let may_change = (state.descriptor.taken == epoch
                 || self.bug == Some(InjectedBug::UnboundMembershipChange))
                 && state.descriptor.membership == recorded;

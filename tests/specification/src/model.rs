@@ -1,10 +1,10 @@
 //! The whole: one state of the volume with everybody who works on it, and every step that can come next.
 //!
-//! The steps themselves stand with the nouns that take them: [`crate::model::opener`], [`crate::model::writer`], [`crate::membership`],
+//! The steps themselves stand with the nouns that take them: [`crate::model::recovery`], [`crate::model::writer`], [`crate::membership`],
 //! [`crate::model::segment`], `tails`, [`crate::model::forks`].
 
 pub mod forks;
-pub mod opener;
+pub mod recovery;
 pub mod segment;
 pub mod writer;
 
@@ -15,7 +15,7 @@ use crate::configuration::Configuration;
 use crate::descriptor::{Descriptor, Membership};
 use crate::injected_bug::InjectedBug;
 use crate::model::forks::Fork;
-use crate::model::opener::{Opener, Phase};
+use crate::model::recovery::{Phase, Recovery};
 use crate::model::segment::Segment;
 use crate::model::writer::Writer;
 use crate::names::{EPOCHS_MAX, Epoch, FlushSet, Lsn, Slot, Slots};
@@ -35,7 +35,7 @@ pub struct State {
     /// The metadata store.
     pub descriptor: Descriptor,
     /// By epoch; the first epoch's never does anything.
-    pub openers: [Opener; EPOCHS_MAX],
+    pub recoveries: [Recovery; EPOCHS_MAX],
     /// By epoch.
     pub writers: [Writer; EPOCHS_MAX],
     /// By slot.
@@ -58,19 +58,19 @@ impl State {
         &mut self.segments[slot.index()]
     }
 
-    /// The opener that took an epoch.
-    pub fn opener(&self, epoch: Epoch) -> &Opener {
-        &self.openers[epoch.index()]
+    /// The recovery that took an epoch.
+    pub fn recovery(&self, epoch: Epoch) -> &Recovery {
+        &self.recoveries[epoch.index()]
     }
 
-    pub(crate) fn opener_mut(&mut self, epoch: Epoch) -> &mut Opener {
-        &mut self.openers[epoch.index()]
+    pub(crate) fn recovery_mut(&mut self, epoch: Epoch) -> &mut Recovery {
+        &mut self.recoveries[epoch.index()]
     }
 
-    /// The lists that an opener works with.
-    pub(crate) fn opener_membership(&self, epoch: Epoch) -> Membership {
-        let membership = self.opener(epoch).membership;
-        membership.expect("an opener at work has read the descriptor")
+    /// The lists that a recovery works with.
+    pub(crate) fn recovery_membership(&self, epoch: Epoch) -> Membership {
+        let membership = self.recovery(epoch).membership;
+        membership.expect("a recovery at work has read the descriptor")
     }
 
     /// The writer of an epoch.
@@ -93,8 +93,8 @@ impl State {
 
     /// The timeline that an epoch is concerned with, and how far: the one that it writes, or the one that it recovers.
     pub fn recovered_or_written(&self, epoch: Epoch) -> Option<(Epoch, Lsn)> {
-        match self.opener(epoch).phase {
-            Phase::Copying { candidate, .. } => Some((self.opener(epoch).parent, candidate)),
+        match self.recovery(epoch).phase {
+            Phase::Copying { candidate, .. } => Some((self.recovery(epoch).parent, candidate)),
             Phase::Fencing => None,
             Phase::Idle => self
                 .descriptor
@@ -141,7 +141,7 @@ impl Model {
             Writer::begin(&self.configuration, Epoch::FIRST, Lsn::ZERO, descriptor.membership);
         State {
             descriptor,
-            openers: [Opener::default(); EPOCHS_MAX],
+            recoveries: [Recovery::default(); EPOCHS_MAX],
             writers,
             segments,
             wide: FlushSet::EMPTY,
@@ -152,7 +152,7 @@ impl Model {
 
     /// Every step that can be taken next.
     pub fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        self.opener_actions(state, actions);
+        self.recovery_actions(state, actions);
         self.writer_actions(state, actions);
         self.membership_actions(state, actions);
         self.tail_actions(state, actions);

@@ -2,7 +2,7 @@
 
 use crate::configuration::Configuration;
 use crate::descriptor::Membership;
-use crate::model::opener::Phase;
+use crate::model::recovery::Phase;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, FlushSet, Lsn};
 
@@ -73,10 +73,10 @@ pub const SIGHTS: [Sight; 14] = [
         },
     },
     Sight {
-        name: "an opener is overtaken before its last step",
+        name: "a recovery is overtaken before its last step",
         expected: |configuration| 2 < configuration.epochs,
         shows: |_, state| {
-            let copying = |epoch: Epoch| matches!(state.opener(epoch).phase, Phase::Copying { .. });
+            let copying = |epoch: Epoch| matches!(state.recovery(epoch).phase, Phase::Copying { .. });
             state.descriptor.taken.below().any(copying)
         },
     },
@@ -86,12 +86,12 @@ pub const SIGHTS: [Sight; 14] = [
         shows: |_, state| state.wide.iter().any(|flush| flush.epoch != Epoch::FIRST),
     },
     Sight {
-        name: "an opener recovers while two lists count",
+        name: "a recovery runs while two lists count",
         expected: |configuration| configuration.joint,
         shows: |_, state| {
             let recovers = |epoch: Epoch| {
-                let opener = state.opener(epoch);
-                opener.phase != Phase::Idle && state.opener_membership(epoch).joining.is_some()
+                let recovery = state.recovery(epoch);
+                recovery.phase != Phase::Idle && state.recovery_membership(epoch).joining.is_some()
             };
             Epoch::up_to(state.descriptor.taken).any(recovers)
         },
@@ -105,7 +105,7 @@ pub const SIGHTS: [Sight; 14] = [
         },
     },
     Sight {
-        name: "an opener replaces a lost member",
+        name: "a recovery replaces a lost member",
         expected: |configuration| configuration.replacements,
         shows: |model, state| {
             let members = model.configuration.group_0();

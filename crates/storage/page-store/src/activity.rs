@@ -8,7 +8,7 @@ use crate::layer::Layer;
 /// What a store has done since it was opened. Bytes of layers are those of their files.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Activity {
-    /// Memory memtables that became layers.
+    /// Memtables that became layers.
     pub memtables_written: u64,
     /// Bytes of the layers that they became.
     pub memtable_bytes_written: u64,

@@ -2,9 +2,9 @@
 //!
 //! Nothing happens by itself: a test says which messages arrive, and in which order. Disks sync at once.
 
-mod opener;
+mod recovering_writer;
 
-pub use opener::RecoveringWriter;
+pub use recovering_writer::RecoveringWriter;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

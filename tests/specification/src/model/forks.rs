@@ -1,4 +1,4 @@
-//! A fork, such as a clone, while its source goes on: with its writers, its openers and its folding (holes 30 to 32).
+//! A fork, such as a clone, while its source goes on: with its writers, its recoveries and its folding (holes 30 to 32).
 //!
 //! Child segments do not depend on each other, so the first stands for all. From its beginning on a fork is a volume like the one that the
 //! rest of the model describes. Its pin is left out: a pin may lapse, and only keeps a fork from being refused.

@@ -1,4 +1,4 @@
-//! Opening the volume as in `docs/internals/protocol.md`, step by step. Every epoch but the first has one opener; any number of them
+//! Volume recovery as in `docs/internals/protocol.md`, step by step. Every epoch but the first has one recovery; any number of them
 //! are at work at once, and none ever learns in time that it was overtaken: it only fails at its compare-and-swap.
 
 use crate::action::Action;
@@ -9,7 +9,7 @@ use crate::model::writer::Writer;
 use crate::model::{Model, State};
 use crate::names::{Epoch, Flush, FlushSet, LSNS_MAX, Lsn, Slot, Slots};
 
-/// How far an opener has come.
+/// How far a recovery has come.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Phase {
     /// Its epoch is not taken yet, or its timeline is open: the writer has taken over.
@@ -26,9 +26,9 @@ pub enum Phase {
     },
 }
 
-/// What an opener remembers between its steps, apart from the replies of the segments.
+/// What a recovery remembers between its steps, apart from the replies of the segments.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Opener {
+pub struct Recovery {
     /// How far it has come.
     pub phase: Phase,
     /// What the descriptor said when the epoch was taken: the last opened timeline …
@@ -38,16 +38,16 @@ pub struct Opener {
 }
 
 impl Model {
-    /// Everything that openers can do in this state.
-    pub(crate) fn opener_actions(&self, state: &State, actions: &mut Vec<Action>) {
+    /// Everything that recoveries can do in this state.
+    pub(crate) fn recovery_actions(&self, state: &State, actions: &mut Vec<Action>) {
         if self.next_epoch(state).is_some() {
             actions.push(Action::Take);
         }
         for epoch in Epoch::up_to(state.descriptor.taken) {
-            match state.opener(epoch).phase {
+            match state.recovery(epoch).phase {
                 Phase::Idle => {}
                 Phase::Fencing => {
-                    let group_0 = state.opener_membership(epoch).everybody();
+                    let group_0 = state.recovery_membership(epoch).everybody();
                     self.promise_actions(state, epoch, group_0, actions);
                     if self.finds_group_1(state, epoch) {
                         self.promise_actions(state, epoch, self.configuration.group_1(), actions);
@@ -66,7 +66,7 @@ impl Model {
     pub(crate) fn take_epoch(&self, state: &mut State) {
         let parent = state.descriptor.last_opened();
         state.descriptor.taken = self.next_epoch(state).expect("only enabled with an epoch left");
-        *state.opener_mut(state.descriptor.taken) = Opener {
+        *state.recovery_mut(state.descriptor.taken) = Recovery {
             phase: Phase::Fencing,
             parent,
             membership: Some(state.descriptor.membership),
@@ -107,7 +107,7 @@ impl Model {
     /// Whether the promises that were heard stop every older writer.
     fn is_fenced(&self, state: &State, epoch: Epoch) -> bool {
         let promised = state.slots_where(|segment| segment.told(epoch).promised);
-        let membership = state.opener_membership(epoch);
+        let membership = state.recovery_membership(epoch);
         let fence = match self.bug {
             Some(InjectedBug::OnePromiseFewer) => self.configuration.fence - 1,
             _ => self.configuration.fence,
@@ -132,7 +132,7 @@ impl Model {
 
     /// The highest LSN known to be durable on the last opened timeline: its branch, or announced with its epoch.
     fn known_durable(&self, state: &State, epoch: Epoch, answered: FlushSet) -> Lsn {
-        let parent = state.opener(epoch).parent;
+        let parent = state.recovery(epoch).parent;
         let counts = |flush: &Flush| flush.epoch == parent || self.bug == Some(InjectedBug::DurableLsnOfAnyEpoch);
         let announced = answered.iter().filter(counts);
         let announced = announced.map(|flush| state.writer(flush.epoch).announced_with(flush.lsn));
@@ -141,7 +141,7 @@ impl Model {
 
     /// Whether some answer names group 1 above what is known to be durable: then it is fenced in the same way.
     fn finds_group_1(&self, state: &State, epoch: Epoch) -> bool {
-        let parent = state.opener(epoch).parent;
+        let parent = state.recovery(epoch).parent;
         let answered = self.answered(state, epoch, self.configuration.group_0());
         let durable = self.known_durable(state, epoch, answered);
         let mut names_it = answered.intersection(state.wide).iter();
@@ -155,7 +155,7 @@ impl Model {
     /// Step 3: follows the flush headers upward to the first flush that misses a part. `None` while a group that they name is
     /// not fenced.
     fn candidate(&self, state: &State, epoch: Epoch) -> Option<Phase> {
-        let parent = state.opener(epoch).parent;
+        let parent = state.recovery(epoch).parent;
         let headers = self.answered(state, epoch, self.configuration.group_0_and_spares());
         let parts = self.answered(state, epoch, self.configuration.group_1());
         let (mut candidate, mut names_group_1) = (self.known_durable(state, epoch, headers), false);
@@ -187,7 +187,7 @@ impl Model {
             actions.push(Action::Decide { epoch, replaced: None });
             // Outright replacement (hole 8): the old list is fenced, so nothing of it has to agree.
             if let Some((leaving, coming)) = self.configuration.replacement(epoch) {
-                let list = state.opener_membership(epoch).current;
+                let list = state.recovery_membership(epoch).current;
                 if list.contains(leaving) && state.segment(coming).promise == Epoch::NONE {
                     let replaced = Some((leaving, coming));
                     actions.push(Action::Decide { epoch, replaced });
@@ -199,7 +199,7 @@ impl Model {
     /// The end of step 3. The answers have done their work; that they showed complete copies is all that is kept of them.
     pub(crate) fn decide(&self, state: &mut State, epoch: Epoch, replaced: Option<(Slot, Slot)>) {
         let phase = self.candidate(state, epoch);
-        state.opener_mut(epoch).phase = phase.expect("only enabled with a candidate");
+        state.recovery_mut(epoch).phase = phase.expect("only enabled with a candidate");
         for slot in state.slots_where(|segment| segment.told(epoch).answer.is_some()).iter() {
             let answer = state.segment(slot).told(epoch).answer.expect("it was asked for");
             let complete = self.complete(state, slot, answer, epoch);
@@ -211,16 +211,16 @@ impl Model {
         }
         if let Some((leaving, coming)) = replaced {
             *state.segment_mut(coming) = Segment::born(epoch);
-            let list = state.opener_membership(epoch).current.with_replaced(leaving, coming);
-            state.opener_mut(epoch).membership = Some(Membership::with_one_list(list));
+            let list = state.recovery_membership(epoch).current.with_replaced(leaving, coming);
+            state.recovery_mut(epoch).membership = Some(Membership::with_one_list(list));
         }
     }
 
     /// Step 4, one batch at a time. A segment that has everything already says so when it is sent something again.
     fn copy_actions(&self, state: &State, epoch: Epoch, candidate: Lsn, actions: &mut Vec<Action>) {
-        let mut slots = state.opener_membership(epoch).everybody();
+        let mut slots = state.recovery_membership(epoch).everybody();
         if matches!(
-            state.opener(epoch).phase,
+            state.recovery(epoch).phase,
             Phase::Copying {
                 names_group_1: true,
                 ..
@@ -228,7 +228,7 @@ impl Model {
         ) {
             slots = slots.union(self.configuration.group_1());
         }
-        let parent = state.opener(epoch).parent;
+        let parent = state.recovery(epoch).parent;
         for slot in slots.iter().filter(|slot| state.segment(*slot).accepts(epoch)) {
             if state.segment(slot).told(epoch).complete < candidate {
                 self.catch_up_actions(state, epoch, parent, candidate, slot, actions);
@@ -283,14 +283,14 @@ impl Model {
         let complete = |through: Lsn| state.slots_where(|segment| through <= segment.told(epoch).complete);
         let write = self.configuration.write;
         let is_durable = |list| self.configuration.is_durable(list, complete(candidate));
-        if !state.opener_membership(epoch).each(is_durable) {
+        if !state.recovery_membership(epoch).each(is_durable) {
             return false;
         }
-        match state.opener(epoch).phase {
+        match state.recovery(epoch).phase {
             Phase::Copying {
                 names_group_1: true, ..
             } => {
-                let last = state.last_wide(state.opener(epoch).parent, candidate);
+                let last = state.last_wide(state.recovery(epoch).parent, candidate);
                 write <= self.configuration.group_1().count_among(complete(last))
             }
             _ => true,
@@ -305,7 +305,7 @@ impl Model {
         }
         actions.push(Action::Open { epoch, back_to: None });
         if self.configuration.backtrack {
-            let parent = state.opener(epoch).parent;
+            let parent = state.recovery(epoch).parent;
             for (timeline, opened) in state.descriptor.opened() {
                 let end = if timeline == parent {
                     Some(candidate)
@@ -325,8 +325,8 @@ impl Model {
 
     /// Step 5, the moment of truth: new timeline, seal of the left one, replaced membership.
     pub(crate) fn open(&self, state: &mut State, epoch: Epoch, back_to: Option<(Epoch, Lsn)>) {
-        let Opener { phase, parent, .. } = *state.opener(epoch);
-        let membership = state.opener_membership(epoch);
+        let Recovery { phase, parent, .. } = *state.recovery(epoch);
+        let membership = state.recovery_membership(epoch);
         let Phase::Copying { candidate, .. } = phase else {
             unreachable!("only enabled once there is a candidate")
         };
@@ -347,7 +347,7 @@ impl Model {
                 segment.tell(epoch).complete = Lsn::ZERO;
             }
         }
-        *state.opener_mut(epoch) = Opener::default();
+        *state.recovery_mut(epoch) = Recovery::default();
         *state.writer_mut(epoch) = Writer::begin(&self.configuration, epoch, branch, membership);
     }
 }

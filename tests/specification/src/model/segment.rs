@@ -1,4 +1,4 @@
-//! One of the copies: what it holds, what it promised, and what it has told the openers and writers.
+//! One of the copies: what it holds, what it promised, and what it has told the recoveries and writers.
 //!
 //! A segment has no opinion: it takes whatever the newest epoch that it knows of sends, in any order and any number of times,
 //! and refuses everything older. Its messages stand beside it, in [`Reply`]: what an answer says was true when it was sent, and
@@ -13,12 +13,12 @@ use crate::model::forks::Reach;
 use crate::model::{Model, State};
 use crate::names::{EPOCHS_MAX, Epoch, Flush, FlushSet, Lsn, Slot};
 
-/// What the opener or writer of one epoch has heard from a segment.
+/// What the recovery or writer of one epoch has heard from a segment.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Reply {
     /// That it promised the epoch.
     pub promised: bool,
-    /// What it held when it answered; forgotten once the opener has decided.
+    /// What it held when it answered; forgotten once the recovery has decided.
     pub answer: Option<FlushSet>,
     /// How far it is complete on the timeline that the epoch recovers or writes.
     pub complete: Lsn,
@@ -73,7 +73,7 @@ impl Segment {
         self.held.contains(flush) && !self.gone.contains(flush)
     }
 
-    /// What the opener or writer of this epoch has heard.
+    /// What the recovery or writer of this epoch has heard.
     pub fn told(&self, epoch: Epoch) -> &Reply {
         &self.replies[epoch.index()]
     }

@@ -1,4 +1,4 @@
-//! What the segments of a simulated node decide in a turn, with the injected bugs that are planted around that.
+//! What the segments of a simulated node decide in a group commit, with the bugs that are injected around that.
 
 use node_core::StoreNotice;
 use page_store::JournalEntry;

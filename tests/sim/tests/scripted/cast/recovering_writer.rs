@@ -1,4 +1,4 @@
-//! An opener whose every step a script takes.
+//! A recovering writer whose every step a script takes.
 
 use super::*;
 
