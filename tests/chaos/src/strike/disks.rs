@@ -91,7 +91,9 @@ impl Hand<'_> {
         loop {
             match self.order_within(&["storage", "scrub", &node.to_string(), "--wait"], SCRUB_LIMIT) {
                 Ok(_) => return Ok(true),
-                Err(said) if said.contains("excluded from the quorum until") && files == Files::Journal => return Ok(false),
+                Err(said) if said.contains("excluded from the quorum until") && files == Files::Journal => {
+                    return Ok(false);
+                }
                 Err(said) if SCRUB_LIMIT < started.elapsed() => bail!("{node} is not mended: {said}"),
                 Err(_) => std::thread::sleep(POLL),
             }
