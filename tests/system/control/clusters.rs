@@ -35,7 +35,9 @@ fn both_engines_live_side_by_side_and_main_can_be_removed_and_created_again() ->
     assert_eq!(shop(&cluster, "SELECT n FROM shop.t")?, "8");
     assert_eq!(sql(&cluster, "copy", "SELECT n FROM t")?, "7");
     cluster.borealis(&["status"])?;
-    cluster.borealis(&["storage", "list"])?;
+    cluster.borealis(&["storage", "add"])?;
+    cluster.borealis(&["storage", "remove", "storage-7"])?;
+    cluster.borealis(&["restart", "storage-1"])?;
 
     cluster.borealis(&["clone", "main", "--from", "copy"])?;
     cluster.connect()?;

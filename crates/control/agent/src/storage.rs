@@ -45,9 +45,10 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<()> {
         draining.with_context(unknown)?;
     }
     let exists = agent.borrow().cluster.exists();
-    let volumes = match descriptor(&control).await.with_context(unknown)? {
-        None if exists => None,
-        _ => Some(kept_volumes(&layout).await.with_context(unknown)?),
+    let is_being_created = exists && descriptor(&control).await.with_context(unknown)?.is_none();
+    let volumes = match is_being_created {
+        true => None,
+        false => Some(kept_volumes(&layout).await.with_context(unknown)?),
     };
     if let Err(refusal) = planner::storage::admit_removal(name, volumes.as_deref()) {
         if let Some(known) = known {

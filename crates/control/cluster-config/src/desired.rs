@@ -88,7 +88,9 @@ pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
 pub fn adopt(home: &Layout) -> Result<()> {
     let [begin, migrated, identified, published] = MIGRATION;
     crash_point(begin);
-    if Process::from_file(&home.pid_file("control"), home.directory()).is_none() {
+    // One that has outlived its agent has migrated the store, and may be paused. The agent synchronizes with it.
+    let has_control_process = Process::from_file(&home.pid_file("control"), home.directory()).is_some();
+    if !has_control_process {
         RedbStore::open(&home.metadata_file()).context("open the metadata store")?;
     }
     crash_point(migrated);
@@ -97,7 +99,7 @@ pub fn adopt(home: &Layout) -> Result<()> {
             cluster.store(&layout)?;
         }
         crash_point(identified);
-        if cluster.stage() != Stage::Removed {
+        if !has_control_process && cluster.stage() != Stage::Removed {
             synchronize(&layout, &cluster)?
                 .iter()
                 .try_for_each(|newer| newer.store(&layout))?;
