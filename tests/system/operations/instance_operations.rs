@@ -127,6 +127,15 @@ fn results_name_what_has_changed_and_an_instance_keeps_its_id() -> Result<()> {
     assert_eq!(result(&cluster, "retention 90s")?, json!({"retention_seconds": 90}));
     assert_eq!(result(&cluster, "stop storage-2")?, json!({"name": "storage-2"}));
     assert_eq!(result(&cluster, "storage list")?["storage"][1]["state"], "stopped");
+
+    result(&cluster, "cluster stop main")?;
+    result(&cluster, "cluster remove main")?;
+    result(&cluster, "start storage-2")?;
+    cluster.wait_for("a healthy host without a cluster", SOON, |cluster| {
+        let status = cluster.status()?;
+        Ok(status["health"]["state"] == "healthy" && status["volume"].is_null())
+    })?;
+    assert_eq!(error_code(&cluster, "reader list")?, "not-found");
     Ok(())
 }
 

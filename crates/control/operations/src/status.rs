@@ -78,7 +78,10 @@ async fn collect(survey: &Survey) -> Result<Status> {
     let durable = writer
         .as_ref()
         .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
-    let answer = probe::descriptor(&layout.control()).await;
+    let answer = match cluster {
+        Some(_) => probe::descriptor(&layout.control()).await,
+        None => layout.control().storage().await.map(|_| None).map_err(Into::into),
+    };
     let control = control(survey, answer.as_ref().err());
     let descriptor = answer.ok().flatten();
     let nodes = storage::collect(survey, descriptor.as_ref(), durable).await?;
@@ -173,7 +176,7 @@ fn endpoints(layout: &Layout, cluster: &Cluster) -> Result<Endpoints> {
     })
 }
 
-/// `failure` is why the volume's descriptor could not be read.
+/// `failure` is why the request to the control process has failed.
 fn control(survey: &Survey, failure: Option<&anyhow::Error>) -> Control {
     let reason = |failure: &anyhow::Error| match failure.downcast_ref() {
         Some(ControlError::Unreachable { error, .. }) => ProbeError::from(std::io::Error::from(error.kind())).fault(),
