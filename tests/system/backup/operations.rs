@@ -29,10 +29,34 @@ fn check_refused(cluster: &Cluster, arguments: &[&str], code: &str) -> Result<()
     Ok(())
 }
 
+/// The jobs of the temporary cluster neither take the export's idempotency key nor write to its output.
+fn check_export(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
+    std::fs::create_dir(shelf.path("lake"))?;
+    let lake = shelf.url("lake");
+    let export = [
+        "snapshot",
+        "export",
+        "kept",
+        "--to",
+        &lake,
+        "--idempotency-key",
+        "nightly",
+    ];
+    let exported = result(cluster, &export)?;
+    let table = json!({"database": "postgres", "schema": "public", "name": "t", "bytes": 9});
+    assert_eq!(exported["tables"], json!([table]));
+    let file = shelf.path("lake/postgres/public-t-00001.csv");
+    assert_eq!(std::fs::read_to_string(file)?, "number\n7\n");
+    assert_eq!(result(cluster, &export)?, exported);
+    ensure!(!cluster.borealis(&["cluster", "list"])?.contains("export"));
+    Ok(())
+}
+
 #[test]
 fn backup_commands_have_results_error_codes_and_dry_runs_that_change_nothing() -> Result<()> {
-    let (shelf, mut cluster) = (Shelf::new("operations")?, Cluster::prepare("backup-operations", &[])?);
+    let (shelf, mut cluster) = (Shelf::new("operations")?, Cluster::prepare("dry-runs", &[])?);
     cluster.start()?;
+    cluster.sql("CREATE TABLE t AS SELECT 7 AS number")?;
     let (url, vault) = (shelf.url("shop"), shelf.url("vault"));
     check_refused(&cluster, &["backup", "off"], "not-found")?;
     check_refused(&cluster, &["backup", "to", "s3://a//b"], "invalid-argument")?;
@@ -77,6 +101,8 @@ fn backup_commands_have_results_error_codes_and_dry_runs_that_change_nothing() -
     );
     let verified = result(&cluster, &["backup", "verify"])?;
     assert!(verified["error"].is_null() && verified["snapshots"] == 1, "{verified}");
+
+    check_export(&cluster, &shelf)?;
 
     let wal = shelf.path("wal").display().to_string();
     assert!(!needs_confirmation(&cluster, &["wal", "export", "--into", &wal])?);
