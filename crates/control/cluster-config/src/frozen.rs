@@ -1,4 +1,4 @@
-//! Finds a daemon's processes that a signal or a debugger has frozen, and records which daemons `borealis pause` froze on purpose.
+//! Finds the processes of a daemon that a signal or a debugger has frozen, and records which daemons `borealis pause` froze.
 
 use std::fmt;
 use std::path::PathBuf;
