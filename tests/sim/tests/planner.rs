@@ -10,7 +10,7 @@ fn run(seed: u64) -> Report {
 
 #[test]
 fn failovers_and_restarts_keep_their_promises() {
-    let reports: Vec<Report> = (0..test_support::scaled(150, 5000)).map(run).collect();
+    let reports: Vec<Report> = (0..test_support::scaled(300, 5000)).map(run).collect();
     let flushes: usize = reports.iter().map(|report| report.flushes).sum();
     assert!(20 * reports.len() < flushes, "only {flushes} flushes were acknowledged");
     // A promise that is never put to the test cannot fail.
