@@ -3,5 +3,5 @@
 mod encryption;
 mod namespaces;
 mod remote_access;
-mod strangers;
 mod tls_protocol;
+mod unknown_listeners;

@@ -1,4 +1,4 @@
-//! Hosts that restrict files by group, or mount their disks noexec.
+//! Hosts that restrict files by group, mount their disks noexec, or have little shared memory.
 
 use std::process::Command;
 
@@ -39,5 +39,50 @@ fn a_noexec_mount_is_named_before_anything_is_created() -> Result<()> {
         "is mounted noexec",
     )?;
     ensure!(std::fs::read_dir(disk.folder())?.next().is_none());
+    Ok(())
+}
+
+/// A container's default: no privileges, and 64 MB of `/dev/shm`.
+#[test]
+fn an_ordinary_user_runs_a_cluster_with_64_mb_of_shared_memory() -> Result<()> {
+    const UP: &str = r#"mount -t tmpfs -o size=64m shm /dev/shm &&
+        exec setpriv --reuid nobody --regid nogroup --clear-groups "$@""#;
+    if !Command::new("unshare")
+        .args(["--mount", "true"])
+        .output()?
+        .status
+        .success()
+    {
+        test_support::skip("it needs the right to mount");
+        return Ok(());
+    }
+    let mut cluster = Cluster::prepare("container", &[])?;
+    // The user may not be allowed to enter the checkout.
+    let program = cluster.directory().join("bin/borealis");
+    std::fs::create_dir_all(cluster.directory().join("bin"))?;
+    std::fs::copy(harness::program(), &program)?;
+    run_tool(
+        Command::new("chown")
+            .args(["-R", "nobody:nogroup"])
+            .arg(cluster.directory()),
+    )?;
+    let up = cluster.borealis_command(&["up", "--port", &cluster.port().to_string()]);
+    let mut confined = Command::new("unshare");
+    confined
+        .args(["--mount", "sh", "-c", UP, "sh"])
+        .arg(program)
+        .args(up.get_args());
+    run_tool(confined.current_dir("/"))?;
+    cluster.connect()?;
+
+    // A parallel hash join keeps its table in dynamic shared memory, here more than 64 MB of it.
+    cluster
+        .sql("CREATE TABLE t AS SELECT n, repeat('x', 1000) AS filler FROM generate_series(1, 80000) n; ANALYZE t")?;
+    cluster.replace_writer(&["failover"])?;
+    let joined = cluster.sql(
+        "SET work_mem = '256MB'; SET enable_mergejoin = off; SET parallel_setup_cost = 0;
+         SELECT count(*) FROM t a JOIN t b USING (n) WHERE a.filler >= b.filler",
+    )?;
+    assert_eq!(joined.lines().last(), Some("80000"));
     Ok(())
 }

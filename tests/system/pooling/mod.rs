@@ -3,6 +3,6 @@
 mod differential;
 mod isolation;
 mod logins;
-mod parties;
+mod multiplexing;
 mod pinning;
 pub mod shared_backends;

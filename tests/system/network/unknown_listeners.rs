@@ -16,14 +16,14 @@ use serde_json::Value;
 const PATIENCE: Duration = Duration::from_millis(300);
 
 /// Somebody who took a port, and what each caller said.
-struct Stranger {
+struct UnknownListener {
     heard: Arc<Mutex<Vec<Vec<u8>>>>,
     ending: Arc<AtomicBool>,
     listening: Option<JoinHandle<()>>,
 }
 
-impl Stranger {
-    fn at(address: SocketAddr) -> Result<Stranger> {
+impl UnknownListener {
+    fn at(address: SocketAddr) -> Result<UnknownListener> {
         let listener = TcpListener::bind(address).with_context(|| format!("{address} is free"))?;
         listener.set_nonblocking(true)?;
         let (heard, ending) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
@@ -48,7 +48,7 @@ impl Stranger {
                 }
             }
         });
-        Ok(Stranger {
+        Ok(UnknownListener {
             heard,
             ending,
             listening: Some(listening),
@@ -60,7 +60,7 @@ impl Stranger {
     }
 }
 
-impl Drop for Stranger {
+impl Drop for UnknownListener {
     fn drop(&mut self) {
         self.ending.store(true, Ordering::Relaxed);
         let ended = self.listening.take().map(JoinHandle::join);
@@ -89,7 +89,7 @@ fn the_port_of_a_storage_node_does_not_tell_the_secret() -> Result<()> {
     let status = cluster.wait_until_available()?;
     let node = storage_node(&status, "storage-3")?;
     cluster.borealis(&["stop", "storage-3"])?;
-    let stranger = Stranger::at(address(node)?)?;
+    let stranger = UnknownListener::at(address(node)?)?;
     cluster.wait_for("the writer, its peers and a command to call", SOON, |_| {
         Ok(10 < stranger.heard().iter().filter(|said| !said.is_empty()).count())
     })?;
@@ -109,7 +109,7 @@ fn the_ports_of_writer_and_endpoint_get_nothing_of_a_client() -> Result<()> {
     let writer = cluster.writer()?;
     let name = writer["name"].as_str().context("its name")?;
     cluster.borealis(&["stop", name])?;
-    let stranger = Stranger::at(address(&writer)?)?;
+    let stranger = UnknownListener::at(address(&writer)?)?;
     let client = cluster
         .client_command("psql")
         .args(["-XAtc", "SELECT 'in'"])
@@ -126,7 +126,7 @@ fn the_ports_of_writer_and_endpoint_get_nothing_of_a_client() -> Result<()> {
     ensure!(output.stdout == b"in\n", "the client was held: {output:?}");
 
     cluster.borealis(&["stop", "proxy"])?;
-    let stranger = Stranger::at(SocketAddr::from(([127, 0, 0, 1], cluster.port())))?;
+    let stranger = UnknownListener::at(SocketAddr::from(([127, 0, 0, 1], cluster.port())))?;
     let refused = cluster.borealis_output(&["psql"])?;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(!refused.status.success() && said.contains("another process"), "{said}");
