@@ -385,12 +385,19 @@ fn a_command_ends_its_work_when_nobody_reads_and_fails_when_its_output_is_lost()
     let (_, unread) = std::io::pipe()?;
     let mut adding = cluster.borealis_command(&["reader", "add"]);
     assert!(adding.stdout(unread.try_clone()?).stderr(unread).status()?.success());
-    for arguments in [&["status", "--json"], &["logs", "agent"]] {
+    for (arguments, start) in [
+        (
+            &["status", "--json"],
+            r#"{"error":{"code":"internal","hint":null,"message":""#,
+        ),
+        (&["logs", "agent"], "error: "),
+    ] {
         let full = File::options().write(true).open("/dev/full")?;
         let output = cluster.borealis_command(arguments).stdout(full).output()?;
         let said = String::from_utf8(output.stderr)?;
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
-        assert!(said.starts_with("error: write to standard output: No space"), "{said}");
+        let expected = format!("{start}write to standard output: No space");
+        assert!(said.starts_with(&expected), "{said}");
     }
     Ok(())
 }

@@ -48,7 +48,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Create the cluster if it does not exist, start it, and print its endpoints.
-    Up(command::up::UpArguments),
+    Up(Box<command::up::UpArguments>),
     /// Stop all daemons, and keep the data.
     #[command(after_help = command::down::HELP)]
     Down,
@@ -225,7 +225,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
     let directory = arguments.options.directory()?;
     let session = Session::new(backend.service(&directory), directory, arguments.options);
     match arguments.command {
-        Command::Up(arguments) => command::up::run(&session, arguments),
+        Command::Up(arguments) => command::up::run(&session, *arguments),
         Command::Down => command::down::run(&session),
         Command::Config { what } => command::config::run(&session, what),
         Command::Status { check } => command::status::run(&session, check),

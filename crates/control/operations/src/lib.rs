@@ -48,9 +48,9 @@ impl Service for Operations {
             is_dry_run: call.is_dry_run,
             observer,
         };
-        if context.cluster.is_some() {
+        if let Some(name) = context.cluster {
             // An unknown cluster is refused even by an operation that concerns the whole directory.
-            context.layout()?;
+            self.home.named(name)?;
         }
         Ok(requests::carry_out(&context, call.request, |request| match request {
             Request::Cluster(request) => clusters::dispatch(&context, request),

@@ -63,7 +63,7 @@ pub fn help() -> String {
 pub fn run(session: &Session, command: Option<ConfigCommand>) -> Result<ExitCode> {
     match command.unwrap_or(ConfigCommand::List) {
         ConfigCommand::List | ConfigCommand::Get { key: None } => {
-            session.run(ListConfig, |entries| print_table(entries))
+            session.run(ListConfig, |entries| print_table(session, entries))
         }
         ConfigCommand::Get { key: Some(key) } => session.run(GetConfig { key: key.parse()? }, |entry| {
             println!("{}", shown(&entry.setting))
@@ -74,12 +74,12 @@ pub fn run(session: &Session, command: Option<ConfigCommand>) -> Result<ExitCode
                 |forms| error!(InvalidArgument, "invalid value {value:?} for {}", word(&key); "expected {forms}");
             let setting = parse(key, &value).map_err(invalid)?;
             continue_as_owner(&session.directory)?;
-            session.run(SetConfig { setting }, print_change)
+            session.run(SetConfig { setting }, |entry| print_change(session, entry))
         }
         ConfigCommand::Reset { key } => {
             let key = key.parse()?;
             continue_as_owner(&session.directory)?;
-            session.run(ResetConfig { key }, print_change)
+            session.run(ResetConfig { key }, |entry| print_change(session, entry))
         }
     }
 }
@@ -143,16 +143,21 @@ fn in_largest_unit(amount: u64, units: &[(u64, &str)]) -> String {
     }
 }
 
-fn when(activation: Activation) -> &'static str {
+fn when(session: &Session, activation: Activation) -> String {
+    let cluster = session
+        .cluster
+        .as_ref()
+        .map(|name| format!(" --cluster {name}"))
+        .unwrap_or_default();
     match activation {
-        Activation::Immediately => "immediately",
-        Activation::InstanceRestart => "after `borealis restart`",
-        Activation::ProxyRestart => "after `borealis restart proxy`",
-        Activation::NextStart => "when `borealis up` next starts the cluster",
+        Activation::Immediately => "immediately".to_owned(),
+        Activation::InstanceRestart => format!("after `borealis restart{cluster}`"),
+        Activation::ProxyRestart => format!("after `borealis restart proxy{cluster}`"),
+        Activation::NextStart => "when `borealis up` next starts the cluster".to_owned(),
     }
 }
 
-fn print_table(entries: &[ConfigEntry]) {
+fn print_table(session: &Session, entries: &[ConfigEntry]) {
     let width = entries
         .iter()
         .map(|entry| shown(&entry.setting).len())
@@ -163,15 +168,18 @@ fn print_table(entries: &[ConfigEntry]) {
     );
     for entry in entries {
         let (key, value, scope) = (word(&entry.setting.key()), shown(&entry.setting), word(&entry.scope));
-        println!("{key:<24}{value:<width$}  {scope:<9}{}", when(entry.takes_effect));
+        println!(
+            "{key:<24}{value:<width$}  {scope:<9}{}",
+            when(session, entry.takes_effect)
+        );
     }
 }
 
-fn print_change(entry: &ConfigEntry) {
+fn print_change(session: &Session, entry: &ConfigEntry) {
     let (key, value) = (word(&entry.setting.key()), shown(&entry.setting));
     println!(
         "{key} is set to {value}; this takes effect {}",
-        when(entry.takes_effect)
+        when(session, entry.takes_effect)
     );
 }
 

@@ -26,7 +26,6 @@ use proxy::ProxyConfig;
 use serde::de::IgnoredAny;
 use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
 
-use super::connection::existing_cluster;
 use super::{network, processes};
 use crate::context::{Change, Context, Query, block_on};
 
@@ -44,7 +43,10 @@ pub(super) const RETENTION_LOSS: &str = "History older than the new retention pe
 
 impl Query for ListConfig {
     fn run(self, context: &Context<'_>) -> Result<Vec<ConfigEntry>> {
-        let layout = context.layout()?;
+        // The settings of the host are listed even after `main` was removed.
+        let layout = context
+            .cluster
+            .map_or_else(|| Ok(context.home.clone()), |_| context.layout())?;
         let cluster = Cluster::load(&layout)?;
         let mut entries = Vec::new();
         for key in SettingKey::ALL.iter().copied() {
@@ -257,13 +259,15 @@ impl Stored {
 /// The cluster that a setting applies to. A setting of the host does not need `main` to exist.
 fn subject(context: &Context<'_>, key: SettingKey) -> Result<(Layout, Cluster)> {
     let definition = key.definition();
-    if definition.scope == Scope::Cluster {
-        return existing_cluster(context);
-    }
-    if !context.layout()?.is_home() {
+    let layout = match definition.scope {
+        Scope::Cluster => context.layout()?,
+        Scope::Host => context.home.clone(),
+    };
+    if definition.scope == Scope::Host && context.cluster.is_some() {
         context.note(format!("{} applies to all clusters of the directory", definition.key));
     }
-    Ok((context.home.clone(), Cluster::load(context.home)?))
+    let cluster = Cluster::load(&layout)?;
+    Ok((layout, cluster))
 }
 
 fn entry(setting: Setting) -> ConfigEntry {

@@ -14,7 +14,8 @@ use crate::context::{Context, Query};
 
 impl Query for GetConnectionString {
     fn run(self, context: &Context<'_>) -> Result<ConnectionString> {
-        let (layout, cluster) = existing_cluster(context)?;
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
         let mut ports = vec![("cluster", cluster.port)];
         ports.extend(cluster.reader_port.map(|port| ("reader", port)));
         ports.extend(
@@ -38,7 +39,8 @@ impl Query for GetConnectionString {
 
 impl Query for GetClientCommand {
     fn run(self, context: &Context<'_>) -> Result<ClientCommand> {
-        let (layout, cluster) = existing_cluster(context)?;
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
         if self.requires_psql {
             cluster.engine.require(Feature::Psql)?;
         }
@@ -53,15 +55,6 @@ impl Query for DiagnoseClient {
         let hint = engines::of(cluster.engine).client_hint(cluster.port, self.exit_code)?;
         Ok(hint.map(str::to_owned))
     }
-}
-
-/// The cluster that the call is for. The top directory keeps its file after `main` is removed.
-pub(super) fn existing_cluster(context: &Context<'_>) -> Result<(Layout, Cluster)> {
-    let layout = context.layout()?;
-    let cluster = Cluster::load(&layout)?;
-    require!(cluster.exists(), NotFound, "there is no cluster {}", layout.name();
-        "`borealis cluster list` shows the clusters, and --cluster names one");
-    Ok((layout, cluster))
 }
 
 /// Fails if a process other than the proxy has the port, because it could ask the client for the password.

@@ -12,14 +12,18 @@ use crate::context::{Context, Query};
 
 impl Query for FindLog {
     fn run(self, context: &Context<'_>) -> Result<LogFile> {
-        let layout = context.layout()?;
+        let is_shared = self.name == "agent" || daemon::serves_all_clusters(&self.name);
+        let layout = if is_shared {
+            context.home.clone()
+        } else {
+            context.layout()?
+        };
         let cluster = Cluster::load(&layout)?;
         let name = match self.name.as_str() {
             "writer" => validation::writer(&cluster)?.name.clone(),
             _ => self.name,
         };
-        let is_shared = name == "agent" || daemon::serves_all_clusters(&name);
-        let path = if is_shared { context.home } else { &layout }.log_file(&name);
+        let path = layout.log_file(&name);
         let exists = !name.contains('/') && path.try_exists().with_context(|| format!("read {}", path.display()))?;
         require!(exists, NotFound, "{name} has no log ({})", path.display();
             "there are logs of {}", names_of_logs(&layout)?.join(", "));

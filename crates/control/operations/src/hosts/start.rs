@@ -20,7 +20,7 @@ use cluster_config::network::{Network, PENDING_FILE};
 use cluster_config::{desired, engines, setup};
 use control_api::Plan;
 use control_api::hosts::{
-    AdditionalCluster, HostStart, PrepareAccount, RunningHost, ServiceAccount, Setting, StartHost,
+    AdditionalCluster, HostStart, PrepareAccount, RunningHost, Scope, ServiceAccount, Setting, StartHost,
 };
 
 use super::{config, network, processes, stop};
@@ -114,10 +114,12 @@ impl Change for StartHost {
         if cluster.exists() {
             engines::of(engine).check_settings(home, environment.as_ref().map(|(_, text)| text.as_str()))?;
             environment::keep(home, environment)?;
+        } else {
+            checks::note_cluster_options(context, &self);
         }
         configure(context, &self, &cluster, &checked.network)?;
         let default_readers = usize::from(is_new && engine.require(Feature::Readers).is_ok());
-        while cluster.readers().count() < self.readers.unwrap_or(default_readers) {
+        while cluster.exists() && cluster.readers().count() < self.readers.unwrap_or(default_readers) {
             setup::add_reader(home, &mut cluster, None)?;
             cluster.store(home)?;
         }
@@ -176,7 +178,8 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
     if includes_pending {
         remove_file(&home.directory().join(PENDING_FILE))?;
     }
-    for setting in &request.settings {
+    let applies = |setting: &&Setting| cluster.exists() || setting.key().definition().scope == Scope::Host;
+    for setting in request.settings.iter().filter(applies) {
         config::store(home, cluster, setting)?;
     }
     // The agent could only log a mistake in its file.

@@ -39,9 +39,6 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     };
     let cluster = (exists && !is_restore).then(|| Cluster::load(home)).transpose()?;
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
-    if is_main_removed {
-        refuse_cluster_options(request)?;
-    }
     let engine = engine(request, cluster.map(|cluster| cluster.engine))?;
     let network = wanted_network(home, request, exists)?;
     if first_restore::make_way(home, is_restore)? && !context.is_dry_run {
@@ -103,13 +100,12 @@ pub(super) fn require_unprivileged() -> Result<()> {
     Ok(())
 }
 
-/// Refuses the options that only apply to `main`.
-fn refuse_cluster_options(request: &StartHost) -> Result<()> {
+/// Reports options for `main` after its removal. They are accepted, because a service repeats its command line.
+pub(super) fn note_cluster_options(context: &Context<'_>, request: &StartHost) {
     let mut scopes = request.settings.iter().map(|setting| setting.key().definition().scope);
-    require!(request.readers <= Some(0) && scopes.all(|scope| scope == Scope::Host), NotFound,
-        "the cluster main was removed, so --readers, --retention and --cache-disk do not apply";
-        "leave them out; `borealis config set --cluster NAME` changes another cluster");
-    Ok(())
+    if Some(0) < request.readers || scopes.any(|scope| scope == Scope::Cluster) {
+        context.note("the cluster main was removed, so --readers, --retention and --cache-disk do not apply");
+    }
 }
 
 /// The remote access settings of this start. Running daemons would keep the old ones, so a change needs a stopped directory.

@@ -126,7 +126,9 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
 
 /// Sets the first cluster's retention period, if the start has named one.
 pub(super) fn apply_retention(context: &Context<'_>, seconds: Option<u64>) -> Result<()> {
-    if let Some(seconds) = seconds {
+    if let Some(seconds) = seconds
+        && Cluster::load(context.home)?.exists()
+    {
         crate::storage::set_retention(context.home, seconds)?;
         context.step(describe_retention(seconds));
     }
