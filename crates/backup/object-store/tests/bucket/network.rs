@@ -21,6 +21,7 @@ fn self_signed(name: &str, is_ca: IsCa, expiry_year: i32) -> (Server, String) {
     (parameters.is_ca, parameters.not_after) = (is_ca, rcgen::date_time_ymd(expiry_year, 1, 1));
     let certificate = parameters.self_signed(&key).unwrap();
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+    #[allow(deprecated, reason = "tests need no post-quantum keys, which take another C library")]
     let config = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .unwrap()
