@@ -112,7 +112,10 @@ const DAMAGE: [(&str, Damage); 4] = [
 fn is_found_and_mended(cluster: &Cluster, name: &str, damage: Damage) -> Result<bool> {
     damage(&layer(cluster, name)?)?;
     let said = cluster.borealis(&["storage", "scrub", name, "--wait"])?;
-    ensure!(said.contains("repaired") || said.contains("nothing is damaged"), "{said}");
+    ensure!(
+        said.contains("repaired") || said.contains("nothing is damaged"),
+        "{said}"
+    );
     cluster.wait_for("nothing to be damaged any more", SOON, |cluster| {
         let node = node(cluster, name)?;
         let scrub = &node["scrub"];

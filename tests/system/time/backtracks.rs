@@ -13,7 +13,8 @@ const CHECKSUMS: &str = "SELECT sum(hashtext(a::text)::bigint) FROM pgbench_acco
                          SELECT string_agg(relname, ',' ORDER BY relname) FROM pg_class WHERE relnamespace = 2200";
 
 /// What a client hears whose transaction a backtrack has undone.
-const UNDONE: &str = "E 57P01 borealis: the cluster was backtracked, and the transaction belongs to an abandoned timeline, closed";
+const UNDONE: &str =
+    "E 57P01 borealis: the cluster was backtracked, and the transaction belongs to an abandoned timeline, closed";
 
 /// A moment, and what the database had then.
 struct Stop {

@@ -152,10 +152,7 @@ fn what_is_refused_leaves_nothing_behind() -> Result<()> {
     refuses(&["clone", "../two"], "no name for a cluster")?;
     refuses(&["clone", "two", "--from", "none"], "there are: main, one")?;
     refuses(&["clone", "two", "--at", "3h"], "before the window")?;
-    refuses(
-        &["clone", "two", "--port", &cluster.port().to_string()],
-        "is in use",
-    )?;
+    refuses(&["clone", "two", "--port", &cluster.port().to_string()], "is in use")?;
     refuses(&["cluster", "remove", "one"], "is running")?;
     refuses(&["cluster", "remove", "main"], "is running")?;
     refuses(&["down", "--cluster", "one"], "cluster stop one")?;

@@ -205,7 +205,8 @@ pub(crate) fn daemon_kind(kind: Kind) -> DaemonKind {
 
 /// The error with which a request that the planner has refused fails.
 pub(crate) fn explain(refusal: Refusal) -> Error {
-    const CHOOSE: &str = "`borealis reader list` shows the readers; omit --to, and the next writer is chosen automatically";
+    const CHOOSE: &str =
+        "`borealis reader list` shows the readers; omit --to, and the next writer is chosen automatically";
     const REPAIR: &str = "`borealis status` shows the storage nodes; start or replace those first";
     match &refusal {
         Refusal::Busy => error!(Busy, "{refusal}"; "try again when `borealis status` shows the writer"),

@@ -12,12 +12,12 @@ use supervision::Process;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use backup_service::ways::NodeArchives;
+use backup_service::sources::NodeArchives;
+use cluster_config::daemon::Kind;
 use cluster_config::engines;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance;
 use cluster_config::setup::configuration;
-use cluster_config::surface::daemon::Kind;
 
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;

@@ -7,8 +7,8 @@ use metadata_store::message::Instance;
 use proxy::Members;
 use tokio::sync::watch;
 
-use cluster_config::probe::instance_status;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::probe::instance_status;
 
 /// Between two looks at the cluster.
 pub const PAUSE: Duration = Duration::from_millis(100);
