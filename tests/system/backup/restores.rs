@@ -206,7 +206,7 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
 #[test]
 fn a_snapshot_of_another_format_version_is_refused_and_leaves_nothing() -> Result<()> {
     const VERSION_AT: usize = 7;
-    let (shelf, cluster) = (Shelf::new("versions")?, Cluster::up("restore-version", &[])?);
+    let (shelf, cluster) = (Shelf::new("versions")?, Cluster::up("other-format", &[])?);
     let url = shelf.url("shop");
     cluster.borealis(&["backup", "to", &url])?;
     cluster.borealis(&["snapshot", "create", "kept"])?;

@@ -20,8 +20,10 @@ fn both_engines_live_side_by_side_and_main_can_be_removed_and_created_again() ->
     );
     cluster.borealis(&["cluster", "create", "shop", "--engine", "mariadb"])?;
     let shop = |cluster: &Cluster, statements| {
-        let answer = cluster.borealis(&["sql", "--cluster", "shop", "--", "-Ne", statements]);
-        answer.map(|answer| answer.trim().to_owned())
+        let mut client = cluster.borealis_command(&["sql", "--cluster", "shop"]);
+        let output = client.args(["--", "-Ne", statements]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     };
     shop(&cluster, "CREATE DATABASE shop; CREATE TABLE shop.t AS SELECT 8 AS n")?;
     cluster.borealis(&["clone", "copy"])?;

@@ -151,6 +151,15 @@ fn an_agent_that_dies_within_a_step_leaves_nothing_behind() -> Result<()> {
         ("agent-cluster-remove", "agent"),
     )?;
 
+    // The store has the change, and the cluster's file does not.
+    succeeds(&mut cluster, &["clone", "new"], ("agent-change-committed", "agent"))?;
+    cluster.borealis(&["cluster", "stop", "new"])?;
+    succeeds(
+        &mut cluster,
+        &["cluster", "remove", "new"],
+        ("agent-change-committed", "agent"),
+    )?;
+
     // Without a quorum the clone fails, and the agent completes its rollback.
     cluster.lose_quorum()?;
     let file = cluster.directory().join("run/crash");

@@ -319,7 +319,10 @@ fn what_cannot_be_had_is_refused_and_changes_nothing() -> Result<()> {
     };
     refuses(&["--to", "2099-01-01"], "in the future")?;
     refuses(&["--to", "noon"], "a time such as")?;
-    refuses(&["--to", "2h"], "before the window: old versions are kept for 1h")?;
+    refuses(
+        &["--to", "2h"],
+        "before the retention period: old versions are kept for 1h",
+    )?;
     refuses(&["--to", "50m"], "what is kept begins at")?;
     refuses(&["--to", "0/10"], "what is kept begins at")?;
     refuses(&["--to", "FF/0"], "the log ends at")?;

@@ -109,7 +109,7 @@ fn a_clone_has_the_settings_but_neither_the_password_nor_the_jobs_of_its_origina
     ensure!(
         cluster
             .refusal(&["backtrack", "--cluster", "früher", "--to", &before])?
-            .contains("not a cluster of its own yet")
+            .contains("did not exist yet")
     );
 
     // It is a cluster like any other.
@@ -151,7 +151,7 @@ fn what_is_refused_leaves_nothing_behind() -> Result<()> {
     refuses(&["clone", "main"], "already")?;
     refuses(&["clone", "../two"], "no name for a cluster")?;
     refuses(&["clone", "two", "--from", "none"], "there are: main, one")?;
-    refuses(&["clone", "two", "--at", "3h"], "before the window")?;
+    refuses(&["clone", "two", "--at", "3h"], "before the retention period")?;
     refuses(&["clone", "two", "--port", &cluster.port().to_string()], "is in use")?;
     refuses(&["cluster", "remove", "one"], "is running")?;
     refuses(&["cluster", "remove", "main"], "is running")?;

@@ -94,7 +94,7 @@ impl<D: Database> Process<'_, D> {
         self.settle_backtrack().await?;
         self.database.check_settings()?;
         let restore = async |end: VolumeEnd<'_>| {
-            self.status.borrow_mut().activity = "making the data directory".to_owned();
+            self.status.borrow_mut().activity = "creating the data directory".to_owned();
             self.database.restore(end).await
         };
         let (held, restored) = self.hold(restore).await?;

@@ -61,7 +61,7 @@ pub enum ForkError {
         floor: Lsn,
     },
     /// Too many nodes are away, damaged or behind.
-    #[error("too few segments of {group} are available; missing: {}", missing.join(", "))]
+    #[error("too few segments of protection group {group} are available; missing: {}", missing.join(", "))]
     TooFew {
         /// The first group that lacks some.
         group: GroupId,

@@ -13,6 +13,7 @@ use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::setup::additional;
 use control_api::{error, fail, require};
 use serde_json::Value;
+use supervision::Process;
 
 use super::component::Launcher;
 use super::requests::{self, Shared, end_all, json};
@@ -20,6 +21,14 @@ use super::{Agent, first_start};
 
 /// The daemons that a cluster has for itself, in the order of stopping.
 const OWN_KINDS: [Kind; 3] = [Kind::Instance, Kind::Proxy, Kind::Backup];
+
+impl Agent {
+    /// The living daemons that serve only this cluster.
+    pub(crate) fn own_processes(&self) -> impl Iterator<Item = Process> {
+        let own = self.components.iter().filter(|one| OWN_KINDS.contains(&one.kind));
+        own.filter_map(super::Component::process)
+    }
+}
 
 /// Takes over the additional clusters as an earlier agent left them.
 pub(super) fn adopt_all(first: &Shared) -> Result<()> {
@@ -187,6 +196,8 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
         agent.borrow().layout.clone(),
         agent.borrow().cluster.identity.id.clone(),
     );
+    let is_at_rest = agent.borrow().own_processes().next().is_none();
+    require!(is_at_rest, Busy, "the daemons of {} are still ending", layout.name());
     layout.control().remove_cluster().await?;
     // Another task may have finished it meanwhile, and its folder may be another cluster's by now.
     let is_it = |agent: &Shared| agent.borrow().cluster.exists() && agent.borrow().cluster.identity.id == id;

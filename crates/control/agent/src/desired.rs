@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster_config::crash_points::crash_point;
 use cluster_config::daemon::Kind;
 use cluster_config::desired::{self, settings};
 use cluster_config::layout::{Cluster, Stage};
 use cluster_config::{events, frozen, setup};
 use control_api::clusters::Event;
+use rustix::process::Signal;
 
 use super::Agent;
 use super::requests::Shared;
@@ -30,6 +32,7 @@ impl Agent {
             }
             return Err(error);
         }
+        crash_point("agent-change-committed");
         cluster.store(&self.layout)?;
         self.cluster = cluster;
         Ok(outcome)
@@ -50,6 +53,12 @@ impl Agent {
             }
         }
         self.add_missing_instances();
+        // An instance reads only at its start whether it is to run a server.
+        let is_removed = self.cluster.stage() == Stage::Removed;
+        if is_removed || before.is_stopped != self.cluster.is_stopped {
+            self.own_processes()
+                .try_for_each(|process| process.signal(Signal::TERM))?;
+        }
         Ok(())
     }
 

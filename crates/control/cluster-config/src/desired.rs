@@ -88,9 +88,9 @@ pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
 pub fn adopt(home: &Layout) -> Result<()> {
     let [begin, migrated, identified, published] = MIGRATION;
     crash_point(begin);
-    // One that has outlived its agent has migrated the store, and may be paused. The agent synchronizes with it.
-    let has_control_process = Process::from_file(&home.pid_file("control"), home.directory()).is_some();
-    if !has_control_process {
+    // One that has outlived its agent has migrated the store. If it is paused, the agent synchronizes with it later.
+    let control = Process::from_file(&home.pid_file("control"), home.directory());
+    if control.is_none() {
         RedbStore::open(&home.metadata_file()).context("open the metadata store")?;
     }
     crash_point(migrated);
@@ -99,7 +99,7 @@ pub fn adopt(home: &Layout) -> Result<()> {
             cluster.store(&layout)?;
         }
         crash_point(identified);
-        if !has_control_process && cluster.stage() != Stage::Removed {
+        if !control.is_some_and(|control| control.is_stopped()) && cluster.stage() != Stage::Removed {
             synchronize(&layout, &cluster)?
                 .iter()
                 .try_for_each(|newer| newer.store(&layout))?;

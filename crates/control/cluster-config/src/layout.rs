@@ -177,6 +177,9 @@ impl Layout {
         let here = crate::place::Place::of(&home.directory)?;
         require!(first.is_current() && first.place.is_some_and(|place| place.is_same_file(&here)),
             NotRunning, "this release has not started {} yet", home.directory.display(); "`borealis up` starts it");
+        let control = supervision::Process::from_file(&home.pid_file("control"), &home.directory);
+        require!(!control.is_some_and(|control| control.is_stopped()),
+            Unavailable, "the control process is paused"; "`borealis start control` resumes it");
         Ok(metadata_store::Connection::new(
             &self.control_socket(),
             &self.metadata_file(),

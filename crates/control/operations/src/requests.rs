@@ -8,7 +8,7 @@ use cluster_config::{desired, events, records};
 use control_api::clusters::Event;
 use control_api::hosts::HostRequest;
 use control_api::time::Time;
-use control_api::{Effect, Request, fail, require};
+use control_api::{Effect, ErrorCode, Request, fail, require};
 use metadata_store::{Store, Transaction};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -150,7 +150,7 @@ fn once(
 }
 
 fn may_take_effect(error: &anyhow::Error) -> bool {
-    use control_api::ErrorCode::{Internal, Timeout, Unavailable};
+    use ErrorCode::{Internal, Timeout, Unavailable};
     let typed = error.downcast_ref::<control_api::Error>();
     typed.is_none_or(|error| matches!(error.code, Internal | Timeout | Unavailable))
 }
@@ -183,8 +183,12 @@ fn fingerprint(key: &str, cluster: Option<&str>, request: &Value) -> String {
 }
 
 fn record_change(context: &Context<'_>, operation: &str, request: &Value, is_of_host: bool) -> Result<()> {
-    // `down` also succeeds where this release has never run.
-    let Ok(store) = context.home.store() else { return Ok(()) };
+    let store = match context.home.store().map_err(control_api::Error::from) {
+        Err(error) if error.code == ErrorCode::Unavailable => return Err(error.into()),
+        // `down` also succeeds where this release has never run.
+        Err(_) => return Ok(()),
+        Ok(store) => store,
+    };
     let event = event_of(context.cluster.unwrap_or(FIRST_NAME), operation, request);
     events::record(&store, &event)?;
     if is_of_host && let Ok(layout) = context.layout() {

@@ -46,7 +46,7 @@ pub enum Refusal {
     #[error("the volume is being created")]
     VolumeNotCreated,
     /// The storage node to remove still belongs to protection groups.
-    #[error("{node} stores {segments_count} segments")]
+    #[error("{node} stores {segments_count} segment{}", if *segments_count == 1 { "" } else { "s" })]
     StoresSegments {
         /// The storage node.
         node: String,

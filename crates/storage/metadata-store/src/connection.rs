@@ -12,8 +12,10 @@ use crate::file::{LOCK_RETRY_INTERVAL, RedbStore};
 use crate::kv::{Outcome, Snapshot, Store, Transaction};
 use crate::message::{ControlAnswer, ControlRequest, WAIT_MAX};
 
-/// How long the control process may take to answer, and how long a locked file is retried.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the control process may take to answer. A commit waits for a disk that the storage nodes may be keeping busy.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a locked file is retried.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting call checks the file while the control process is stopped.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -54,7 +56,7 @@ impl Connection {
             }
             match in_file(&self.file) {
                 // The lock's holder is another caller, or a control process that will listen in a moment.
-                Err(StoreError::Locked(_)) if began.elapsed() < TIMEOUT => std::thread::sleep(LOCK_RETRY_INTERVAL),
+                Err(StoreError::Locked(_)) if began.elapsed() < LOCK_TIMEOUT => std::thread::sleep(LOCK_RETRY_INTERVAL),
                 outcome => return outcome,
             }
         }

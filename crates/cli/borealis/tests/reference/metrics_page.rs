@@ -13,34 +13,8 @@ const BEGINNING: &str = "\
 
 *`cargo xtask metrics` generates this page from the declarations in the code. Do not edit it by hand.*
 
-Every daemon serves its metrics in the Prometheus text format at `GET /metrics`, on a loopback port of its own.
-`borealis status --json` reports the addresses in the field `metrics` of each storage node, each instance, `control`, `proxy`,
-`backup` and `agent`. They do not change during the life of the cluster. The endpoints require no authentication and expose no
-user names, client addresses or statements. Counters are reset when a process restarts.
-
-```console
-$ curl -s http://$(borealis status --json | jq -r .storage[0].metrics)/metrics
-$ borealis status --json | jq '[.. | .metrics? | strings]'   # the targets, for Prometheus' `file_sd_configs`
-```
-
-Start with these alerts:
-
-| Expression | Meaning |
-|---|---|
-| `volume_quorum == 0` | A quorum is lost. Commits wait, or volume recovery cannot complete. |
-| `instance_available == 0` | The database server is not running. |
-| `storage_segments{state=~\"stranded\\|damaged\"} > 0` | A segment is far behind or has lost data. |
-| `storage_journal_stopped == 1` | A storage node has stopped accepting WAL. |
-| `storage_disk_free_bytes / storage_disk_size_bytes < 0.1` | A disk is nearly full. |
-| `agent_daemon_failing == 1` | A daemon fails repeatedly. |
-| `backup_age_seconds > 120` | Recent commits cannot be restored from the backup. |
-| `backup_lag_bytes / backup_backlog_limit_bytes > 0.5` | The backup lags so far that a gap may result. |
-| `backup_gaps > 0 or backup_failing == 1` | A period cannot be restored, or the backup is failing. |
-| `rate(storage_fetches_failed_total[5m]) > 0` | A restored cluster cannot fetch data from its backup. |
-| `histogram_quantile(0.99, rate(volume_commit_seconds_bucket[5m])) > 0.1` | The p99 commit latency exceeds 100 ms. |
-
-The write amplification of a node is the layer data that it writes for each byte of WAL, plus one for the journal:
-`sum without (from) (rate(storage_layer_written_bytes_total[1h])) / rate(storage_log_append_bytes_sum[1h]) + 1`.
+Every daemon serves its metrics in the Prometheus text format. [Monitoring](../operate/monitoring.md#metrics) explains how to scrape
+them, and recommends alerts.
 
 A histogram `NAME` is exposed as `NAME_bucket` (with the label `le`), `NAME_sum` and `NAME_count`.
 ";

@@ -66,14 +66,14 @@ fn print_window(window: &BacktrackWindow) {
         // The first whole second.
         let since = shown(range.since.0 + Duration::from_secs(1));
         println!(
-            "any second since {since}; any LSN from {} to {}",
+            "recovery targets: any time since {since}; any LSN from {} to {}",
             range.first_lsn, range.last_lsn
         );
     }
     for timeline in &window.abandoned {
         let (at, until) = (shown(timeline.abandoned_at.0), shown(timeline.kept_until.0));
         println!(
-            "backtrack at {at} from {} to {}; what it left stays until {until}",
+            "backtrack at {at} from {} to {}; the abandoned timeline is kept until {until}",
             timeline.end_lsn, timeline.target_lsn
         );
     }

@@ -130,13 +130,13 @@ async fn find_target<'a>(
         None => {
             let missing = error!(
                 NotRestorable,
-                "there is no backtrack to undo, or it was more than a window ago"
+                "there is no backtrack to undo, or it is older than the retention period"
             );
             timelines.end_of(timelines.abandoned.last().context(missing)?).await?
         }
     };
     let name = layout.name();
-    require!(born_lsn(layout)? <= target.position.lsn, NotRestorable, "{name} was not a cluster of its own yet";
+    require!(born_lsn(layout)? <= target.position.lsn, NotRestorable, "{name} did not exist yet at that point";
         "`borealis clone NAME --from {name} --at TIME` creates a clone of that state");
     Ok(target)
 }

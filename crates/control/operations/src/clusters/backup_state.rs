@@ -161,7 +161,7 @@ impl BackupState {
         })
     }
 
-    /// Completes "a cluster of its own, as …".
+    /// Completes "NAME is created as …".
     pub(super) fn origin(&self) -> String {
         let at = match self.choice.at {
             Some(RecoveryTarget::Time(Time(at))) => shown(at),

@@ -40,7 +40,7 @@ pub(super) struct Creation {
     engine: EngineName,
     port: Option<u16>,
     with_jobs: bool,
-    /// Completes "a cluster of its own, as …".
+    /// Completes "NAME is created as …".
     origin: String,
     content: Content,
 }
@@ -337,7 +337,7 @@ impl Creation {
         if !cluster.is_created_empty() {
             let (what, state) = (self.engine.facts().jobs, if self.with_jobs { "on" } else { "off" });
             context.step(format!(
-                "{} is a cluster of its own, as {}, with {what} {state}",
+                "{} is created as {}, with {what} {state}",
                 self.name, self.origin
             ));
         }

@@ -225,7 +225,7 @@ impl Timelines {
         // A history that was left before then is gone, and another one would answer in its place.
         if at < Timestamp::now() - self.window() {
             let kept = describe_retention(self.present.descriptor.retention_seconds);
-            fail!(NotRestorable, "{} is before the window: {kept}", shown(at); "{LONGER}");
+            fail!(NotRestorable, "{} is before the retention period: {kept}", shown(at); "{LONGER}");
         }
         let at_us = at.as_microsecond().unsigned_abs();
         let timeline = self.timeline_at(context, at_us).await;
