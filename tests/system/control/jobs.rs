@@ -55,13 +55,19 @@ fn interrupt(cluster: &mut Cluster, arguments: &[&str], (point, victim): (&str, 
     std::fs::write(&file, format!("{point} {pid}"))?;
     let mut command = cluster.borealis_command(arguments).spawn()?;
     cluster.wait_for(point, SOON, |_| Ok(!file.exists()))?;
-    if victim == "agent" {
-        cluster.wait_for("the agent's death", SOON, |cluster| {
-            Ok(std::os::unix::net::UnixStream::connect(cluster.directory().join("run/agent.sock")).is_err())
+    if victim != "command" {
+        let stat = || std::fs::read_to_string(format!("/proc/{pid}/stat"));
+        cluster.wait_for("the victim's death", SOON, |_| {
+            Ok(stat().ok().is_none_or(|stat| stat.contains(") Z ")))
         })?;
+    }
+    if victim == "agent" {
         cluster.start()?;
     }
     command.wait()?;
+    cluster.wait_for("the control process", SOON, |cluster| {
+        Ok(std::os::unix::net::UnixStream::connect(cluster.directory().join("run/control.sock")).is_ok())
+    })?;
     cluster.wait_for("the job's end", SOON, |cluster| {
         Ok(list(cluster, &["jobs"])?.iter().all(|job| job["state"] != "running"))
     })?;
