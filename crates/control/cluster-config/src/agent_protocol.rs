@@ -1,6 +1,7 @@
 //! The agent's socket: one line of JSON for a request, and one for its reply.
 //!
-//! Invariant: agents of earlier releases understand `list` and `down`, so a new program can stop an old cluster.
+//! Invariant: agents of earlier releases understand `list` and `down`, so a new program can stop an old cluster. They get no
+//! other request, because they would carry it out without the fields that they do not know.
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::backup::{BackupSettings, RestoreSource};
-use crate::layout::{Layout, Selection};
+use crate::layout::{Cluster, Layout, Selection};
 
 /// Stopping everything without a quorum takes longest.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -169,6 +170,10 @@ pub struct FailedOver {
 /// Sends a request for the cluster of `layout`. `T` is the type that the request's variant names.
 pub fn ask<T: DeserializeOwned>(layout: &Layout, request: AgentRequest) -> Result<T> {
     let mut stream = connect(layout)?;
+    let home = layout.home();
+    require!(matches!(request, AgentRequest::List | AgentRequest::Down) || Cluster::load(&home)?.is_current(),
+        Unsupported, "the daemons in {} belong to an earlier release", home.directory().display();
+        "`borealis down` and `borealis up` upgrade them; until then, use {}/bin/borealis", home.directory().display());
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let cluster = (!layout.is_home()).then(|| layout.name().to_owned());
     let mut envelope = serde_json::to_value(Envelope { cluster, request })?;
@@ -203,5 +208,35 @@ fn connect(layout: &Layout) -> Result<UnixStream> {
         }
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(layout.of_somebody_else().into()),
         connected => connected.with_context(|| format!("connect to the agent on {}", socket.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn an_agent_of_an_earlier_release_is_only_asked_to_list_and_to_stop() -> Result<()> {
+        let directory = std::env::temp_dir().join(format!("borealis-protocol-{}", std::process::id()));
+        std::fs::create_dir_all(directory.join("run"))?;
+        let home = Layout::new(directory.clone());
+        let file = r#"{"format_version": 5, "cluster": "", "port": 1, "storage": [], "instances": [], "stopped": []}"#;
+        std::fs::write(home.cluster_file(), file)?;
+        let agent = UnixListener::bind(home.agent_socket())?;
+
+        let refused = ask::<Value>(&home, AgentRequest::Failover { to: None }).expect_err("it is refused");
+        assert_eq!(Error::from(refused).code, ErrorCode::Unsupported);
+        assert_eq!(agent.accept()?.0.read(&mut [0])?, 0, "nothing was sent");
+
+        let stopping = std::thread::spawn(move || ask::<Value>(&home, AgentRequest::Down));
+        let (mut stream, mut line) = (BufReader::new(agent.accept()?.0), String::new());
+        stream.read_line(&mut line)?;
+        assert_eq!(line, "{\"name\":\"\",\"order\":\"down\"}\n");
+        stream.get_mut().write_all(b"{\"done\":\"everything is stopped\"}\n")?;
+        stopping.join().expect("it does not panic")?;
+        Ok(std::fs::remove_dir_all(directory)?)
     }
 }

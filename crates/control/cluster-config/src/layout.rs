@@ -3,6 +3,7 @@
 mod additional;
 mod cluster;
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::engine_name::EngineFacts;
@@ -177,6 +178,15 @@ impl Layout {
         let here = crate::place::Place::of(&home.directory)?;
         require!(first.is_current() && first.place.is_some_and(|place| place.is_same_file(&here)),
             NotRunning, "this release has not started {} yet", home.directory.display(); "`borealis up` starts it");
+        // Root opens the file itself while the control process is stopped, and must not follow a link to another user's database.
+        let owner = |path: &Path| path.metadata().map(|file| file.uid()).ok();
+        let is_foreign = owner(&self.metadata_file()).is_some_and(|user| Some(user) != owner(&home.directory));
+        require!(
+            !(is_foreign && rustix::process::geteuid().is_root()),
+            PermissionDenied,
+            "{} does not belong to the owner of the directory",
+            self.metadata_file().display()
+        );
         let control = supervision::Process::from_file(&home.pid_file("control"), &home.directory);
         require!(!control.is_some_and(|control| control.is_stopped()),
             Unavailable, "the control process is paused"; "`borealis start control` resumes it");
