@@ -219,10 +219,16 @@ fn on_used_backends(sessions: &mut [Twins]) -> Result<()> {
 
 /// Each transaction runs after the session's last backend has exited.
 fn on_fresh_backends(cluster: &Cluster, sessions: &mut [Twins]) -> Result<()> {
+    let has_exited = |session: &Twins| !Path::new(&format!("/proc/{}", session.pid)).exists();
     for _ in 0..scaled(6, 60) {
-        let has_exited = |session: &Twins| !Path::new(&format!("/proc/{}", session.pid)).exists();
         cluster.wait_for("idle backends to exit", SOON, |_| Ok(sessions.iter().all(has_exited)))?;
         sessions.iter_mut().try_for_each(Twins::step)?;
+    }
+    // A function of an extension changes a setting in the first transaction of a backend.
+    let session = &mut sessions[0];
+    for text in ["SELECT set_limit(0.68)", "SELECT show_limit()"] {
+        cluster.wait_for("its backend to exit", SOON, |_| Ok(has_exited(session)))?;
+        session.compare(&query(&format!("{PID}; {text}")), false)?;
     }
     Ok(())
 }

@@ -87,7 +87,6 @@ pub(super) fn note_ready(is_idle: bool) {
     if has_loaded {
         let paths = libraries::serialized();
         attachment::with(|attachment| attachment.shared_state.note(Change::Set(Topic::Libraries, &[], &paths)));
-        settings::find_those_of_extensions();
     }
     note_nontransactional_state();
     if is_idle {

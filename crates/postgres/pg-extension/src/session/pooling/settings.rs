@@ -5,7 +5,7 @@
 //!
 //! Source: guc.c (`RestoreGUCState`, `push_old_value`) of PostgreSQL 15.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_char};
 use std::mem::ManuallyDrop;
@@ -45,6 +45,8 @@ thread_local! {
     /// Those that a session may set. Their libraries define them, and never take them back.
     static OF_EXTENSIONS: RefCell<ManuallyDrop<Vec<&'static config_generic>>> =
         const { RefCell::new(ManuallyDrop::new(Vec::new())) };
+    /// The size that PostgreSQL's list of libraries had when they were found. That list only grows.
+    static FOUND_FOR_BYTES: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Valid until a setting is defined or changed.
@@ -74,11 +76,16 @@ pub(super) fn is_changing_any() -> bool {
 
 /// A function of an extension may set one without any statement.
 pub(super) fn is_changing_one_of_an_extension() -> bool {
+    // SAFETY: it only reads PostgreSQL's list.
+    let libraries_bytes = unsafe { pg_sys::EstimateLibraryStateSpace() };
+    // This very transaction, or the session's move to this backend, may have loaded the library.
+    if FOUND_FOR_BYTES.replace(libraries_bytes) != libraries_bytes {
+        find_those_of_extensions();
+    }
     OF_EXTENSIONS.with_borrow(|settings| settings.iter().any(|setting| is_changing(*setting)))
 }
 
-/// After a library was loaded.
-pub(super) fn find_those_of_extensions() {
+fn find_those_of_extensions() {
     let found = all().filter(|setting| {
         setting.group == pg_sys::config_group::CUSTOM_OPTIONS
             && GucContext::PGC_SUSET <= setting.context
