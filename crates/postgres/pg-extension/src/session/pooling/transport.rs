@@ -145,11 +145,15 @@ fn read(into: &mut [u8]) -> io::Result<usize> {
         let recall = watch::recall().filter(|_| can_move());
         if !recall.is_some_and(sharing::is_time_slice_over) {
             let read = attachment::with(|attachment| attachment.shared_state.read(into)).unwrap_or(Ok(0));
-            // PostgreSQL would end with a client that leaves, while others wait.
-            if recall.is_none() || !attachment::has_left() {
-                return read;
+            let would_block = read
+                .as_ref()
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+            // While others wait, PostgreSQL must neither exit with a client that leaves, nor sleep: nothing repeats the recall.
+            match recall {
+                Some(_) if attachment::has_left() => attachment::close(),
+                Some(_) if would_block && can_move() => {}
+                _ => return read,
             }
-            attachment::close();
         }
         if !sharing::change_client() && attachment::has_left() {
             return Ok(0);
