@@ -107,7 +107,7 @@ fn speeds(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> {
 
     let mut text = format!(
         "`pgbench` selects one row by its key, on {BACKENDS_COUNT} backends of the same writer; {} rounds of {} statements, in turns, and five times as many with 8 clients. \
-         Times as fast: median (least to most).\n\n| clients | threads of `pgbench` | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
+         Relative throughput: median (least to most).\n\n| clients | threads of `pgbench` | statements in a transaction | as {BACKENDS_COUNT} clients at most, each with its \
          own backend | as through PgBouncer |\n|---|---|---|---|---|\n",
         sizes.rounds, sizes.statements
     );
@@ -198,7 +198,7 @@ fn encrypted(cluster: &Cluster, stock: &Stock, sizes: &Sizes) -> Result<String> 
     let against = |[ours, stock, plain]: [f64; 3]| (ours / stock, ours / plain);
     let (of_stock, of_plain): (Vec<_>, Vec<_>) = rounds.into_iter().map(against).unzip();
     Ok(format!(
-        "\n| select-only, {CLIENTS_COUNT} clients with TLS 1.3 | times as fast |\n|---|---|\n| as stock PostgreSQL with TLS | {} |\n\
+        "\n| select-only, {CLIENTS_COUNT} clients with TLS 1.3 | relative throughput |\n|---|---|\n| as stock PostgreSQL with TLS | {} |\n\
          | as without TLS | {} |\n",
         ratios(&of_stock)?,
         ratios(&of_plain)?
@@ -211,7 +211,7 @@ pub fn transactions_a_second(said: &str) -> Result<f64> {
     Ok(rate.context("pgbench tells no rate")?.parse()?)
 }
 
-/// Kibibytes of the proxy, and of all files in memory, which the slates are.
+/// Kibibytes of the proxy, and of all files in memory, which hold the shared session state.
 fn kibibytes(cluster: &Cluster) -> Result<f64> {
     let host = std::fs::read_to_string("/proc/meminfo")?;
     let shared = host.split_whitespace().skip_while(|word| *word != "Shmem:").nth(1);
@@ -242,7 +242,7 @@ fn idle_clients(cluster: &Cluster, stock: &Stock, count: usize) -> Result<String
     let each = (kibibytes(cluster)? - before) / wires.len() as f64;
     Ok(format!(
         "\n| {} clients with a setting and a prepared statement, on {IDLE_BACKENDS_COUNT} backends | |\n|---|---|\n\
-         | memory for each, in the proxy and the slates | {each:.1} KiB |\n\
+         | memory for each, in the proxy and the shared session state | {each:.1} KiB |\n\
          | new connections a second, one after the other, against stock PostgreSQL where each leaves again | {} |\n",
         wires.len(),
         ratios(&rates)?
