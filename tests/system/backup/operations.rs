@@ -118,3 +118,18 @@ fn backup_commands_have_results_error_codes_and_dry_runs_that_change_nothing() -
     assert!(report(&cluster)?.is_null());
     Ok(())
 }
+
+#[test]
+fn a_backup_can_be_configured_before_a_new_control_process_has_any_heartbeat() -> Result<()> {
+    let (shelf, cluster) = (Shelf::new("heartbeats")?, Cluster::up("heartbeats", &[])?);
+    std::fs::create_dir(shelf.path("store"))?;
+    for _ in 0..3 {
+        cluster.borealis(&["restart", "control"])?;
+        result(&cluster, &["backup", "to", &shelf.url("store"), "--dry-run"])?;
+        let listed = result(&cluster, &["storage", "list"])?;
+        let nodes = listed["storage"].as_array().context("a list of nodes")?;
+        let has_reported = |node: &Value| Some(0) < node["disk_total_bytes"].as_u64();
+        ensure!(nodes.iter().all(has_reported), "{listed}");
+    }
+    Ok(())
+}

@@ -137,7 +137,7 @@ impl<'a> Distributor<'a> {
 
     /// A restore ends before it fills a disk: other clusters commit there.
     async fn require_room(&self) -> Result<()> {
-        for node in self.layout.control().storage().await?.nodes {
+        for node in cluster_config::probe::roster(&self.layout.control()).await?.nodes {
             let free = node.disk_total_bytes.saturating_sub(node.disk_used_bytes);
             let is_filled = self.copies.values().flatten().any(|copy| copy.node == node.name);
             let needed = DISK_FREE_BYTES_MIN + self.lacking.get(&node.name).unwrap_or(&0);

@@ -92,7 +92,9 @@ impl Nodes {
 
     /// The storage nodes that the control process does not hear of; none if that does not answer itself.
     pub(super) fn silent(&self) -> Vec<String> {
-        let roster = self.runtime.block_on(self.layout.control().storage());
+        let roster = self
+            .runtime
+            .block_on(cluster_config::probe::roster(&self.layout.control()));
         let (Ok(roster), Ok(cluster)) = (roster, Cluster::load(&self.layout.home())) else {
             return Vec::new();
         };

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::BytesMut;
 use compute::status::InstanceStatus;
-use metadata_store::Client;
+use metadata_store::message::{Roster, StorageNode};
+use metadata_store::{Client, ControlError};
 use node_link::{Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -21,6 +22,9 @@ use crate::layout::{Cluster, Layout, Stage};
 
 /// How long one daemon may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long after its start the control process may lack the heartbeat of a running storage node.
+const FIRST_HEARTBEAT_MS_MAX: u64 = 3_000;
+const ROSTER_POLL: Duration = Duration::from_millis(20);
 
 /// Why a daemon gave no usable answer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -158,6 +162,20 @@ pub async fn ask_node_within(
     };
     let responses = tokio::time::timeout(timeout, exchange).await;
     responses.unwrap_or(Err(ProbeError::Timeout))
+}
+
+/// The storage nodes. A control process that has just started is given the time to receive their heartbeats.
+pub async fn roster(control: &Client) -> Result<Roster, ControlError> {
+    let is_awaited = |node: &StorageNode| !node.is_alive && node.silent_ms < FIRST_HEARTBEAT_MS_MAX;
+    let deadline = Instant::now() + Duration::from_millis(FIRST_HEARTBEAT_MS_MAX);
+    loop {
+        let roster = control.storage().await?;
+        let is_complete = !roster.nodes.is_empty() && !roster.nodes.iter().any(is_awaited);
+        if is_complete || deadline < Instant::now() {
+            return Ok(roster);
+        }
+        tokio::time::sleep(ROSTER_POLL).await;
+    }
 }
 
 /// The volume's descriptor; `None` before there is a volume.

@@ -10,6 +10,8 @@ use storage_node::{DiskSpace, StorageConfig};
 
 /// How often. The control process calls a node away that it has not heard of for four times as long.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a heartbeat that was not delivered. A node often starts before the control process listens.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Tells it for ever. A control process that is away hears the next one.
 pub async fn run(control: Client, config: StorageConfig) {
@@ -26,10 +28,9 @@ pub async fn run(control: Client, config: StorageConfig) {
             held_bytes: LOAD.held_bytes(),
             sync_us: sync_time.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
         };
-        if let Err(error) = control.heartbeat(heartbeat).await {
-            tracing::debug!(%error, "control.heartbeat");
-        }
-        tokio::time::sleep(PAUSE).await;
+        let delivered = control.heartbeat(heartbeat).await;
+        let delivered = delivered.inspect_err(|error| tracing::debug!(%error, "control.heartbeat"));
+        tokio::time::sleep(delivered.map_or(RETRY_PAUSE, |()| PAUSE)).await;
     }
 }
 

@@ -9,6 +9,7 @@ use backup_service::{NAME, config, explain, report, repository};
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::backup::BackupSettings;
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::probe;
 use control_api::backups::{
     BACKLOG_BYTES_MIN, BackUpNow, Backup, BackupConfigured, BackupDisabled, ConfigureBackup, DescribeBackup,
     DisableBackup, EVERY_SECONDS_MAX, KEEP_SECONDS_MAX, Report,
@@ -187,7 +188,7 @@ fn check_ranges(request: &ConfigureBackup) -> Result<()> {
 }
 
 fn default_backlog(layout: &Layout) -> Result<u64> {
-    let roster = block_on(async { Ok(layout.control().storage().await?) })
+    let roster = block_on(async { Ok(probe::roster(&layout.control()).await?) })
         .context(error!(NotRunning, "cannot read the sizes of the disks"; "`borealis up` starts the cluster"))?;
     let disks = roster.nodes.iter().map(|node| node.disk_total_bytes);
     match disks.filter(|bytes| 0 < *bytes).min() {

@@ -114,7 +114,7 @@ pub(super) fn describe(entry: &StorageEntry) -> StorageNode {
 
 /// The storage nodes as the control process knows them, with their desired states for this cluster.
 pub(super) async fn roster(layout: &Layout) -> Result<Roster> {
-    layout.control().storage().await.with_context(control_unavailable)
+    probe::roster(&layout.control()).await.with_context(control_unavailable)
 }
 
 pub(super) fn control_unavailable() -> control_api::Error {
