@@ -11,6 +11,7 @@ pub mod engines;
 pub mod events;
 pub mod files;
 pub mod frozen;
+pub mod hosts;
 pub mod identity;
 pub mod layout;
 pub mod maintenance;

@@ -142,6 +142,8 @@ pub fn create(
             name: format!("storage-{number}"),
             zone: (*zone).to_owned(),
             port,
+            host: None,
+            disk: None,
         });
     }
     for entry in &cluster.storage {
@@ -213,6 +215,8 @@ pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: units::Zone) ->
         name: format!("storage-{}", last + 1),
         zone: zone.to_string(),
         port: ports::next(cluster)?,
+        host: None,
+        disk: None,
     };
     configure_storage(layout, &entry)?;
     cluster.storage.push(entry.clone());
@@ -287,6 +291,7 @@ fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
         retired: false,
         reader: false,
         tier: None,
+        host: None,
     })
 }
 

@@ -15,6 +15,7 @@ pub mod engine;
 mod error;
 pub mod hosts;
 pub mod instances;
+pub mod membership;
 mod notice;
 mod service;
 pub mod status;

@@ -102,6 +102,7 @@ mod tests {
             reader,
             retired: false,
             tier: None,
+            host: None,
         };
         let status = |state, lag_ms, hears_writer| InstanceStatus {
             state,

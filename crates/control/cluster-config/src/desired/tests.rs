@@ -10,6 +10,7 @@ fn instance(name: &str, reader: bool) -> InstanceEntry {
         retired: false,
         reader,
         tier: None,
+        host: None,
     }
 }
 

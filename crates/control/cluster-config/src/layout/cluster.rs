@@ -85,8 +85,14 @@ pub struct StorageEntry {
     pub name: String,
     /// `a`, `b` or `c`.
     pub zone: String,
-    /// Its port.
+    /// Its port on its host's loopback address.
     pub port: u16,
+    /// Its host, unless that is the first one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The directory that `--disk` has named. Nodes of one host with the same value share a disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
 }
 
 /// An instance.
@@ -108,6 +114,9 @@ pub struct InstanceEntry {
     /// Readers of lower tiers become the writer first; [`USUAL_TIER`] if none was named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tier: Option<u8>,
+    /// Its host, unless that is the first one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
 }
 
 /// The promotion tier of an instance for which none was named.

@@ -218,6 +218,8 @@ mod tests {
             name: format!("storage-{number}"),
             zone: zone.to_owned(),
             port: 15_000 + number,
+            host: None,
+            disk: None,
         };
         let nodes: Vec<StorageEntry> = (1..).zip(["a", "a", "a", "b", "b", "c", "c", "c"]).map(node).collect();
         let first: Vec<String> = first_nodes(&nodes).into_iter().map(|node| node.name).collect();

@@ -1,0 +1,104 @@
+//! The hosts that share their storage nodes, their clusters and one metadata store.
+//!
+//! The store has one record for each host. The agent renders them into `DIR/hosts.json`, so that daemons find each other without
+//! the store. A directory that has neither invited nor joined another host has no such file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use control_api::error;
+use control_api::membership::HostRole;
+use metadata_store::Store;
+use serde::{Deserialize, Serialize};
+
+use crate::layout::{Layout, write_atomically};
+use crate::records;
+
+/// The port on which a host's gateway listens by default.
+pub const DEFAULT_PORT: u16 = 5480;
+/// The host that has invited the first other one. A storage node or an instance that names no host runs there.
+pub const FIRST_HOST: &str = "host-1";
+/// The prefix of the hosts' keys in the metadata store. The host's name follows.
+pub const MEMBERS: &str = "hosts/members/";
+
+/// One host's record. Unknown fields are ignored, because adjacent releases run side by side during an upgrade.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Host {
+    /// `a`, `b` or `c`.
+    pub zone: String,
+    /// The name or address under which other hosts reach it, without a port or brackets.
+    pub address: String,
+    /// The port of its gateway.
+    pub port: u16,
+    /// The kinds of daemons that it runs.
+    pub roles: BTreeSet<HostRole>,
+    /// Its segments and instances are being moved to other hosts, and it gets no new ones.
+    #[serde(default)]
+    pub is_draining: bool,
+}
+
+/// The content of `DIR/hosts.json`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Hosts {
+    /// The name of this host.
+    pub own: String,
+    /// All hosts by name, such as `host-2`. A name is never used again.
+    pub members: BTreeMap<String, Host>,
+}
+
+/// The name of the host of a storage node or an instance, from the `host` field of its entry.
+pub fn name_of(host: &Option<String>) -> &str {
+    host.as_deref().unwrap_or(FIRST_HOST)
+}
+
+/// Whether a storage node or an instance with this `host` field runs here.
+pub fn is_local(hosts: Option<&Hosts>, host: &Option<String>) -> bool {
+    hosts.is_none_or(|hosts| hosts.own == name_of(host))
+}
+
+/// The hosts according to the metadata store.
+pub fn read_members(store: &dyn Store) -> Result<BTreeMap<String, Host>> {
+    let entries = records::read(store, MEMBERS)?.into_iter();
+    entries
+        .map(|entry| Ok((entry.key[MEMBERS.len()..].to_owned(), records::parse(&entry)?)))
+        .collect()
+}
+
+/// The local socket through which the gateway connects to a service of another host, such as `agent` or `control`.
+pub fn remote_socket(layout: &Layout, host: &str, service: &str) -> PathBuf {
+    layout.directory().join("run").join(format!("{host}.{service}"))
+}
+
+impl Hosts {
+    /// `None` on a single host.
+    pub fn load(layout: &Layout) -> Result<Option<Hosts>> {
+        let path = file(layout);
+        let text = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            text => text.with_context(|| format!("read {}", path.display()))?,
+        };
+        let invalid = || error!(InvalidConfiguration, "{} cannot be understood", path.display());
+        serde_json::from_slice(&text).map(Some).with_context(invalid)
+    }
+
+    /// Replaces the file.
+    pub fn store(&self, layout: &Layout) -> Result<()> {
+        write_atomically(&file(layout), &serde_json::to_vec_pretty(self)?)
+    }
+
+    /// Whether this host has the role. A host that was removed has none.
+    pub fn has_role(&self, role: HostRole) -> bool {
+        self.members.get(&self.own).is_some_and(|own| own.roles.contains(&role))
+    }
+
+    /// All hosts but this one.
+    pub fn others(&self) -> impl Iterator<Item = (&String, &Host)> {
+        self.members.iter().filter(|(name, _)| **name != self.own)
+    }
+}
+
+fn file(layout: &Layout) -> PathBuf {
+    layout.home().directory().join("hosts.json")
+}
