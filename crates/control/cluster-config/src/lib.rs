@@ -21,4 +21,5 @@ pub mod probe;
 pub mod records;
 pub mod settings_bundle;
 pub mod setup;
+pub mod shared_files;
 pub mod validation;

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::files::make_folder;
+pub(crate) use relocation::is_free;
 
 /// In a backup, the entry of this name holds the path of the cluster's directory.
 const ORIGIN_ENTRY: &str = "/";
@@ -69,6 +70,11 @@ impl Bundle {
             files,
             omitted: BTreeMap::new(),
         }
+    }
+
+    /// The names of its files, as in [`Files`].
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Path> {
+        self.files.keys().map(PathBuf::as_path)
     }
 
     /// The entries that a backup stores.

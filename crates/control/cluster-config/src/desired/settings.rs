@@ -1,6 +1,7 @@
 //! A cluster's settings files and its backup policy, as versioned records in the metadata store.
 //!
 //! On one host the files are what operators edit and what daemons read. The store follows them, and never gets a backup's credentials.
+//! With several hosts, [`shared_files`] takes the place of these records.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -13,14 +14,16 @@ use metadata_store::{Store, Transaction};
 use serde::{Deserialize, Serialize};
 
 use super::prefix_of;
+use crate::hosts::Hosts;
 use crate::layout::{Cluster, Layout};
+use crate::shared_files::{self, BACKUP_SETTINGS};
+pub use crate::shared_files::{differences, forget, is_complete, synchronize};
 use crate::{engines, records};
 
 /// A longer file is recorded without its text.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 /// Keeps a transaction below etcd's limit of 128 operations.
 const FILES_PER_TRANSACTION: usize = 32;
-const BACKUP_FILE: &str = "secrets/backup.json";
 
 /// One version of a settings file.
 #[derive(Serialize, Deserialize)]
@@ -46,7 +49,7 @@ fn files(cluster: &Cluster) -> Vec<String> {
 
 /// When each file that the store follows was changed last. While these are equal, there is nothing to publish.
 pub fn stamps(layout: &Layout, cluster: &Cluster) -> Vec<Option<SystemTime>> {
-    let names = files(cluster).into_iter().chain([BACKUP_FILE.to_owned()]);
+    let names = files(cluster).into_iter().chain([BACKUP_SETTINGS.to_owned()]);
     let paths = names
         .map(|name| layout.directory().join(name))
         .chain([layout.cluster_file()]);
@@ -57,6 +60,9 @@ pub fn stamps(layout: &Layout, cluster: &Cluster) -> Vec<Option<SystemTime>> {
 
 /// Gives the store the files and the backup policy that have changed.
 pub fn publish(layout: &Layout, cluster: &Cluster) -> Result<()> {
+    if Hosts::load(layout)?.is_some() {
+        return Ok(());
+    }
     let (store, prefix) = (layout.store()?, prefix_of(&cluster.identity.id) + "settings/");
     let entries = records::read(&store, &prefix)?.into_iter();
     let mut stored = BTreeMap::from_iter(entries.map(|entry| (entry.key.clone(), entry)));
@@ -98,6 +104,9 @@ pub fn publish(layout: &Layout, cluster: &Cluster) -> Result<()> {
 
 /// The version of each settings file in the store, by its name.
 pub fn versions(store: &dyn Store, id: &str) -> Result<BTreeMap<String, u64>> {
+    if let Some(shared) = shared_files::versions(store, id)? {
+        return Ok(shared);
+    }
     let prefix = prefix_of(id) + "settings/";
     let mut versions = BTreeMap::new();
     for entry in records::read(store, &prefix)? {
@@ -109,6 +118,14 @@ pub fn versions(store: &dyn Store, id: &str) -> Result<BTreeMap<String, u64>> {
 
 /// The backup policy in the store.
 pub fn backup_policy(store: &dyn Store, id: &str) -> Result<Option<BackupPolicy>> {
+    if shared_files::versions(store, id)?.is_some() {
+        let parse = |bytes: Vec<u8>| {
+            serde_json::from_slice(&bytes)
+                .ok()
+                .context("the backup's settings cannot be decoded")
+        };
+        return shared_files::stored(store, id, BACKUP_SETTINGS)?.map(parse).transpose();
+    }
     Ok(records::get(store, &(prefix_of(id) + "backup"))?.map(|(policy, _)| policy))
 }
 
@@ -123,7 +140,7 @@ fn policy_in_file(layout: &Layout) -> Result<Option<BackupPolicy>> {
             .ok()
             .context("the backup's settings cannot be decoded")
     };
-    let file = read_optional(layout.directory().join(BACKUP_FILE))?
+    let file = read_optional(layout.directory().join(BACKUP_SETTINGS))?
         .map(parse)
         .transpose()?;
     Ok(file.map(|file| file.value))

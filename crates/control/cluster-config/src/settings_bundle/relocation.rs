@@ -13,12 +13,14 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 13] = [
+const RESERVED: [&str; 15] = [
     "bin",
     "cluster.json",
     "clusters",
     "config",
     "control",
+    "etcd",
+    "hosts.json",
     "instances",
     "lib",
     "log",
@@ -233,7 +235,7 @@ impl<'a> Relocation<'a> {
 }
 
 /// Whether a file of this name is inside the cluster's directory, and not in a place that Borealis uses.
-fn is_free(name: &Path) -> bool {
+pub(crate) fn is_free(name: &Path) -> bool {
     let is_plain = name.components().all(|part| matches!(part, Component::Normal(_)));
     is_plain
         && name
