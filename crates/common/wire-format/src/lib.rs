@@ -16,6 +16,7 @@ pub mod feed;
 pub mod final_pages;
 pub mod frame;
 pub mod handover;
+pub mod lease;
 pub mod log;
 pub mod message;
 mod message_codec;

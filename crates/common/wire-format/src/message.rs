@@ -12,6 +12,7 @@ use bytes::Bytes;
 use timeline::Path;
 use units::{EngineId, Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind, VolumeId, Zone};
 
+use crate::lease::{Grant, LeaseStatus};
 use crate::log::{Flushes, LogAsked, LogPart};
 pub use crate::status::{NodeStatus, ScrubStatus, SegmentHealth, SegmentStatus};
 pub use crate::versions::{Outline, VersionCursor, Versions, VersionsAsked};
@@ -236,6 +237,18 @@ pub enum Request {
     },
     /// As [`Request::FillSegment`], but the node fetches the blocks by itself, later.
     OutlineSegment { segment: SegmentId, outline: Box<Outline> },
+    /// Grant the read lease for another term. The writer reports the volume's time once it knows it.
+    RenewLease {
+        segment: SegmentId,
+        epoch: Epoch,
+        volume_time_us: Option<u64>,
+    },
+    /// Report when the node's segments of group 0 last heard the volume's writer.
+    LeaseStatus { volume: VolumeId },
+    /// The writer of exactly this epoch answers no more reads. Answered like [`Request::LeaseStatus`].
+    ReleaseLease { volume: VolumeId, epoch: Epoch },
+    /// List the members of the segment's group. A reader checks a saved descriptor against them.
+    ListMembers { segment: SegmentId },
 }
 
 impl Request {
@@ -261,9 +274,26 @@ impl Request {
             | Request::ReadFlushes { segment, .. }
             | Request::FillSegment { segment, .. }
             | Request::OutlineSegment { segment, .. }
+            | Request::RenewLease { segment, .. }
+            | Request::ListMembers { segment }
             | Request::ReadFlushHeader { segment, .. } => Some(*segment),
-            Request::Status | Request::VolumeStatus { .. } | Request::Scrub => None,
+            Request::Status
+            | Request::VolumeStatus { .. }
+            | Request::Scrub
+            | Request::LeaseStatus { .. }
+            | Request::ReleaseLease { .. } => None,
         }
+    }
+
+    /// Whether the node answers from its segments' memory, without waiting for the disk.
+    pub fn is_answered_from_memory(&self) -> bool {
+        matches!(
+            self,
+            Request::RenewLease { .. }
+                | Request::LeaseStatus { .. }
+                | Request::ReleaseLease { .. }
+                | Request::ListMembers { .. }
+        )
     }
 }
 
@@ -403,4 +433,10 @@ pub enum Response {
     Flushes(Flushes),
     /// The versions are written.
     SegmentFilled,
+    /// The read lease is granted.
+    LeaseGranted(Grant),
+    /// One entry for each voting segment of group 0 on the node.
+    LeaseStatus(Vec<LeaseStatus>),
+    /// The members that the epoch holder last installed.
+    Members(Vec<SegmentId>),
 }

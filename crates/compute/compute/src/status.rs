@@ -93,6 +93,9 @@ pub struct InstanceStatus {
     /// Of a reader whose server runs: whether it receives the writer's log.
     #[serde(default)]
     pub hears_writer: Option<bool>,
+    /// Of a writer on several hosts: whether it holds the read lease. Without it, statements wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holds_lease: Option<bool>,
     /// Log received from the server and not durable yet, in bytes.
     pub in_flight_bytes: u64,
     /// Bytes of all relation forks in the volume.

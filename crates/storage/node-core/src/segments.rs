@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use page_store::{Horizon, JournalEntry, PageStore, RecoveredBatch, RecoveredSegment};
 use segment::{CopySlots, Effect, Forgets, Link, PartId, RepairStep, Segment, SegmentState, StateError, Taken};
-use units::{Position, SegmentId, VolumeId};
+use units::{Epoch, GroupId, Position, SegmentId, VolumeId};
 use wire_format::message::{Refusal, Request, Response};
 
 use crate::engines::Engines;
@@ -144,6 +144,61 @@ impl Segments {
             }
         }
         group_commit.take(id, effects, Some(reply));
+    }
+
+    /// Decides a request for which [`Request::is_answered_from_memory`] holds. It wakes no segment.
+    pub fn answer_from_memory(
+        &mut self,
+        now: Duration,
+        node_time_us: u64,
+        request: &Request,
+    ) -> Result<Response, Refusal> {
+        match *request {
+            Request::RenewLease {
+                segment,
+                epoch,
+                volume_time_us,
+            } => {
+                let segment = self.all.get_mut(&segment).ok_or(Refusal::UnknownSegment { segment })?;
+                segment
+                    .renew_lease(now, node_time_us, epoch, volume_time_us)
+                    .map(Response::LeaseGranted)
+            }
+            Request::LeaseStatus { volume } => Ok(self.lease_status(now, volume, None)),
+            Request::ReleaseLease { volume, epoch } => Ok(self.lease_status(now, volume, Some(epoch))),
+            Request::ListMembers { segment } => {
+                let segment = self.all.get(&segment).ok_or(Refusal::UnknownSegment { segment })?;
+                Ok(Response::Members(segment.members()))
+            }
+            _ => Err(Refusal::Malformed {
+                what: "the request needs the disk".to_owned(),
+            }),
+        }
+    }
+
+    fn lease_status(&mut self, now: Duration, volume: VolumeId, released: Option<Epoch>) -> Response {
+        let ids = self.by_volume.get(&volume).into_iter().flatten();
+        let statuses = ids.filter_map(|id| {
+            let segment = self
+                .all
+                .get_mut(id)
+                .filter(|segment| segment.group() == GroupId::LEAD)?;
+            if let Some(epoch) = released {
+                segment.release_lease(epoch);
+            }
+            segment.lease_status(now)
+        });
+        Response::LeaseStatus(statuses.collect())
+    }
+
+    /// Journals the durable positions that were announced since the segments last rested.
+    pub fn keep_durable<R>(&mut self, group_commit: &mut GroupCommit<R>) {
+        for id in self.rest.awake().difference(&group_commit.removed.clone()) {
+            let mut effects = Vec::new();
+            let segment = self.all.get_mut(id).expect("only a segment that is here is awake");
+            segment.keep_durable(&mut effects);
+            group_commit.take(*id, effects, None);
+        }
     }
 
     /// A peer answered a question for log or for its standing; `None`: it did not. The error says why it could not help: another one

@@ -16,6 +16,7 @@ mod catch_up;
 mod chain;
 mod copy_slots;
 mod effect;
+mod grants;
 mod segment;
 mod state;
 

@@ -7,6 +7,7 @@ mod fetching;
 mod fork;
 mod gossip;
 pub(crate) mod journal;
+mod lease;
 mod reads;
 pub(crate) mod repair;
 mod tail;
@@ -19,6 +20,7 @@ use wire_format::message::{Member, Promised, Refusal, Request, Response};
 use crate::catch_up::CatchUp;
 use crate::chain::{Chain, Link};
 use crate::effect::{Effect, Reach};
+use crate::grants::Grants;
 use crate::segment::copying::Copying;
 use crate::segment::gossip::Gossip;
 use crate::state::SegmentState;
@@ -40,6 +42,11 @@ pub struct Segment {
     floor_synced: Position,
     /// What a synced state says to be discarded.
     discarded_synced: Position,
+    /// The promise that a restart cannot undo.
+    promised_synced: Epoch,
+    /// The durable position in the last state that the shell was told to journal.
+    durable_kept: Position,
+    grants: Grants,
     vouches: bool,
     /// The shell has no room for log that nobody will ever acknowledge or read.
     crowded: bool,
@@ -110,6 +117,9 @@ impl Segment {
             floor_kept: state.floor,
             floor_synced: state.floor,
             discarded_synced: state.discarded,
+            promised_synced: state.promised,
+            durable_kept: state.durable,
+            grants: Grants::default(),
             crowded: false,
             forgone: None,
             chain: Chain::starting_at(state.complete),
@@ -145,6 +155,11 @@ impl Segment {
     /// The reign that it takes log of.
     pub fn epoch(&self) -> Epoch {
         self.state.path.epoch()
+    }
+
+    /// The segments of its group, itself among them.
+    pub fn members(&self) -> Vec<SegmentId> {
+        self.state.members.iter().map(|member| member.segment).collect()
     }
 
     /// What it promised.
@@ -220,9 +235,13 @@ impl Segment {
             | Request::FillSegment { .. }
             | Request::OutlineSegment { .. }
             | Request::ReadFlushHeader { .. } => self.permit(request).map(Effect::Read),
-            Request::Status | Request::VolumeStatus { .. } | Request::Scrub => {
-                Err(malformed("a question to the node, not to a segment"))
-            }
+            Request::Status
+            | Request::VolumeStatus { .. }
+            | Request::Scrub
+            | Request::RenewLease { .. }
+            | Request::LeaseStatus { .. }
+            | Request::ReleaseLease { .. }
+            | Request::ListMembers { .. } => Err(malformed("a question to the node, not to a segment")),
         };
         effects.push(answer.unwrap_or_else(|refusal| Effect::Answer(Response::Refused(refusal))));
         self.check();

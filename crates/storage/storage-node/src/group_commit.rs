@@ -200,6 +200,9 @@ fn tick(node: &Node, group_commit: &mut GroupCommit, forgets: Option<Forgets>) {
         let links: usize = segments.values().map(Segment::links_held).sum();
         LINKS_MAX < links || node.journal_retained_bytes_max < node.store.journal_bytes()
     };
+    if forgets.is_some() {
+        segments.keep_durable(group_commit);
+    }
     for standing in segments.tick(group_commit, node.now(), forgets, is_crowded) {
         standing.tell(&node.store);
     }

@@ -100,7 +100,7 @@ fn is_log(request: &Request) -> bool {
         request,
         Request::Status | Request::VolumeStatus { .. } | Request::Scrub | Request::TellStanding { .. }
     );
-    !(is_told || is_read(request))
+    !(is_told || request.is_answered_from_memory() || is_read(request))
 }
 
 fn note_end(connection: u64, error: &io::Error) {
@@ -238,6 +238,10 @@ async fn answer_all(
                 }
                 Request::TellStanding { segment } => {
                     reply.send(&served.node.standing(segment));
+                    true
+                }
+                request if request.is_answered_from_memory() => {
+                    reply.send(&served.node.answer_from_memory(&request));
                     true
                 }
                 request @ (Request::FetchVersions { .. }

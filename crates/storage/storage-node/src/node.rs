@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use node_core::{Engines, Segments};
 use page_store::{Opened, PageStore};
@@ -161,6 +161,14 @@ impl Node {
             Some(one) => Response::Standing(one.standing()),
             None => Response::Refused(Refusal::UnknownSegment { segment }),
         }
+    }
+
+    pub(crate) fn answer_from_memory(&self, request: &Request) -> Response {
+        let mut segments = self.segments();
+        let time_us = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64);
+        segments
+            .answer_from_memory(self.now(), time_us, request)
+            .unwrap_or_else(Response::Refused)
     }
 
     pub(crate) fn stopped(&self) -> Option<String> {

@@ -195,6 +195,12 @@ fn request() -> impl Strategy<Value = Request> {
         }),
         Just(Request::Status),
         Just(Request::Scrub),
+        (segment(), epoch(), any::<Option<u64>>()).prop_map(|(segment, epoch, volume_time_us)| Request::RenewLease {
+            segment,
+            epoch,
+            volume_time_us
+        }),
+        segment().prop_map(|segment| Request::ListMembers { segment }),
         (segment(), position(), position(), any::<u32>()).prop_map(|(segment, after, through, bytes_max)| {
             Request::FetchHistory {
                 segment,

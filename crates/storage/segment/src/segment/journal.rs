@@ -25,6 +25,7 @@ impl Segment {
         self.recyclable = self.state.complete;
         self.floor_synced = self.floor_kept;
         self.discarded_synced = self.state.discarded;
+        self.promised_synced = self.state.promised;
         self.forget_forgone();
         self.check();
     }
@@ -32,7 +33,15 @@ impl Segment {
     /// Has the shell journal the state.
     pub(crate) fn keep_state(&mut self, effects: &mut Vec<Effect>) {
         self.floor_kept = self.state.floor;
+        self.durable_kept = self.state.durable;
         effects.push(Effect::KeepState(self.state.encode()));
+    }
+
+    /// Journals the volume's durable position if it has advanced. A reader without a writer starts there, also after a restart.
+    pub fn keep_durable(&mut self, effects: &mut Vec<Effect>) {
+        if self.state.group == GroupId::LEAD && self.counts() && self.durable_kept != self.state.durable {
+            self.keep_state(effects);
+        }
     }
 
     /// Whether the shell's journal is over its limit. A copy that will never acknowledge anything again then takes no more
