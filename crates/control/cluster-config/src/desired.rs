@@ -8,6 +8,7 @@
 //! - The higher generation wins. So an interrupted change is completed, and a store that was lost or went back in time undoes nothing.
 
 pub mod settings;
+pub mod shared;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,9 @@ use crate::crash_points::{MIGRATION, crash_point};
 use crate::identity::Identity;
 use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry};
 use crate::records;
+pub use shared::update;
+
+const PREFIX: &str = "desired/";
 
 /// A cluster's own record.
 #[derive(Serialize, Deserialize)]
@@ -43,6 +47,8 @@ pub struct Head {
     reader_port: Option<u16>,
     additional: Option<Additional>,
     storage: Vec<StorageEntry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    successors: Vec<InstanceEntry>,
 }
 
 /// What the store has of one cluster, apart from its settings.
@@ -111,7 +117,7 @@ pub fn adopt(home: &Layout) -> Result<()> {
 }
 
 fn prefix_of(id: &str) -> String {
-    format!("desired/{id}/")
+    format!("{PREFIX}{id}/")
 }
 
 fn commit_to(store: &dyn Store, name: &str, cluster: &mut Cluster) -> Result<()> {
@@ -185,6 +191,7 @@ impl Stored {
             reader_port: cluster.reader_port,
             additional: cluster.further.clone(),
             storage: cluster.storage.clone(),
+            successors: cluster.successors.clone(),
         };
         let mut records = BTreeMap::from([(format!("{prefix}head"), serde_json::to_string(&head)?)]);
         for instance in cluster.instances.iter().filter(|instance| !instance.retired) {

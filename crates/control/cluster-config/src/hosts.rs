@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use control_api::error;
 use control_api::membership::HostRole;
-use metadata_store::Store;
+use metadata_store::{Entry, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Layout, write_atomically};
@@ -60,9 +60,13 @@ pub fn is_local(hosts: Option<&Hosts>, host: &Option<String>) -> bool {
 
 /// The hosts according to the metadata store.
 pub fn read_members(store: &dyn Store) -> Result<BTreeMap<String, Host>> {
-    let entries = records::read(store, MEMBERS)?.into_iter();
+    decode_members(&records::read(store, MEMBERS)?)
+}
+
+pub(crate) fn decode_members(entries: &[Entry]) -> Result<BTreeMap<String, Host>> {
     entries
-        .map(|entry| Ok((entry.key[MEMBERS.len()..].to_owned(), records::parse(&entry)?)))
+        .iter()
+        .map(|entry| Ok((entry.key[MEMBERS.len()..].to_owned(), records::parse(entry)?)))
         .collect()
 }
 
@@ -74,7 +78,7 @@ pub fn remote_socket(layout: &Layout, host: &str, service: &str) -> PathBuf {
 impl Hosts {
     /// `None` on a single host.
     pub fn load(layout: &Layout) -> Result<Option<Hosts>> {
-        let path = file(layout);
+        let path = layout.hosts_file();
         let text = match std::fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             text => text.with_context(|| format!("read {}", path.display()))?,
@@ -85,7 +89,7 @@ impl Hosts {
 
     /// Replaces the file.
     pub fn store(&self, layout: &Layout) -> Result<()> {
-        write_atomically(&file(layout), &serde_json::to_vec_pretty(self)?)
+        write_atomically(&layout.hosts_file(), &serde_json::to_vec_pretty(self)?)
     }
 
     /// Whether this host has the role. A host that was removed has none.
@@ -97,8 +101,4 @@ impl Hosts {
     pub fn others(&self) -> impl Iterator<Item = (&String, &Host)> {
         self.members.iter().filter(|(name, _)| **name != self.own)
     }
-}
-
-fn file(layout: &Layout) -> PathBuf {
-    layout.home().directory().join("hosts.json")
 }

@@ -116,6 +116,11 @@ impl Layout {
         self.directory.join("cluster.json")
     }
 
+    /// The list of the hosts, which a single host does not have.
+    pub fn hosts_file(&self) -> PathBuf {
+        self.home().directory.join("hosts.json")
+    }
+
     /// A daemon's settings.
     pub fn config_file(&self, name: &str) -> PathBuf {
         self.directory.join("config").join(format!("{name}.json"))

@@ -55,7 +55,7 @@ pub fn delete(store: &dyn Store, keys: &[String]) -> Result<()> {
     })
 }
 
-fn explain(error: StoreError) -> control_api::Error {
+pub(crate) fn explain(error: StoreError) -> control_api::Error {
     match error.is_unavailable() {
         true => error!(Unavailable, "{error}"; "`borealis status` shows whether the control process runs"),
         false => error!(Internal, "{error}"),

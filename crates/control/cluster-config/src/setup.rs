@@ -21,6 +21,7 @@ use volume::SegmentKinds;
 use crate::engine_name::EngineName;
 use crate::engines;
 use crate::files::{make_folder, remove_file, remove_folder};
+use crate::hosts::Hosts;
 use crate::identity::Identity;
 use crate::layout::{Additional, Cluster, FORMAT_VERSION, InstanceEntry, Layout, Ports, StorageEntry};
 use crate::place::Place;
@@ -94,6 +95,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         port,
         storage: Vec::new(),
         instances: Vec::new(),
+        successors: Vec::new(),
         reader_port: None,
         endpoints: Vec::new(),
         stopped: Vec::new(),
@@ -263,7 +265,8 @@ pub fn add_reader(layout: &Layout, cluster: &mut Cluster, tier: Option<u8>) -> R
     Ok(entry)
 }
 
-fn configure_like(layout: &Layout, entry: InstanceEntry, other: &str) -> Result<InstanceEntry> {
+/// Gives an instance the settings of another one.
+pub fn configure_like(layout: &Layout, entry: InstanceEntry, other: &str) -> Result<InstanceEntry> {
     let mut settings: InstanceConfig = configuration::read(layout, other)?;
     settings.name.clone_from(&entry.name);
     configuration::store(layout, &entry.name, &settings)?;
@@ -283,7 +286,9 @@ pub fn configure_instances(layout: &Layout, cluster: &Cluster, change: impl Fn(&
 /// Name and port of one more instance. It keeps its name, whichever role it gets later.
 fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
     let number = |entry: &InstanceEntry| entry.name.strip_prefix(stem)?.strip_prefix('-')?.parse::<u32>().ok();
-    let last = cluster.instances.iter().filter_map(number).max().unwrap_or(0);
+    let known = cluster.instances.iter().chain(&cluster.successors);
+    let last = known.filter_map(number).max().unwrap_or(0);
+    let hosts = cluster.layout.as_ref().map(Hosts::load).transpose()?.flatten();
     Ok(InstanceEntry {
         identity: Identity::new()?,
         name: format!("{stem}-{}", last + 1),
@@ -291,7 +296,7 @@ fn next_instance(cluster: &Cluster, stem: &str) -> Result<InstanceEntry> {
         retired: false,
         reader: false,
         tier: None,
-        host: None,
+        host: hosts.map(|hosts| hosts.own),
     })
 }
 

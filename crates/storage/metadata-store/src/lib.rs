@@ -38,6 +38,7 @@ mod requests;
 mod sampling;
 mod server;
 mod update;
+pub mod writers;
 
 pub use client::{Client, ControlError};
 pub use cluster::ABANDONED_VOLUMES_MAX;

@@ -75,3 +75,62 @@ fn a_store_that_went_back_in_time_undoes_nothing() -> Result<()> {
     assert!(records::read(&old_store, "")?.is_empty());
     Ok(())
 }
+
+fn update_on_host(store: &MemoryStore, file: &Cluster, mut change: impl FnMut(&mut Cluster)) -> Result<Cluster> {
+    let updated = shared::update_in(store, &Layout::new("unused".into()), file, |cluster| {
+        change(cluster);
+        Ok(())
+    });
+    Ok(updated?.0)
+}
+
+#[test]
+fn concurrent_changes_of_two_hosts_are_both_kept() -> Result<()> {
+    let (store, file, mut other) = (MemoryStore::default(), cluster(), Some(instance("c", true)));
+    let latest = update_on_host(&store, &file, |cluster| {
+        if let Some(other) = other.take() {
+            update_on_host(&store, &file, |cluster| cluster.instances.push(other.clone())).expect("it commits first");
+        }
+        cluster.forget_instance("b");
+    })?;
+    assert_eq!(roles(&latest.instances), [("a", false), ("c", true)]);
+    assert_eq!(latest.generation, 2);
+    Ok(())
+}
+
+#[test]
+fn the_named_writer_overrides_the_stored_roles_and_a_host_keeps_its_ports() -> Result<()> {
+    let (store, mut file) = (MemoryStore::default(), cluster());
+    update_on_host(&store, &file, |cluster| cluster.successors.push(instance("s", false)))?;
+    file.instances[1].port = 2;
+    let desired = &shared::Watcher::default().read(&store)?.clusters["c"];
+    let render = |named| {
+        desired
+            .render(&file, Some(named))
+            .expect("the store is ahead")
+            .instances
+    };
+    assert_eq!(roles(&render("b")), [("a", true), ("b", false)]);
+    assert_eq!(roles(&render("s")), [("b", true), ("s", false)]);
+    assert_eq!(roles(&render("unknown")), [("a", false), ("b", true)]);
+    assert_eq!(render("a")[1].port, 2);
+    file.generation = 2;
+    assert!(
+        desired.render(&file, Some("a")).is_none(),
+        "the store went back in time"
+    );
+    Ok(())
+}
+
+#[test]
+fn a_host_that_was_away_does_not_publish_a_removed_cluster() -> Result<()> {
+    let (store, mut watcher) = (MemoryStore::default(), shared::Watcher::default());
+    let file = update_on_host(&store, &cluster(), |_| ())?;
+    assert_eq!(watcher.read(&store)?.clusters.len(), 1);
+    shared::record_removal(&store, "c")?;
+    forget(&store, "c")?;
+    assert!(update_on_host(&store, &file, |_| ()).is_err());
+    let view = watcher.read(&store)?;
+    assert!(view.clusters.is_empty() && view.removed.contains("c"));
+    Ok(())
+}

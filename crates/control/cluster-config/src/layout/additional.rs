@@ -95,8 +95,18 @@ impl Cluster {
         self.further.as_ref().is_some_and(|further| further.is_created_empty)
     }
 
+    /// Refuses to remove or create `main` on several hosts. Its key in the metadata store is used again, so a host that completed
+    /// a removal late would discard the volume of the next `main`.
+    pub fn require_replaceable(&self, name: &str) -> Result<()> {
+        let has_hosts = self.layout.as_ref().is_some_and(|layout| layout.hosts_file().exists());
+        require!(name != FIRST_NAME || !has_hosts, Unsupported, "{name} cannot be removed or created on several hosts";
+            "`borealis cluster stop {name}` stops it, and clusters of other names have no such limit");
+        Ok(())
+    }
+
     /// Refuses the removal of a cluster that runs.
     pub fn require_removable(&self, name: &str) -> Result<()> {
+        self.require_replaceable(name)?;
         require!(!self.serves(), InvalidState, "{name} is running";
             "`borealis cluster stop {name}` stops it; then it can be removed");
         Ok(())

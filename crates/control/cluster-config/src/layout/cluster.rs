@@ -39,6 +39,9 @@ pub struct Cluster {
     pub storage: Vec<StorageEntry>,
     /// The instances, oldest first.
     pub instances: Vec<InstanceEntry>,
+    /// New instances that are prepared to replace the writer, at most one for each host. None runs until the metadata store names it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub successors: Vec<InstanceEntry>,
     /// Port of the reader endpoint, from the first reader on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reader_port: Option<u16>,
@@ -220,6 +223,27 @@ impl Cluster {
     /// The readers.
     pub fn readers(&self) -> impl Iterator<Item = &InstanceEntry> {
         self.instances.iter().filter(|instance| instance.reader)
+    }
+
+    /// Makes a reader or a successor the writer. The previous writer becomes a reader in the first case, and is removed in the
+    /// second. Returns `false`, and changes nothing, if the cluster has no such instance.
+    pub fn set_writer(&mut self, name: &str) -> bool {
+        let previous = self.writer().map(|writer| writer.name.clone());
+        if previous.as_deref() == Some(name) {
+            return true;
+        }
+        if self.readers().any(|reader| reader.name == name) {
+            for instance in self.instances.iter_mut().filter(|one| !one.retired) {
+                instance.reader = instance.name != name;
+            }
+        } else if let Some(successor) = self.successors.iter().find(|one| one.name == name).cloned() {
+            previous.iter().for_each(|previous| self.forget_instance(previous));
+            self.instances.push(successor);
+        } else {
+            return false;
+        }
+        self.successors.clear();
+        true
     }
 
     /// Removes an instance, and every mention of it.

@@ -56,6 +56,7 @@ pub fn check(home: &Layout, name: &str, port: Option<u16>) -> Result<()> {
         None => {}
     }
     let first = &clusters[0].1;
+    first.require_replaceable(name)?;
     if name != FIRST_NAME {
         home.next_additional(&Additional::unfinished(name, String::new(), ""))?;
     } else if port == Some(first.port) {
@@ -92,6 +93,16 @@ pub fn create(home: &Layout, name: &str, new: &NewCluster) -> Result<(Layout, Ve
     match fill(&layout, &mut cluster, new) {
         Ok(warnings) => Ok((layout, warnings)),
         Err(error) if layout.is_home() => vacate(&layout, &cluster).and(Err(error)),
+        Err(error) => remove_folder(layout.directory()).and(Err(error)),
+    }
+}
+
+/// Creates the folder of a cluster that another host has created. Its settings follow from the metadata store.
+pub fn receive(home: &Layout, additional: &Additional, render: impl FnOnce(Cluster) -> Cluster) -> Result<Layout> {
+    let (first, layout) = (Cluster::load(home)?, home.next_additional(additional)?);
+    let cluster = render(without_daemons(first.cluster, 0, first.ports));
+    match prepare(&layout).and_then(|()| cluster.store(&layout)) {
+        Ok(()) => Ok(layout),
         Err(error) => remove_folder(layout.directory()).and(Err(error)),
     }
 }
