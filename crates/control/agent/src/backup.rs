@@ -20,7 +20,7 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<Op
     require!(stage == Stage::Ready, InvalidState, "the cluster is being created or removed";
         "`borealis cluster list` shows its state");
     let (own, wanted) = (layout.clone(), settings.clone());
-    let warning = ask_store(move || repository::prepare(&own, &wanted)).await?;
+    let warning = super::blocking::run(move || repository::prepare(&own, &wanted)).await?;
     end_process(agent).await?;
     let stored = config::store(&layout, &settings);
     let mut agent = agent.borrow_mut();
@@ -35,15 +35,8 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<Op
 /// The storage nodes run as the agent's user, so they get a source only if the agent can read from it.
 pub(super) async fn keep_source(agent: &Shared, source: RestoreSource) -> Result<()> {
     let home = agent.borrow().layout.home();
-    ask_store(move || sources::keep(&home, &source)).await?;
+    super::blocking::run(move || sources::keep(&home, &source)).await?;
     Ok(())
-}
-
-/// On a thread that the agent's end does not wait for.
-async fn ask_store<T: Send + 'static>(ask: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let (tell, told) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || tell.send(ask()).is_ok());
-    told.await?
 }
 
 /// The backup repository is left unchanged.

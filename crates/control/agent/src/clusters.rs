@@ -43,37 +43,51 @@ pub(super) fn adopt_all(first: &Shared) -> Result<()> {
     clusters.iter().skip(1).try_for_each(|(layout, _)| adopt(first, layout))
 }
 
-fn adopt(first: &Shared, layout: &Layout) -> Result<()> {
-    let agent = Agent::new(layout, first.borrow().launcher.program.clone())?;
+pub(super) fn adopt(first: &Shared, layout: &Layout) -> Result<()> {
+    let agent = Agent::new(
+        layout,
+        first.borrow().launcher.program.clone(),
+        first.borrow().peers.clone(),
+    )?;
     let agent = Rc::new(RefCell::new(agent));
     tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
     first.borrow_mut().further.push(agent);
     Ok(())
 }
 
-fn named(first: &Shared, name: &str) -> Result<Shared> {
+pub(super) fn named(first: &Shared, name: &str) -> Result<Shared> {
     let is_meant = |agent: &Shared| agent.borrow().layout.name() == name && agent.borrow().cluster.exists();
     let found = super::all(first).into_iter().find(is_meant);
     found.with_context(|| error!(NotFound, "there is no cluster {name:?}"; "`borealis cluster list` shows them"))
 }
 
+/// The cluster that a request is for.
+pub(super) fn addressed(first: &Shared, envelope: &Envelope) -> Result<Shared> {
+    envelope
+        .cluster
+        .as_ref()
+        .map_or_else(|| Ok(first.clone()), |name| named(first, name))
+}
+
 /// Carries a request out, for the cluster that it names or for the host.
-pub(super) async fn carry_out(first: &Shared, Envelope { cluster, request }: Envelope) -> Result<Value> {
-    let agent = cluster.map_or_else(|| Ok(first.clone()), |name| named(first, &name))?;
+pub(super) async fn carry_out(first: &Shared, envelope: Envelope) -> Result<Value> {
+    let (agent, Envelope { request, is_local, .. }) = (addressed(first, &envelope)?, envelope);
     let common: Vec<String> = {
         let first = first.borrow();
         let common = first.components.iter().filter(|one| !OWN_KINDS.contains(&one.kind));
-        common.map(|one| one.name.clone()).collect()
+        let nodes = first.cluster.storage.iter().map(|node| node.name.clone());
+        common.map(|one| one.name.clone()).chain(nodes).collect()
     };
     match &request {
         AgentRequest::ClusterAdd { name, new } => json(add(first, name, new).await?),
         AgentRequest::ClusterStart { name } => json(switch(&named(first, name)?, false).await?),
         AgentRequest::ClusterStop { name } => json(switch(&named(first, name)?, true).await?),
         AgentRequest::ClusterRemove { name } => json(remove(first, &named(first, name)?).await?),
-        AgentRequest::List if !Rc::ptr_eq(first, &agent) => {
-            let mut listed = requests::list(&first.borrow());
+        AgentRequest::List if Rc::ptr_eq(first, &agent) => json(requests::list(&first.borrow(), is_local)),
+        AgentRequest::List => {
+            let mut listed = requests::list(&first.borrow(), is_local);
             listed.retain(|one| common.contains(&one.name));
-            listed.extend(requests::list(&agent.borrow()));
+            listed.extend(requests::list(&agent.borrow(), is_local));
             json(listed)
         }
         AgentRequest::AzFail { .. }
@@ -116,7 +130,25 @@ async fn add(first: &Shared, name: &str, new: &NewCluster) -> Result<Vec<String>
     let hint = || error!(Unavailable, "register {name}"; "`borealis start control` starts the control process");
     control.add_cluster().await.with_context(hint)?;
     agent.borrow_mut().synchronize()?;
+    place_first_instance(&mut agent.borrow_mut())?;
     Ok(warnings)
+}
+
+/// The first instance runs on the host that has created the cluster, unless that cannot take it.
+fn place_first_instance(agent: &mut Agent) -> Result<()> {
+    let is_unplaced = agent.hosts.is_some() && agent.cluster.stage() == Stage::Unfinished;
+    let host = agent.cluster.writer().and_then(|writer| writer.host.as_deref());
+    if !is_unplaced || agent.host_for_instance(host).is_ok() {
+        return Ok(());
+    }
+    let host = agent.host_for_instance(None)?;
+    agent.change(|cluster| {
+        cluster
+            .instances
+            .iter_mut()
+            .for_each(|instance| instance.host.clone_from(&host));
+        Ok(())
+    })
 }
 
 /// A cluster was created in the top directory, which had none.
@@ -159,7 +191,7 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
 }
 
 /// Ends the cluster's own daemons in order, and changes it before any starts again.
-async fn end_own(agent: &Shared, then: impl FnOnce(&mut Cluster)) -> Result<()> {
+async fn end_own(agent: &Shared, then: impl Fn(&mut Cluster)) -> Result<()> {
     let is_busy = agent.borrow().failing_over || agent.borrow().switching;
     require!(!is_busy, Busy, "the cluster is failing over, stopping or starting"; "try again in a moment");
     agent.borrow_mut().switching = true;
@@ -203,6 +235,9 @@ pub(super) async fn finish_removal(first: &Shared, agent: &Shared) -> Result<()>
     let is_it = |agent: &Shared| agent.borrow().cluster.exists() && agent.borrow().cluster.identity.id == id;
     if !super::all(first).iter().any(is_it) {
         return Ok(());
+    }
+    if agent.borrow().hosts.is_some() {
+        desired::shared::record_removal(&layout.store()?, &id)?;
     }
     desired::forget(&layout.store()?, &id)?;
     crash_point("agent-cluster-remove");

@@ -11,7 +11,7 @@ use planner::ProcessState;
 use rustix::fs::{MemfdFlags, Mode, OFlags, memfd_create};
 use supervision::{Process, RestartRule};
 
-use cluster_config::daemon::Kind;
+use cluster_config::daemon::{Kind, Listed};
 use cluster_config::frozen;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::arrival::mark_storage_running;
@@ -123,6 +123,18 @@ impl Component {
 
     pub(crate) fn is_alive(&self) -> bool {
         self.process().is_some()
+    }
+
+    /// Its state, as far as the watchdog knows it.
+    pub(crate) fn listed(&self, now: Duration) -> Listed {
+        Listed {
+            name: self.name.clone(),
+            pid: self.process().map(|process| process.pid()),
+            paused: self.paused,
+            stopped: self.stopped,
+            unresponsive: self.unresponsive.clone(),
+            failing: self.is_failing(now),
+        }
     }
 
     /// Whether an earlier agent started its process, so that no signal reports its exit.

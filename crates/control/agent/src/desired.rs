@@ -22,7 +22,10 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 impl Agent {
     /// Changes the cluster's desired state. After an error the agent acts as before.
-    pub(crate) fn change<T>(&mut self, change: impl FnOnce(&mut Cluster) -> Result<T>) -> Result<T> {
+    pub(crate) fn change<T>(&mut self, mut change: impl FnMut(&mut Cluster) -> Result<T>) -> Result<T> {
+        if self.hosts.is_some() {
+            return self.change_shared(change);
+        }
         let mut cluster = self.cluster.clone();
         let outcome = change(&mut cluster)?;
         if let Err(error) = desired::commit(&self.layout, &mut cluster) {
@@ -40,6 +43,9 @@ impl Agent {
 
     /// Applies what the store has and the file lacks, or publishes what the agent has changed by itself.
     pub(crate) fn synchronize(&mut self) -> Result<()> {
+        if self.layout.hosts_file().exists() {
+            return self.change_shared(|_| Ok(()));
+        }
         let Some(newer) = desired::synchronize(&self.layout, &self.cluster)? else {
             return Ok(());
         };
@@ -53,7 +59,11 @@ impl Agent {
             }
         }
         self.add_missing_instances();
-        // An instance reads only at its start whether it is to run a server.
+        self.follow_mode(&before)
+    }
+
+    /// Ends the cluster's daemons if it was stopped, started or removed. An instance reads only at its start whether it is to run a server.
+    pub(crate) fn follow_mode(&self, before: &Cluster) -> Result<()> {
         let is_removed = self.cluster.stage() == Stage::Removed;
         if is_removed || before.is_stopped != self.cluster.is_stopped {
             self.own_processes()
@@ -78,7 +88,7 @@ impl Agent {
 
     pub(crate) fn add_missing_instances(&mut self) {
         for instance in self.cluster.instances.clone() {
-            if !instance.retired && !self.components.iter().any(|one| one.name == instance.name) {
+            if !instance.retired && self.is_local(&instance.host) {
                 self.add(Kind::Instance, &instance.name);
             }
         }
@@ -104,6 +114,12 @@ pub(super) async fn keep_synchronized(first: Shared) {
         for agent in super::all(&first) {
             let agent = &mut *agent.borrow_mut();
             if agent.cluster.stage() == Stage::Removed {
+                continue;
+            }
+            if agent.layout.hosts_file().exists() {
+                if let Err(error) = agent.record_events() {
+                    tracing::warn!(cluster = agent.layout.name(), "event.record: {error:#}");
+                }
                 continue;
             }
             let (id, stamps) = (

@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use cluster_config::agent_protocol::FailedOver;
-use cluster_config::frozen;
 use cluster_config::layout::Stage;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::instance_status;
+use cluster_config::{frozen, hosts};
 use compute::status::{InstanceState, Role};
 use metadata_store::ControlError;
 use planner::failover::{Cause, Input, ServingReader, Step};
-use planner::{Change, Failover, StalePlan, Unfitness};
+use planner::{Assigned, Change, Failover, StalePlan, Unfitness};
 use rustix::process::Signal;
 use units::{ByteCount, Lsn};
 use wire_format::feed::Drain;
@@ -25,17 +25,51 @@ use super::write_quorum;
 /// A planned failover waits this long for a writer to shut down, and then replaces it as after a crash.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 const SHUTDOWN_POLL: Duration = Duration::from_millis(10);
+const READER_START_TIMEOUT: Duration = Duration::from_secs(30);
+const READER_START_POLL: Duration = Duration::from_millis(200);
 
 /// `borealis failover`.
 pub(super) async fn on_request(agent: &Shared, target: Option<String>) -> Result<FailedOver> {
+    begin(agent, Cause::Requested { target }).await
+}
+
+/// Hands the writer of a draining host over. Readers that have just left that host get the time to start.
+pub(super) async fn off_draining_host(agent: &Shared) -> Result<()> {
+    let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
+    let deadline = Instant::now() + READER_START_TIMEOUT;
+    for reader in cluster.readers().filter(|_| cluster.serves()) {
+        let is_available = async || {
+            let status = instance_status(&layout, &reader.name).await;
+            status.is_ok_and(|status| status.state == InstanceState::Available)
+        };
+        while Instant::now() < deadline && !is_available().await {
+            tokio::time::sleep(READER_START_POLL).await;
+        }
+    }
+    if agent.borrow().has_local_writer() {
+        on_request(agent, None).await?;
+    }
+    Ok(())
+}
+
+/// Runs a failover, unless another one or a restart is in progress on this host.
+pub(super) async fn begin(agent: &Shared, cause: Cause) -> Result<FailedOver> {
     let plan = planner::failover::admit(&agent.borrow().assigned()).map_err(explain)?;
     agent.borrow_mut().carry_out(&plan)?;
-    run(agent, Cause::Requested { target }).await
+    run(agent, cause).await
 }
 
 /// Runs the failover that the planner has begun after the writer's death. If no reader takes over, the writer is restarted.
-pub(super) async fn after_death(agent: &Shared) {
-    if let Err(error) = run(agent, Cause::WriterDied).await {
+pub(super) async fn after_death(agent: &Shared, assigned: Assigned) {
+    let cause = match assigned.writer.filter(|_| agent.borrow().hosts.is_some()) {
+        Some(writer) => Cause::WriterLost {
+            writer,
+            readers: assigned.readers.into_iter().collect(),
+            may_start_instance: false,
+        },
+        None => Cause::WriterDied,
+    };
+    if let Err(error) = run(agent, cause).await {
         tracing::warn!("writer.failover: it was not completed: {error:#}");
     }
 }
@@ -46,7 +80,7 @@ pub(super) async fn follow_store(agent: &Shared) {
         let agent = agent.borrow();
         let has_volume = agent.cluster.exists() && matches!(agent.cluster.stage(), Stage::Newborn | Stage::Ready);
         let may_differ = !agent.is_writer_confirmed || agent.cluster.readers().next().is_some();
-        if !has_volume || !may_differ {
+        if !has_volume || !may_differ || agent.hosts.is_some() {
             return;
         }
         (agent.layout.control(), agent.assigned())
@@ -72,7 +106,7 @@ pub(super) async fn follow_store(agent: &Shared) {
 async fn run(agent: &Shared, cause: Cause) -> Result<FailedOver> {
     let mut execution = Execution {
         agent,
-        is_automatic: cause == Cause::WriterDied,
+        is_automatic: !matches!(cause, Cause::Requested { .. }),
         held_since: None,
         shut_down: None,
     };
@@ -108,16 +142,12 @@ impl Execution<'_> {
                 Step::AskReader(name) => Input::Reader(self.ask_reader(&name).await),
                 Step::Drain(writer) => self.drain(&writer).await,
                 Step::ShutDown(writer) => self.shut_down(writer).await,
-                Step::ConfigureInstance => {
-                    let agent = &mut *self.agent.borrow_mut();
-                    let successor = agent.configure_successor()?;
-                    Input::Configured(agent.successor.insert(successor).name.clone())
-                }
+                Step::ConfigureInstance => Input::Configured(self.configure_instance(&previous)?),
                 Step::ReadWriter { after } => self.read_writer(after).await,
                 Step::NameWriter { name, replaces } => self.name_writer(&name, replaces.as_deref()).await?,
                 Step::Commit(plan) => {
                     let agent = &mut *self.agent.borrow_mut();
-                    agent.carry_out(&plan)?;
+                    agent.complete_failover(&plan, &previous)?;
                     let is_promotion = matches!(plan.changes[..], [Change::Promote(_)]);
                     return Ok(FailedOver {
                         writer: agent.last_writer().context("no instance is the writer")?,
@@ -141,7 +171,41 @@ impl Execution<'_> {
         verdict.map(Input::Quorum)
     }
 
+    fn configure_instance(&self, previous: &str) -> Result<String> {
+        let agent = &mut *self.agent.borrow_mut();
+        if agent.hosts.is_none() {
+            let successor = agent.configure_successor()?;
+            return Ok(agent.successor.insert(successor).name.clone());
+        }
+        // Only this host is known to reach the storage nodes, and only it has the unlogged tables of a writer that was stopped.
+        let own = agent.own_host().to_owned();
+        let was_stopped = agent.cluster.stopped.iter().any(|name| name == previous);
+        let stays = self.is_automatic || (was_stopped && agent.host_for_instance(Some(&own)).is_ok());
+        let host = if stays { None } else { agent.host_for_instance(None)? };
+        agent.record_successor(&host.unwrap_or(own))
+    }
+
+    fn check_host(&self, reader: &str) -> Result<(), Unfitness> {
+        let agent = self.agent.borrow();
+        let Some((hosts, reader)) = agent
+            .hosts
+            .as_ref()
+            .zip(agent.cluster.readers().find(|one| one.name == reader))
+        else {
+            return Ok(());
+        };
+        let host = hosts::name_of(&reader.host);
+        let is_draining = hosts.members.get(host).is_some_and(|host| host.is_draining);
+        Err(Unfitness::Host(match agent.incompatibility(host) {
+            Some(why) => format!("is not compatible: {why}"),
+            None if !agent.is_up(host) => "does not answer or is shutting down".to_owned(),
+            None if is_draining && !self.is_automatic => "is being drained".to_owned(),
+            None => return Ok(()),
+        }))
+    }
+
     async fn ask_reader(&self, name: &str) -> Result<ServingReader, Unfitness> {
+        self.check_host(name)?;
         let process = self.agent.borrow().component(name).and_then(Component::process);
         if let Some(why) = process.and_then(frozen::describe) {
             return Err(Unfitness::Frozen(why));
@@ -215,7 +279,12 @@ impl Execution<'_> {
     async fn name_writer(&self, name: &str, replaces: Option<&str>) -> Result<Input> {
         let (control, address) = {
             let agent = self.agent.borrow();
-            let mut instances = agent.cluster.instances.iter().chain(&agent.successor);
+            let mut instances = agent
+                .cluster
+                .instances
+                .iter()
+                .chain(&agent.cluster.successors)
+                .chain(&agent.successor);
             let instance = instances.find(|instance| instance.name == name);
             let port = instance.with_context(|| format!("{name} was removed meanwhile"))?.port;
             (agent.layout.control(), format!("127.0.0.1:{port}"))

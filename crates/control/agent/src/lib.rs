@@ -3,7 +3,9 @@
 //! The daemons outlive the agent, and the next agent adopts them.
 
 mod abandoned;
+mod assignment;
 mod backup;
+mod blocking;
 mod clusters;
 mod collection;
 mod component;
@@ -13,16 +15,20 @@ mod first_start;
 mod jobs;
 pub mod metrics;
 mod password;
+mod peers;
+mod placement;
 mod planning;
 mod readers;
+mod rendering;
 mod requests;
 mod restart;
+mod routing;
 mod storage;
 mod watchdog;
 mod write_quorum;
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -38,10 +44,11 @@ use telemetry::metrics::Scrape;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use cluster_config::agent_protocol::{Envelope, Reply};
+use cluster_config::agent_protocol::{AgentRequest, Envelope, Reply};
 use cluster_config::daemon::Kind;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::setup;
 use cluster_config::setup::arrival::{mark_at_rest, mark_running, mark_storage_at_rest};
@@ -51,6 +58,7 @@ use control_api::clusters::Event;
 use control_api::word;
 use control_api::{error, fail, require};
 use daemons::metrics_address;
+use peers::Peers;
 
 /// How often the daemons are observed. The agent learns of the exit of its own children at once.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -91,10 +99,25 @@ pub(crate) struct Agent {
     further: Vec<Rc<RefCell<Agent>>>,
     /// The events that the metadata store does not have yet. No failover waits for it.
     unrecorded: VecDeque<Event>,
+    /// `None` on a single host, where the following fields are unused.
+    pub(crate) hosts: Option<Hosts>,
+    peers: Peers,
+    /// The instances of all clusters on each host.
+    instances_counts: BTreeMap<String, usize>,
+    /// `cluster` includes every change that the metadata store had at this time.
+    rendered_at: Instant,
+    /// When this agent learned of the present writer.
+    writer_since: Instant,
+    /// The cluster's settings files have arrived on this host.
+    has_settings: bool,
+    /// The requests in progress that change the backup.
+    backup_changes_count: usize,
+    /// The daemons that are no longer assigned to this host, and since when.
+    exiting: Vec<(Component, Instant)>,
 }
 
 impl Agent {
-    fn new(layout: &Layout, program: PathBuf) -> Result<Agent> {
+    fn new(layout: &Layout, program: PathBuf, peers: Peers) -> Result<Agent> {
         let cluster = Cluster::load(layout)?;
         require!(cluster.is_current(), InvalidState, "the daemons of an earlier release have to be stopped first";
             "run `borealis down`, then `borealis up`");
@@ -112,11 +135,24 @@ impl Agent {
             switching: false,
             further: Vec::new(),
             unrecorded: VecDeque::new(),
+            hosts: Hosts::load(layout)?,
+            peers,
+            instances_counts: BTreeMap::new(),
+            rendered_at: Instant::now(),
+            writer_since: Instant::now(),
+            has_settings: true, //SETTINGS
+            backup_changes_count: 0,
+            exiting: Vec::new(),
             cluster,
         };
         if layout.is_home() {
             agent.add(Kind::Control, "control");
             agent.choose_metrics_address("agent");
+        }
+        if let Some(hosts) = &agent.hosts {
+            agent.peers.follow(&layout.home(), hosts);
+            agent.adopt_living()?;
+            return agent.assign_daemons().map(|()| agent);
         }
         let storage: Vec<String> = agent.cluster.storage.iter().map(|node| node.name.clone()).collect();
         storage.iter().for_each(|name| agent.add(Kind::Storage, name));
@@ -135,7 +171,11 @@ impl Agent {
         Ok(agent)
     }
 
+    /// Supervises a daemon, unless the agent does so already.
     pub(crate) fn add(&mut self, kind: Kind, name: &str) {
+        if self.component(name).is_some() {
+            return;
+        }
         self.choose_metrics_address(name);
         let stopped = self.cluster.stopped.iter().any(|stopped| stopped == name);
         self.components
@@ -153,13 +193,16 @@ impl Agent {
 
     /// Observes the daemons, and carries out the planner's answer. Returns whether a failover has begun, which the caller runs.
     fn look(&mut self) -> bool {
+        if let Err(error) = self.assign_daemons() {
+            tracing::error!("process.assign: {error:#}");
+        }
         let observed = self.observe();
         let plan = planner::plan(&self.desired(), &self.assigned(), &observed);
         if let Err(error) = self.carry_out(&plan) {
             tracing::error!("plan.apply: {error:#}");
         }
         let has_adopted = self.components.iter().any(Component::is_adopted);
-        self.is_settled = plan.changes.is_empty() && !self.failing_over && !has_adopted;
+        self.is_settled = plan.changes.is_empty() && !self.failing_over && !has_adopted && self.exiting.is_empty();
         plan.changes.contains(&Change::BeginFailover)
     }
 
@@ -225,7 +268,7 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
 
 async fn serve(layout: &Layout) -> Result<()> {
     let program = std::env::current_exe().context("the program's own path")?;
-    let agent = Rc::new(RefCell::new(Agent::new(layout, program)?));
+    let agent = Rc::new(RefCell::new(Agent::new(layout, program, Peers::default())?));
     clusters::adopt_all(&agent)?;
     // It may be one that is restored.
     tokio::task::spawn_local(first_start::attend(Rc::downgrade(&agent)));
@@ -258,6 +301,8 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
+    tokio::task::spawn_local(rendering::run(agent.clone()));
+    tokio::task::spawn_local(placement::run(agent.clone()));
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
@@ -275,10 +320,9 @@ async fn serve(layout: &Layout) -> Result<()> {
                 Ok((stream, _)) => {
                     let (agent, place) = (agent.clone(), places.clone().try_acquire_owned().ok());
                     tokio::task::spawn_local(async move {
-                        if let Err(error) = converse(stream, &agent, place.is_some()).await {
+                        if let Err(error) = converse(stream, &agent, place).await {
                             tracing::debug!(%error, "agent.disconnect");
                         }
-                        drop(place);
                     });
                 }
                 Err(error) => {
@@ -313,7 +357,8 @@ fn all(first: &Rc<RefCell<Agent>>) -> Vec<Rc<RefCell<Agent>>> {
 fn look(first: &Rc<RefCell<Agent>>) {
     for agent in all(first) {
         if agent.borrow_mut().look() {
-            tokio::task::spawn_local(async move { failover::after_death(&agent).await });
+            let assigned = agent.borrow().assigned();
+            tokio::task::spawn_local(async move { failover::after_death(&agent, assigned).await });
         }
     }
 }
@@ -327,16 +372,24 @@ async fn finish_failovers(first: Rc<RefCell<Agent>>) {
     }
 }
 
-async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, has_place: bool) -> Result<()> {
+async fn converse(stream: UnixStream, agent: &Rc<RefCell<Agent>>, place: Option<OwnedSemaphorePermit>) -> Result<()> {
     let (reader, mut writer) = stream.into_split();
     let mut line = String::new();
     let mut reader = BufReader::new(reader.take(ORDER_BYTES_MAX));
     tokio::time::timeout(ORDER_LIMIT, reader.read_line(&mut line)).await??;
     let answer = match serde_json::from_str::<Envelope>(&line) {
-        _ if !has_place => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
+        // The other hosts' agents stay connected, and must be answered however busy this one is.
+        Ok(Envelope {
+            request: AgentRequest::Reports,
+            ..
+        }) => {
+            drop(place);
+            return peers::serve(agent, reader.into_inner().into_inner(), writer).await;
+        }
+        _ if place.is_none() => Reply::Error(error!(Busy, "the agent is carrying out {ORDERS_MAX} requests";
             "wait until one is done, and try again")),
         Ok(envelope) => {
-            let outcome = clusters::carry_out(agent, envelope).await;
+            let outcome = routing::carry_out(agent, envelope).await;
             outcome.map_or_else(|error| Reply::Error(error.into()), Reply::Done)
         }
         // The parser's message may quote a secret.
@@ -355,6 +408,9 @@ fn look_up(agent: &Agent, scrape: &mut Scrape) {
         .further
         .iter()
         .for_each(|further| look_up(&further.borrow(), scrape));
+    for host in agent.host_names().filter(|_| agent.layout.is_home()) {
+        scrape.set(&metrics::HOST_REACHABLE, &[host], u64::from(agent.reaches(host)));
+    }
     for component in &agent.components {
         let name = match agent.layout.is_home() {
             true => component.name.clone(),

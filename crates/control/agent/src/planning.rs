@@ -1,8 +1,9 @@
 //! Describes a cluster to the [`planner`], and carries out its plans.
 //!
-//! Invariant: the roles of the instances change only in [`Agent::carry_out`], and only if the plan's generation is the current one.
+//! Invariant: on one host the roles of the instances change only in [`Agent::carry_out`], and only if the plan's generation is the
+//! current one. On several hosts they follow the metadata store ([`Agent::apply`]).
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_config::daemon::Kind;
@@ -23,16 +24,22 @@ const DEMOTION_DELAY: Duration = Duration::from_millis(300);
 
 impl Agent {
     pub(crate) fn desired(&self) -> Desired {
-        let daemon = |component: &Component| {
-            let instance = self.cluster.instances.iter().find(|one| one.name == component.name);
+        let daemon = |kind, name: &String, is_stopped, is_paused| {
+            let instance = self.cluster.instances.iter().find(|one| one.name == *name);
             let daemon = Daemon {
-                kind: daemon_kind(component.kind),
-                is_stopped: component.stopped,
-                is_paused: component.paused,
+                kind: daemon_kind(kind),
+                is_stopped,
+                is_paused,
                 promotion_tier: instance.and_then(|instance| instance.tier).unwrap_or(USUAL_TIER),
             };
-            (component.name.clone(), daemon)
+            (name.clone(), daemon)
         };
+        let local = self
+            .components
+            .iter()
+            .map(|one| daemon(one.kind, &one.name, one.stopped, one.paused));
+        let remote = self.remote_daemons().into_iter();
+        let remote = remote.map(|(kind, _, one)| daemon(kind, &one.name, one.stopped, one.paused));
         Desired {
             mode: match self.cluster.stage() {
                 _ if self.going_down => Mode::ShuttingDown,
@@ -42,7 +49,7 @@ impl Agent {
                 Stage::Newborn => Mode::Initializing,
                 Stage::Unfinished | Stage::Removed => Mode::Inactive,
             },
-            daemons: self.components.iter().map(daemon).collect(),
+            daemons: remote.chain(local).collect(),
             shuts_down_for_failover: self.cluster.engine.facts().shuts_down_for_failover,
         }
     }
@@ -95,6 +102,37 @@ impl Agent {
     pub(crate) fn configure_successor(&self) -> Result<InstanceEntry> {
         let last = self.last_writer().context("there is no instance")?;
         setup::configure_successor(&self.layout, &self.cluster, &last)
+    }
+
+    /// Records a new instance on this host for all hosts to see, unless an earlier failover has left one there. Returns its name.
+    pub(crate) fn record_successor(&mut self, host: &str) -> Result<String> {
+        let (layout, host) = (self.layout.clone(), Some(host.to_owned()));
+        let last = self.last_writer().context("there is no instance")?;
+        self.change(|cluster| {
+            if let Some(prepared) = cluster.successors.iter().find(|one| one.host == host) {
+                return Ok(prepared.name.clone());
+            }
+            let successor = setup::configure_successor(&layout, cluster, &last)?;
+            let (name, host) = (successor.name.clone(), host.clone());
+            cluster.successors.push(InstanceEntry { host, ..successor });
+            Ok(name)
+        })
+    }
+
+    /// Completes a failover after the store has recorded the name. On several hosts the roles may have followed already.
+    pub(crate) fn complete_failover(&mut self, plan: &Plan, previous: &str) -> Result<()> {
+        let (Some(_), [change @ (Change::Promote(writer) | Change::ReplaceWriter(writer))]) =
+            (&self.hosts, &plan.changes[..])
+        else {
+            return self.carry_out(plan);
+        };
+        if matches!(change, Change::Promote(_)) {
+            PROMOTIONS.increment();
+        }
+        self.note_writer_change(previous, writer);
+        let mut cluster = self.cluster.clone();
+        ensure!(cluster.set_writer(writer), "{writer} was removed meanwhile");
+        self.apply(cluster, Instant::now())
     }
 
     pub(crate) fn component(&self, name: &str) -> Option<&Component> {
@@ -171,7 +209,7 @@ impl Agent {
         }
     }
 
-    fn notify_instances(&mut self, previous_writer: &str) -> Result<()> {
+    pub(crate) fn notify_instances(&mut self, previous_writer: &str) -> Result<()> {
         for instance in self.components.iter_mut().filter(|one| one.kind == Kind::Instance) {
             if instance.name == previous_writer {
                 instance.demote(self.began.elapsed(), DEMOTION_DELAY);
@@ -209,7 +247,9 @@ pub(crate) fn explain(refusal: Refusal) -> Error {
         "`borealis reader list` shows the readers; omit --to, and the next writer is chosen automatically";
     const REPAIR: &str = "`borealis status` shows the storage nodes; start or replace those first";
     match &refusal {
-        Refusal::Busy => error!(Busy, "{refusal}"; "try again when `borealis status` shows the writer"),
+        Refusal::Busy | Refusal::Superseded(_) => {
+            error!(Busy, "{refusal}"; "try again when `borealis status` shows the writer")
+        }
         Refusal::NoWriteQuorum { .. } | Refusal::QuorumAtRisk { .. } => error!(Unavailable, "{refusal}"; "{REPAIR}"),
         Refusal::StoreUnavailable(_) => error!(Unavailable, "{refusal}";
             "`borealis start control` starts it, and `borealis logs control` shows what is wrong"),

@@ -1,7 +1,6 @@
 //! Adds and removes readers and custom endpoints. A request that is refused, or cannot be stored, changes nothing.
 
 use anyhow::Result;
-use cluster_config::daemon::Kind;
 use cluster_config::identity::Identity;
 use cluster_config::layout::{EndpointEntry, Selection};
 use cluster_config::setup::{self, ports};
@@ -11,10 +10,19 @@ use control_api::require;
 use super::Agent;
 
 /// Returns the reader's name.
-pub(super) fn add(agent: &mut Agent, tier: Option<u8>) -> Result<String> {
-    let layout = agent.layout.clone();
-    let entry = agent.change(|cluster| setup::add_reader(&layout, cluster, tier))?;
-    agent.add(Kind::Instance, &entry.name);
+pub(super) fn add(agent: &mut Agent, tier: Option<u8>, host: Option<&str>) -> Result<String> {
+    let (layout, host) = (agent.layout.clone(), agent.host_for_instance(host)?);
+    let entry = agent.change(|cluster| {
+        let entry = setup::add_reader(&layout, cluster, tier)?;
+        cluster
+            .instances
+            .last_mut()
+            .expect("the reader was added")
+            .host
+            .clone_from(&host);
+        Ok(entry)
+    })?;
+    agent.add_missing_instances();
     Ok(entry.name)
 }
 
@@ -31,6 +39,7 @@ pub(super) fn remove(agent: &mut Agent, name: &str) -> Result<()> {
     let is_down = components.any(|one| one.name == name && one.stopped && !one.is_alive());
     require!(is_down, Busy, "{name} was started again, or removed, meanwhile");
     agent.change(|cluster| {
+        validation::reader(cluster, name)?;
         cluster.forget_instance(name);
         Ok(())
     })?;
@@ -47,7 +56,7 @@ pub(super) fn add_endpoint(agent: &mut Agent, name: &str, members: Selection) ->
             identity: Identity::new()?,
             name: name.to_owned(),
             port,
-            members,
+            members: members.clone(),
         });
         Ok(port)
     })

@@ -35,7 +35,6 @@ pub(super) type Shared = Rc<RefCell<Agent>>;
 /// Carries out a request that concerns one cluster's daemons, or the host's if `agent` is the first cluster's.
 pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<Value> {
     match request {
-        AgentRequest::List => json(list(&agent.borrow())),
         AgentRequest::Kill { name } => json(kill(agent, &name).await?),
         AgentRequest::Stop { name } => json(stop(agent, &name).await?),
         AgentRequest::Start { name } => json(start(agent, &name)?),
@@ -45,7 +44,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::AzFail { zone: name } => json(zone(agent, &name, true)?),
         AgentRequest::AzRestore { zone: name } => json(zone(agent, &name, false)?),
         AgentRequest::Failover { to } => json(failover::on_request(agent, to).await?),
-        AgentRequest::ReaderAdd { tier } => json(readers::add(&mut agent.borrow_mut(), tier)?),
+        AgentRequest::ReaderAdd { tier, host } => json(readers::add(&mut agent.borrow_mut(), tier, host.as_deref())?),
         AgentRequest::ReaderRemove { name } => {
             readers::require_removable(&agent.borrow(), &name)?;
             stop(agent, &name).await?;
@@ -58,34 +57,47 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
         AgentRequest::StorageAdd { zone } => json(storage::add(agent, zone.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
-        AgentRequest::BackupTo { settings } => json(backup::begin(agent, *settings).await?),
+        AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),
         AgentRequest::Restore { way } => json(backup::keep_source(agent, *way).await?),
-        AgentRequest::BackupOff => json(backup::end(agent).await?),
+        AgentRequest::BackupOff => json(change_backup(agent, backup::end(agent)).await?),
         AgentRequest::Down => json(down(agent).await?),
-        AgentRequest::ClusterAdd { .. }
+        AgentRequest::List
+        | AgentRequest::Refresh
+        | AgentRequest::Reports
+        | AgentRequest::ClusterAdd { .. }
         | AgentRequest::ClusterStart { .. }
         | AgentRequest::ClusterStop { .. }
-        | AgentRequest::ClusterRemove { .. } => unreachable!("`clusters::carry_out` handles these"),
+        | AgentRequest::ClusterRemove { .. } => unreachable!("the callers handle these"),
     }
+}
+
+/// No backup process is assigned during the change, which ends the process and decides whether there is a next one.
+async fn change_backup<T>(agent: &Shared, change: impl Future<Output = T>) -> T {
+    agent.borrow_mut().backup_changes_count += 1;
+    let outcome = change.await;
+    agent.borrow_mut().backup_changes_count -= 1;
+    outcome
 }
 
 pub(super) fn json(result: impl serde::Serialize) -> Result<Value> {
     Ok(serde_json::to_value(result)?)
 }
 
-pub(super) fn list(agent: &Agent) -> Vec<Listed> {
+/// The daemons of this host, and unless `is_local` those of the others.
+pub(super) fn list(agent: &Agent, is_local: bool) -> Vec<Listed> {
     let listed = |component: &super::Component| Listed {
-        name: component.name.clone(),
-        pid: component.process().map(|process| process.pid()),
-        paused: component.paused,
-        stopped: component.stopped,
         unresponsive: component
             .process()
             .and_then(frozen::describe)
             .or(component.unresponsive.clone()),
-        failing: component.is_failing(agent.began.elapsed()),
+        ..component.listed(agent.began.elapsed())
     };
-    agent.components.iter().map(listed).collect()
+    let remote = agent
+        .remote_daemons()
+        .into_iter()
+        .filter(|_| !is_local)
+        .map(|(.., listed)| listed);
+    agent.components.iter().map(listed).chain(remote).collect()
 }
 
 /// The daemon behind a name; `writer` is the instance in that role.
@@ -268,7 +280,7 @@ fn zone(agent: &Shared, zone: &str, fail: bool) -> Result<Vec<String>> {
     if names.is_empty() {
         fail!(NotFound, "there is no zone {zone}; there are a, b and c");
     }
-    for name in &names {
+    for name in Vec::from_iter(names.iter().filter(|name| agent.component(name).is_some())) {
         set_stopped(&mut agent, name, fail);
         if fail && let Some(running) = process(&agent, name) {
             running.signal(Signal::KILL)?;

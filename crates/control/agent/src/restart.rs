@@ -57,7 +57,8 @@ async fn require_precondition(agent: &Shared, name: &str) -> Result<()> {
     }
 }
 
-async fn shut_down(agent: &Shared, name: &str) -> Result<()> {
+/// Lets an instance's transactions end, and ends a local daemon's process.
+pub(super) async fn shut_down(agent: &Shared, name: &str) -> Result<()> {
     let running = |component: &Component| Some((component.kind, component.process()?));
     let Some((kind, process)) = agent.borrow().component(name).and_then(running) else {
         return Ok(());

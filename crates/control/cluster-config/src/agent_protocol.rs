@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::backup::{BackupSettings, RestoreSource};
+use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
 
 /// Stopping everything without a quorum takes longest.
@@ -28,6 +29,10 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
 pub enum AgentRequest {
     /// Lists the daemons: `Vec<Listed>`.
     List,
+    /// Brings this host's files up to date with the metadata store: `()`.
+    Refresh,
+    /// Another host's agent asks for a line that describes this host, and for another one after each further line that it sends.
+    Reports,
     /// Sends SIGKILL to a daemon, or to the writer's server: [`Killed`].
     Kill { name: String },
     /// Stops a daemon until it is started by name: its name.
@@ -48,8 +53,8 @@ pub enum AgentRequest {
     StorageAdd { zone: Option<String> },
     /// Removes a storage node that has no segments: `()`.
     StorageRemove { name: String },
-    /// Adds a reader: its name.
-    ReaderAdd { tier: Option<u8> },
+    /// Adds a reader, on this host or on the one that the planner chooses: its name.
+    ReaderAdd { tier: Option<u8>, host: Option<String> },
     /// Removes a reader: `()`.
     ReaderRemove { name: String },
     /// Adds a custom endpoint: its port.
@@ -118,6 +123,9 @@ pub struct Envelope {
     /// `None` stands for the cluster in the top directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    /// The request is for the receiving host, which does not forward it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_local: bool,
     /// What is asked.
     #[serde(flatten)]
     pub request: AgentRequest,
@@ -169,24 +177,57 @@ pub struct FailedOver {
 
 /// Sends a request for the cluster of `layout`. `T` is the type that the request's variant names.
 pub fn ask<T: DeserializeOwned>(layout: &Layout, request: AgentRequest) -> Result<T> {
-    let mut stream = connect(layout)?;
+    let stream = connect(layout)?;
     let home = layout.home();
     require!(matches!(request, AgentRequest::List | AgentRequest::Down) || Cluster::load(&home)?.is_current(),
         Unsupported, "the daemons in {} belong to an earlier release", home.directory().display();
         "`borealis down` and `borealis up` upgrade them; until then, use {}/bin/borealis", home.directory().display());
+    exchange(stream, layout, None, request)
+}
+
+/// The same for the agent of one host, which may be this one. That agent carries the request out itself.
+pub fn ask_host<T: DeserializeOwned>(layout: &Layout, host: &str, request: AgentRequest) -> Result<T> {
+    let stream = match Hosts::load(layout)?.is_none_or(|hosts| hosts.own == host) {
+        true => connect(layout)?,
+        false => UnixStream::connect(remote_socket(&layout.home(), host, "agent")).context(silent_host(host))?,
+    };
+    exchange(stream, layout, Some(host), request)
+}
+
+/// The error for a host whose agent cannot be reached.
+pub fn silent_host(host: &str) -> Error {
+    error!(Unavailable, "the agent of {host} does not answer"; "`borealis host list` shows the state of the hosts")
+}
+
+fn exchange<T: DeserializeOwned>(
+    mut stream: UnixStream,
+    layout: &Layout,
+    host: Option<&str>,
+    request: AgentRequest,
+) -> Result<T> {
     stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     let cluster = (!layout.is_home()).then(|| layout.name().to_owned());
-    let mut envelope = serde_json::to_value(Envelope { cluster, request })?;
+    let mut envelope = serde_json::to_value(Envelope {
+        cluster,
+        is_local: host.is_some(),
+        request,
+    })?;
     if envelope.get("name").is_none() {
         // Earlier agents require the field.
         envelope["name"] = "".into();
     }
-    let silent = || error!(Unavailable, "the agent does not answer"; "`borealis logs agent` shows what it does");
+    let silent = || match host {
+        Some(host) => silent_host(host),
+        None => error!(Unavailable, "the agent does not answer"; "`borealis logs agent` shows what it does"),
+    };
     stream
         .write_all(format!("{envelope}\n").as_bytes())
         .with_context(silent)?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line).with_context(silent)?;
+    if line.is_empty() && host.is_some() {
+        return Err(silent().into());
+    }
     require!(!line.is_empty(), Unavailable, "the agent ended before it answered"; "`borealis up` starts it again");
     let other_release = || {
         error!(Unsupported, "the agent belongs to another release";

@@ -29,6 +29,15 @@ pub const STORE_RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub enum Cause {
     /// The writer's process has ended.
     WriterDied,
+    /// The writer has died or is [silent](crate::silence), and other hosts may be replacing it at the same time.
+    WriterLost {
+        /// That writer. The failover replaces no other.
+        writer: String,
+        /// The readers that may take over.
+        readers: Vec<String>,
+        /// A new instance takes over if none of them can.
+        may_start_instance: bool,
+    },
     /// An operator has asked for it.
     Requested {
         /// The reader to promote. Without one the planner chooses.
@@ -201,6 +210,7 @@ impl Failover {
             // Only a new server inherits the unlogged tables that a clean shutdown has left.
             Cause::Requested { target: None } if writer.is_some_and(|writer| writer.is_stopped) => Vec::new(),
             Cause::Requested { target: None } | Cause::WriterDied => assigned.readers.iter().collect(),
+            Cause::WriterLost { readers, .. } => readers.iter().collect(),
         };
         let candidate = |name: &String| Candidate {
             tier: desired
@@ -226,8 +236,15 @@ impl Failover {
         }
         let reader = choice.best.map(|(best, _)| best.name);
         match (&self.cause, &reader) {
-            (Cause::WriterDied, None) => Step::Abandon(Refusal::NoFitReader),
-            (Cause::WriterDied, Some(_)) => self.hand_over(reader, now),
+            (
+                Cause::WriterDied
+                | Cause::WriterLost {
+                    may_start_instance: false,
+                    ..
+                },
+                None,
+            ) => Step::Abandon(Refusal::NoFitReader),
+            (Cause::WriterDied | Cause::WriterLost { .. }, _) => self.hand_over(reader, now),
             (Cause::Requested { target: Some(_) }, None) => {
                 Step::Abandon(self.passed_over.pop().expect("the target was passed over"))
             }
@@ -273,6 +290,9 @@ impl Failover {
             Some(named) if named == naming.name => naming.commit(assigned),
             Some(named) if self.cause == Cause::WriterDied && assigned.readers.contains(&named) => {
                 Step::Commit(Plan::of(assigned, Change::Promote(named)))
+            }
+            Some(named) if matches!(&self.cause, Cause::WriterLost { writer, .. } if *writer != named) => {
+                Step::Abandon(Refusal::Superseded(named))
             }
             replaces => {
                 let name = naming.name.clone();

@@ -6,6 +6,7 @@ use units::{EngineId, SegmentId, SegmentKind, VolumeId, Zone};
 use volume::VolumeDescriptor;
 use volume::descriptor::MemberDescriptor;
 
+use crate::hosts::{Host, Instance, Placement};
 use crate::state::{Assigned, Daemon, DaemonKind, Desired, Mode};
 use crate::survey::QuorumSurvey;
 
@@ -52,7 +53,7 @@ pub(crate) fn stop(desired: &mut Desired, name: &str) {
     daemon(desired, name).is_stopped = true;
 }
 
-fn segment_on(node: &str) -> SegmentId {
+pub(crate) fn segment_on(node: &str) -> SegmentId {
     SegmentId::from_bytes([node.as_bytes()[1]; 16])
 }
 
@@ -75,4 +76,28 @@ pub(crate) fn answer(survey: &mut QuorumSurvey, voting: &[&str], silent: &[&str]
         survey.note_answer(node, Some(BTreeSet::from([segment_on(node)])));
     }
     silent.iter().for_each(|node| survey.note_answer(node, None));
+}
+
+/// Hosts whose names begin with their zones, and one instance on each of `instances`. The first one is the writer.
+pub(crate) fn placement(hosts: &[&str], instances: &[&str]) -> Placement {
+    let host = |name: &str| Host {
+        zone: name[..1].to_owned(),
+        is_eligible: true,
+        is_up: true,
+        instances_count: 0,
+    };
+    let instance = |(index, host): (usize, &&str)| Instance {
+        name: format!("i{index}"),
+        host: (*host).to_owned(),
+        tier: (0 < index).then_some(1),
+        is_placed: true,
+    };
+    Placement {
+        hosts: hosts.iter().map(|name| ((*name).to_owned(), host(name))).collect(),
+        instances: instances.iter().enumerate().map(instance).collect(),
+    }
+}
+
+pub(crate) fn host<'a>(placement: &'a mut Placement, name: &str) -> &'a mut Host {
+    placement.hosts.get_mut(name).expect("the placement has it")
 }

@@ -5,6 +5,7 @@
 //! - [`plan`] compares the desired, the assigned and the observed state of a cluster, and says what to start and when to fail over.
 //! - [`Failover`] takes one failover from the choice of a reader to the new name in the metadata store.
 //! - [`restart`] and [`storage`] admit planned steps, and [`QuorumSurvey`] confirms the quorums that they need.
+//! - [`hosts`] places instances on hosts, and [`silence`] decides when the writer of a silent host is replaced.
 //! - [`detector`] decides whether a daemon that is still alive has failed.
 //!
 //! The placement of segments is not decided here: only the holder of a volume's epoch may change it (`volume::placement`).
@@ -21,7 +22,9 @@ mod change;
 mod supervision;
 
 pub mod failover;
+pub mod hosts;
 pub mod restart;
+pub mod silence;
 pub mod storage;
 
 pub mod detector;

@@ -39,6 +39,9 @@ pub enum Refusal {
     /// No reader can take over from a writer that has died, so the writer is restarted.
     #[error("no reader can be promoted")]
     NoFitReader,
+    /// A concurrent failover has named this writer first.
+    #[error("another host has made {0} the writer")]
+    Superseded(String),
     /// The daemon to restart is not running normally.
     #[error("{0} is stopped, paused or restarting already")]
     NotActive(String),
@@ -67,6 +70,9 @@ pub enum Unfitness {
     /// It did not report its status.
     #[error("does not answer")]
     Silent,
+    /// Its host cannot take the writer. The text says why.
+    #[error("runs on a host that {0}")]
+    Host(String),
     /// It does not serve reads yet.
     #[error("is starting")]
     Starting,

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - An automatic failover begins only when the writer's process was seen to end. A frozen writer is killed first
-//!   ([`detector`](crate::detector)).
+//!   ([`detector`](crate::detector)). For the writer of another host, see [`silence`](crate::silence).
 //! - The name in the metadata store decides who the writer is. The roles follow it, also if the agent died in between.
 
 use crate::change::{Change, Plan};

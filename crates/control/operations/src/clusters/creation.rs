@@ -330,7 +330,7 @@ impl Creation {
         let cluster = lifecycle::start_writer(&layout)?;
         if let Content::Empty { readers_count } = self.content {
             for _ in cluster.readers().count()..readers_count {
-                ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None })?;
+                ask::<String>(&layout, AgentRequest::ReaderAdd { tier: None, host: None })?;
             }
         }
         let mut started = lifecycle::wait_for_endpoints(&layout)?;

@@ -36,7 +36,13 @@ impl Change for AddReader {
     fn apply(self, context: &Context<'_>) -> Result<ReaderAdded> {
         let (layout, cluster) = cluster_with_readers(context)?;
         validation::check_new_reader(&cluster, self.tier)?;
-        let name: String = agent_protocol::ask(&layout, AgentRequest::ReaderAdd { tier: self.tier })?;
+        let name: String = agent_protocol::ask(
+            &layout,
+            AgentRequest::ReaderAdd {
+                tier: self.tier,
+                host: None,
+            },
+        )?;
         wait_for_readers(&layout, [name.as_str()])?;
 
         let (cluster, daemons) = (Cluster::load(&layout)?, daemon::list(&layout)?);

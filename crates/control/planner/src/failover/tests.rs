@@ -182,3 +182,26 @@ fn an_automatic_failover_completes_an_interrupted_promotion() {
     script.readers = [("b", Err(Unfitness::Starting))].into();
     assert_eq!(script.run(Cause::WriterDied), r#"ask a, ask b: [Promote("b")]"#);
 }
+
+#[test]
+fn a_silent_writer_is_not_drained_and_only_one_host_replaces_it() {
+    let silent = |readers: &[&str], may_start_instance| Cause::WriterLost {
+        writer: "w".to_owned(),
+        readers: readers.iter().map(|name| (*name).to_owned()).collect(),
+        may_start_instance,
+    };
+    let mut script = Script::new(&["r1", "r2"]);
+    assert_eq!(script.run(silent(&[], false)), ": no reader can be promoted");
+    assert_eq!(
+        script.run(silent(&["r2"], false)),
+        r#"ask r2, name r2: [Promote("r2")]"#
+    );
+    assert_eq!(
+        script.run(silent(&["r1"], false)),
+        "ask r1: another host has made r2 the writer"
+    );
+    assert_eq!(
+        Script::new(&[]).run(silent(&[], true)),
+        r#"name new: [ReplaceWriter("new")]"#
+    );
+}

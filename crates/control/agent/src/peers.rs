@@ -1,0 +1,238 @@
+//! Exchanges reports with the agents of the other hosts. Reports are observations, and are never stored.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_config::agent_protocol::{AgentRequest, Envelope};
+use cluster_config::daemon::{Kind, Listed};
+use cluster_config::hosts::{self, Hosts, remote_socket};
+use cluster_config::layout::Layout;
+use compute::task::Task;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::time::{sleep, timeout};
+
+use super::Agent;
+use super::requests::Shared;
+
+/// How often each host is asked.
+pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
+/// A host that has been silent for this long counts as unreachable, and its connection is replaced.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
+const REPORT_BYTES_MAX: u64 = 4 << 20;
+
+/// What an agent reports. Unknown fields are ignored, because adjacent releases run side by side.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Report {
+    /// Its storage nodes, instances and backup processes, by the id of their cluster.
+    daemons: BTreeMap<String, Vec<Listed>>,
+    /// The hosts that it cannot reach.
+    unreachable: BTreeSet<String>,
+    is_shutting_down: bool,
+}
+
+struct Peer {
+    report: Option<Report>,
+    /// When the report was requested. Without one, when this agent began to ask.
+    asked_at: Instant,
+    _asking: Task,
+}
+
+/// The other hosts by name. The states of all clusters share it.
+#[derive(Clone, Default)]
+pub(crate) struct Peers(Rc<RefCell<BTreeMap<String, Peer>>>);
+
+impl Peers {
+    /// Asks exactly these hosts from now on.
+    pub(crate) fn follow(&self, home: &Layout, hosts: &Hosts) {
+        let mut peers = self.0.borrow_mut();
+        peers.retain(|name, _| hosts.members.contains_key(name));
+        for (name, _) in hosts.others() {
+            peers.entry(name.clone()).or_insert_with(|| Peer {
+                report: None,
+                asked_at: Instant::now(),
+                _asking: Task::spawn(
+                    self.clone()
+                        .keep_asking(name.clone(), remote_socket(home, name, "agent")),
+                ),
+            });
+        }
+    }
+
+    async fn keep_asking(self, host: String, socket: PathBuf) {
+        loop {
+            let mut has_answered = false;
+            let Err(error) = self.ask(&host, &socket, &mut has_answered).await;
+            if has_answered {
+                tracing::warn!(host, "host.disconnect: {error:#}");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn ask(&self, host: &str, socket: &Path, has_answered: &mut bool) -> Result<Infallible> {
+        let mut stream = BufReader::new(UnixStream::connect(socket).await?);
+        let envelope = Envelope {
+            cluster: None,
+            is_local: true,
+            request: AgentRequest::Reports,
+        };
+        stream.write_all(&serde_json::to_vec(&envelope)?).await?;
+        loop {
+            let (asked_at, mut line) = (Instant::now(), String::new());
+            stream.write_all(b"\n").await?;
+            timeout(SILENCE_MAX, (&mut stream).take(REPORT_BYTES_MAX).read_line(&mut line)).await??;
+            ensure!(!line.is_empty(), "the connection was closed");
+            if let Some(peer) = self.0.borrow_mut().get_mut(host) {
+                (peer.report, peer.asked_at) = (Some(serde_json::from_str(&line)?), asked_at);
+            }
+            if !std::mem::replace(has_answered, true) {
+                tracing::info!(host, "host.connect");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    fn read<T>(&self, host: &str, read: impl FnOnce(&Report) -> Option<T>) -> Option<T> {
+        read(self.0.borrow().get(host)?.report.as_ref()?)
+    }
+}
+
+/// Answers [`AgentRequest::Reports`] until the other agent stops asking.
+pub(crate) async fn serve(
+    first: &Shared,
+    mut requests: impl AsyncRead + Unpin,
+    mut replies: impl AsyncWrite + Unpin,
+) -> Result<()> {
+    loop {
+        let line = serde_json::to_string(&report(first))? + "\n";
+        timeout(SILENCE_MAX, replies.write_all(line.as_bytes())).await??;
+        timeout(SILENCE_MAX, requests.read_u8()).await??;
+    }
+}
+
+fn report(first: &Shared) -> Report {
+    let daemons = |agent: &Shared| {
+        let agent = agent.borrow();
+        let unique = agent
+            .components
+            .iter()
+            .filter(|one| matches!(one.kind, Kind::Storage | Kind::Instance | Kind::Backup));
+        let listed = unique.map(|one| one.listed(agent.began.elapsed()));
+        (agent.cluster.identity.id.clone(), listed.collect())
+    };
+    let agent = first.borrow();
+    Report {
+        daemons: super::all(first).iter().map(daemons).collect(),
+        unreachable: agent
+            .host_names()
+            .filter(|host| !agent.reaches(host))
+            .map(str::to_owned)
+            .collect(),
+        is_shutting_down: agent.going_down,
+    }
+}
+
+impl Agent {
+    /// All hosts, including this one. A single host has no name.
+    pub(crate) fn host_names(&self) -> impl Iterator<Item = &str> {
+        self.hosts
+            .iter()
+            .flat_map(|hosts| hosts.members.keys())
+            .map(String::as_str)
+    }
+
+    pub(crate) fn own_host(&self) -> &str {
+        self.hosts.as_ref().map_or(hosts::FIRST_HOST, |hosts| &hosts.own)
+    }
+
+    /// Whether a storage node or an instance with this `host` field runs here.
+    pub(crate) fn is_local(&self, host: &Option<String>) -> bool {
+        hosts::is_local(self.hosts.as_ref(), host)
+    }
+
+    pub(crate) fn has_local_writer(&self) -> bool {
+        self.hosts.is_none() || self.cluster.writer().is_some_and(|writer| self.is_local(&writer.host))
+    }
+
+    /// The age of a host's last report. A host that was removed has been silent for ever.
+    pub(crate) fn silence_of(&self, host: &str) -> Duration {
+        match self.peers.0.borrow().get(host) {
+            _ if host == self.own_host() => Duration::ZERO,
+            Some(peer) => peer.asked_at.elapsed(),
+            None => Duration::MAX,
+        }
+    }
+
+    pub(crate) fn reaches(&self, host: &str) -> bool {
+        self.silence_of(host) < SILENCE_MAX
+    }
+
+    /// Whether a host has answered recently, and is not shutting down.
+    pub(crate) fn is_up(&self, host: &str) -> bool {
+        match host == self.own_host() {
+            true => !self.going_down,
+            false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_shutting_down)) == Some(false),
+        }
+    }
+
+    /// Whether a host reports that it cannot reach another one that this host reaches.
+    pub(crate) fn is_partitioned(&self, host: &str) -> bool {
+        let unreachable = self.peers.read(host, |report| Some(report.unreachable.clone()));
+        unreachable.iter().flatten().any(|other| self.reaches(other))
+    }
+
+    /// Whether this host does the work that one host does for all. During a partition two hosts may believe so.
+    pub(crate) fn is_coordinator(&self) -> bool {
+        let reachable = self.host_names().filter(|host| self.reaches(host));
+        self.hosts.is_none() || planner::hosts::coordinator(reachable) == Some(self.own_host())
+    }
+
+    /// The cluster's daemons on other hosts, each with its host, as last reported.
+    pub(crate) fn remote_daemons(&self) -> Vec<(Kind, &str, Listed)> {
+        let nodes = self
+            .cluster
+            .storage
+            .iter()
+            .map(|one| (Kind::Storage, one.name.as_str(), &one.host));
+        let instances = self.cluster.instances.iter().filter(|one| !one.retired);
+        let instances = instances.map(|one| (Kind::Instance, one.name.as_str(), &one.host));
+        let backup = self
+            .cluster
+            .writer()
+            .map(|writer| (Kind::Backup, backup_service::NAME, &writer.host));
+        let mut daemons = Vec::new();
+        for (kind, name, host) in nodes
+            .chain(instances)
+            .chain(backup)
+            .filter(|(.., host)| !self.is_local(host))
+        {
+            let (host, id) = (hosts::name_of(host), &self.cluster.identity.id);
+            let reported = self.peers.read(host, |report| {
+                report.daemons.get(id)?.iter().find(|one| one.name == name).cloned()
+            });
+            let unknown = |unresponsive| Listed {
+                name: name.to_owned(),
+                pid: None,
+                paused: false,
+                stopped: false,
+                failing: false,
+                unresponsive,
+            };
+            let listed = match reported {
+                None if kind == Kind::Backup => continue,
+                _ if !self.reaches(host) => unknown(Some(format!("{host} does not answer"))),
+                reported => reported.unwrap_or_else(|| unknown(None)),
+            };
+            daemons.push((kind, host, listed));
+        }
+        daemons
+    }
+}
