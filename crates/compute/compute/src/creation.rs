@@ -15,6 +15,8 @@ use metadata_store::{Client, ControlError};
 use tokio::time::{Instant, timeout_at};
 use units::{EngineId, Epoch, Lsn, PageKey, Position, SegmentId, VolumeId};
 use volume::descriptor::MemberDescriptor;
+use volume::growth::GroupPlacer;
+use volume::placement::{StorageNode, spans_hosts};
 use volume::retention::WINDOW_USUAL;
 use volume::{FlushParts, Share, Shipper, ShipperLimits, VolumeDescriptor, creation};
 use wire_format::{Item, Request, Response, SentPage};
@@ -23,6 +25,7 @@ use crate::config::Instance;
 use crate::copies::Copies;
 use crate::database::{Database, FirstContents};
 use crate::ended::{Ended, broken};
+use crate::fleet::storage_node;
 use crate::pages::ReadCopy;
 use crate::shipping::Shipping;
 use crate::status::SharedStatus;
@@ -51,7 +54,7 @@ pub(crate) async fn create<D: Database>(
     let contents = database.first_contents()?;
     let plan = match &taken.plan {
         Some(plan) => VolumeDescriptor::parse(plan).map_err(|error| Ended::Unusable(error.to_string()))?,
-        None => new_descriptor(instance, D::ENGINE)?,
+        None => place_on_hosts(new_descriptor(instance, D::ENGINE)?, control).await?,
     };
     let descriptor = creation::begun_anew(&plan, Epoch::from_raw(taken.epoch));
     told("creating the volume: waiting for the storage nodes");
@@ -117,6 +120,28 @@ fn new_descriptor(instance: &Instance, engine: EngineId) -> Result<VolumeDescrip
         retention_seconds: WINDOW_USUAL.as_secs(),
         ..descriptor
     })
+}
+
+/// On several hosts, the first group is placed like any other instead of on the configured nodes.
+async fn place_on_hosts(mut plan: VolumeDescriptor, control: &Client) -> Result<VolumeDescriptor, Ended> {
+    let roster = control
+        .storage()
+        .await
+        .map_err(|error| broken("list the storage nodes", &error))?;
+    let mut nodes: Vec<StorageNode> = roster.nodes.iter().filter_map(storage_node).collect();
+    if !spans_hosts(&nodes) {
+        return Ok(plan);
+    }
+    // The import needs all six segments, so it cannot wait for a zone that is down. The segments move there when it returns.
+    nodes.retain(|node| node.is_alive);
+    plan.groups.clear();
+    let identities = (0..quorum::COPIES_COUNT).map(|_| random_bytes().map(SegmentId::from_bytes));
+    let mut placer = GroupPlacer::new(&plan, &nodes);
+    let group = placer.place(0, identities.collect::<Result<Vec<_>, _>>()?);
+    let too_few = || Ended::Broken("a zone has fewer than two running storage nodes with free space".to_owned());
+    plan.groups.push(group.ok_or_else(too_few)?);
+    plan.segments = placer.kinds();
+    Ok(plan)
 }
 
 /// One question to one copy, as soon as it is connected.

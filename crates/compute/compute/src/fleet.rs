@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use units::VolumeId;
 use volume::VolumeDescriptor;
 use volume::fleet::{ControlReport, Fleet, SegmentReport};
-use volume::placement::{DesiredState, StorageNode};
+use volume::placement::{DesiredState, Location, StorageNode};
 use volume::rebalancing::RebalancingLimits;
 use wire_format::message::{Request, Response, SegmentStatus};
 
@@ -274,5 +274,15 @@ pub fn storage_node(node: &message::StorageNode) -> Option<StorageNode> {
         disk_total_bytes: node.disk_total_bytes,
         held_bytes: node.held_bytes,
         sync_time: node.sync_us.map(Duration::from_micros),
+        location: node.location.as_ref().and_then(location),
+    })
+}
+
+/// A node's location, as placement understands it.
+pub fn location(location: &message::NodeLocation) -> Option<Location> {
+    Some(Location {
+        host: location.host.clone(),
+        zone: location.zone.parse().ok()?,
+        disk: location.disk.clone(),
     })
 }

@@ -166,6 +166,7 @@ mod tests {
             disk_total_bytes: 0,
             held_bytes: 0,
             sync_us: None,
+            location: None,
         };
         let missing = ["one".to_owned(), "two".to_owned()];
         let young = [

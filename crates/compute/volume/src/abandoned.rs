@@ -115,7 +115,7 @@ impl View<'_> {
         (complete == Position::ZERO || self.path.sees(complete)).then_some(complete.lsn)
     }
 
-    /// Both lists, if a copy is lost or stands elsewhere than is `wanted`. Full copies go first: tails then have less to take.
+    /// Both lists, if a copy is lost or differs in node or kind from what is `wanted`. Full copies go first: tails then have less to take.
     fn begin(
         &self,
         group: &GroupDescriptor,
@@ -123,7 +123,7 @@ impl View<'_> {
         identities: &mut Identities,
     ) -> Option<GroupDescriptor> {
         let has_to_move = |(copy, there): &(&MemberDescriptor, &MemberDescriptor)| match copy.node == there.node {
-            true => self.status(copy).is_none() || self.is_damaged(copy),
+            true => copy.kind != there.kind || self.status(copy).is_none() || self.is_damaged(copy),
             false => group.members.iter().all(|other| other.node != there.node),
         };
         let places = group.members.iter().zip(&wanted.members);

@@ -34,7 +34,7 @@ pub enum DescriptorError {
     },
     /// A list of copies makes no quorums.
     #[error(
-        "{group} has a list of {full} full copies and {tails} tails: a list has six copies, and all or three of them are full"
+        "{group} has a list of {full} full copies and {tails} tails: a list has six copies, and at least three of them are full"
     )]
     Copies {
         /// The group.
@@ -207,7 +207,7 @@ impl GroupDescriptor {
         for list in lists {
             let tails = list.iter().filter(|member| member.kind == SegmentKind::Tail).count();
             let full = list.len() - tails;
-            let is_sound = tails == 0 || (full, tails) == (FULL_COPIES_MIN, COPIES_COUNT - FULL_COPIES_MIN);
+            let is_sound = tails == 0 || (list.len() == COPIES_COUNT && FULL_COPIES_MIN <= full);
             if !is_sound {
                 let group = GroupId::from_raw(self.group);
                 return Err(DescriptorError::Copies { group, full, tails });
@@ -373,7 +373,9 @@ impl VolumeDescriptor {
 
     /// One of its groups.
     pub fn group(&self, group: GroupId) -> Option<&GroupDescriptor> {
-        self.groups.iter().find(|descriptor| descriptor.group == group.raw())
+        let is_wanted = |entry: &&GroupDescriptor| entry.group == group.raw();
+        let in_order = self.groups.get(group.raw() as usize).filter(is_wanted);
+        in_order.or_else(|| self.groups.iter().find(is_wanted))
     }
 
     /// Every copy that a list names. One that is in both lists of its group comes twice.
@@ -382,11 +384,14 @@ impl VolumeDescriptor {
         groups.flat_map(|group| group.members.iter().chain(group.joining.iter().flatten()))
     }
 
-    /// The descriptor with another entry for a group that it has.
+    /// The descriptor with another entry for a group that it has. A volume whose last tail segment has left stays full.
     pub fn with_group(&self, group: GroupDescriptor) -> VolumeDescriptor {
         let mut next = self.clone();
         for entry in next.groups.iter_mut().filter(|entry| entry.group == group.group) {
             *entry = group.clone();
+        }
+        if next.listed().all(|member| is_full(&member.kind)) {
+            next.segments = SegmentKinds::Full;
         }
         next
     }

@@ -5,14 +5,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use units::{SegmentId, VolumeId};
+use units::{SegmentId, SegmentKind, VolumeId};
 
 use crate::descriptor::{MemberDescriptor, Unmade, VolumeDescriptor};
-use crate::placement::{Lost, StorageNode};
+use crate::nodes::NodeIndex;
+use crate::placement::{Lost, StorageNode, spans_hosts};
 use crate::rebalancing::RebalancingLimits;
 
 /// An older report of the control process says nothing of how the nodes are now.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
+/// An urgent repair waits this long, so that a node or a control process that merely restarts causes none.
+const URGENT_AFTER: Duration = Duration::from_secs(3);
 
 /// What the control process reports.
 #[derive(Clone, Default, Debug)]
@@ -52,6 +55,8 @@ pub struct Fleet {
     /// The segments of every node that answers, by the node's name.
     pub segments: BTreeMap<String, BTreeMap<SegmentId, SegmentReport>>,
     lost_since: BTreeMap<SegmentId, Duration>,
+    /// Since when the repair of a segment has been urgent.
+    urgent_since: BTreeMap<SegmentId, Duration>,
 }
 
 impl Fleet {
@@ -90,12 +95,51 @@ impl Fleet {
         let replace_after = self.control.as_ref().and_then(|report| report.replace_after);
         let is_overdue = |since: Duration| replace_after.is_some_and(|after| after <= now.saturating_sub(since));
         let is_unmade = |segment: SegmentId| descriptor.unmade.contains(&Unmade(segment));
+        let urgent = self.find_urgent(now, descriptor).into_iter();
+        let urgent = urgent.map(|segment| (segment, self.urgent_since.get(&segment).copied().unwrap_or(now)));
+        self.urgent_since = urgent.collect();
+        let urgent = self
+            .urgent_since
+            .iter()
+            .filter(|(_, since)| **since + URGENT_AFTER <= now);
         let overdue = self.lost_since.iter();
         let overdue = overdue.filter(|(segment, since)| is_overdue(**since) || is_unmade(**segment));
         Lost {
-            overdue: overdue.map(|(segment, _)| *segment).collect(),
+            overdue: overdue.chain(urgent).map(|(segment, _)| *segment).collect(),
             copies: self.lost_since.keys().copied().collect(),
         }
+    }
+
+    /// The segments that do not get the usual time to return, on several hosts: those of a node that was removed, and the missing
+    /// full segments of a group that has only one left.
+    fn find_urgent(&self, now: Duration, descriptor: &VolumeDescriptor) -> Vec<SegmentId> {
+        let Some(nodes) = self
+            .nodes(now)
+            .filter(|nodes| nodes.iter().any(|node| node.location.is_some()))
+        else {
+            return Vec::new();
+        };
+        let index = NodeIndex::new(nodes);
+        let removed = descriptor.listed().filter(|member| index.of(member).is_none());
+        let mut urgent: Vec<SegmentId> = removed.map(|member| member.segment).collect();
+        let is_automatic = self
+            .control
+            .as_ref()
+            .is_some_and(|report| report.replace_after.is_some());
+        if !is_automatic || !spans_hosts(nodes) {
+            return urgent;
+        }
+        let is_missing = |member: &&MemberDescriptor| {
+            let is_up = self.segments.contains_key(&member.node) || index.of(member).is_some_and(|node| node.is_alive);
+            !is_up || self.lost_since.contains_key(&member.segment)
+        };
+        for group in &descriptor.groups {
+            let full = group.members.iter().filter(|member| member.kind == SegmentKind::Full);
+            if full.clone().filter(|member| !is_missing(member)).count() == 1 {
+                urgent.extend(full.filter(is_missing).map(|member| member.segment));
+            }
+        }
+        urgent
     }
 }
 

@@ -9,8 +9,9 @@ use timeline::Path;
 use units::{GroupId, SegmentId, SegmentKind, Zone};
 use wire_format::Request;
 
+use crate::descriptor::segment_kinds::SegmentKinds;
 use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
-use crate::placement::{StorageNode, copies_of_nodes};
+use crate::nodes::{IndexedNode, NodeIndex, StorageNode};
 
 /// Copies of a group in each zone.
 const COPIES_PER_ZONE: usize = 2;
@@ -29,8 +30,8 @@ fn load(node: &StorageNode, copies: usize, group_bytes: u64) -> (bool, u64, u64)
     )
 }
 
-/// The next group: on the two least loaded nodes of each zone, among those that may get copies. `None` if a zone has fewer
-/// than two.
+/// The next group: on the two least loaded nodes of each zone, among those that may get copies, and on separate hosts or disks
+/// where possible. `None` if a zone has fewer than two.
 ///
 /// It is the one that an attempt `before` did not bring to its end, if nothing of it has changed: repeating that finds the
 /// segments that were made. Otherwise its segments get `fresh` identities: one that was made already must not be asked for
@@ -55,44 +56,92 @@ fn group_of(
     nodes: &[StorageNode],
     identities: impl IntoIterator<Item = SegmentId>,
 ) -> Option<GroupDescriptor> {
-    let copies = copies_of_nodes(descriptor);
-    let mut full_copies: BTreeMap<&str, usize> = BTreeMap::new();
-    for member in descriptor.listed().filter(|member| member.kind == SegmentKind::Full) {
-        *full_copies.entry(&member.node).or_default() += 1;
-    }
-    let group_bytes = descriptor
-        .group_blocks
-        .saturating_mul(descriptor.engine.page_bytes() as u64);
-    let mut chosen = Vec::new();
-    for zone in Zone::ALL {
-        let here = nodes.iter().filter(|node| node.zone == zone && node.takes_copies());
-        let mut here: Vec<&StorageNode> = here.collect();
-        here.sort_by_key(|node| {
-            let copies = copies.get(node.name.as_str()).copied().unwrap_or(0);
-            (load(node, copies, group_bytes), &node.name)
-        });
-        if here.len() < COPIES_PER_ZONE {
-            return None;
-        }
-        chosen.extend(here.into_iter().take(COPIES_PER_ZONE));
-    }
     let number = descriptor.groups.iter().map(|group| group.group).max()? + 1;
-    let member = |(node, segment): (&StorageNode, SegmentId)| MemberDescriptor {
-        segment,
-        node: node.name.clone(),
-        address: node.address.clone(),
-        zone: node.zone,
-        kind: SegmentKind::Full,
-    };
-    let mut members: Vec<MemberDescriptor> = chosen.into_iter().zip(identities).map(member).collect();
-    let full_copies = |node: &str| full_copies.get(node).copied().unwrap_or(0);
-    descriptor.segments.assign(&mut members, full_copies);
-    Some(GroupDescriptor {
-        group: number,
-        membership_version: 1,
-        members,
-        joining: None,
-    })
+    GroupPlacer::new(descriptor, nodes).place(number, identities)
+}
+
+/// Places new groups one after the other, without counting the volume's segments again for each.
+#[derive(Debug)]
+pub struct GroupPlacer<'a> {
+    nodes: NodeIndex<'a>,
+    copies: Vec<usize>,
+    full_copies: BTreeMap<String, usize>,
+    group_bytes: u64,
+    kinds: SegmentKinds,
+}
+
+impl<'a> GroupPlacer<'a> {
+    /// For groups in addition to those that the descriptor has.
+    pub fn new(descriptor: &VolumeDescriptor, nodes: &'a [StorageNode]) -> GroupPlacer<'a> {
+        let nodes = NodeIndex::new(nodes);
+        let mut placer = GroupPlacer {
+            copies: nodes.loads(descriptor),
+            full_copies: BTreeMap::new(),
+            group_bytes: descriptor
+                .group_blocks
+                .saturating_mul(descriptor.engine.page_bytes() as u64),
+            kinds: nodes.kinds_for(descriptor.segments),
+            nodes,
+        };
+        placer.count_full(descriptor.listed());
+        placer
+    }
+
+    /// The kinds of segments that the new groups get.
+    pub fn kinds(&self) -> SegmentKinds {
+        self.kinds
+    }
+
+    /// The next group; `None` if a zone has fewer than two nodes that can take a segment.
+    pub fn place(&mut self, number: u32, identities: impl IntoIterator<Item = SegmentId>) -> Option<GroupDescriptor> {
+        let mut chosen = Vec::new();
+        for zone in Zone::ALL {
+            let first = self.best_node(zone, None)?;
+            chosen.extend([first, self.best_node(zone, Some(first))?]);
+        }
+        chosen.iter().for_each(|node| self.copies[node.number] += 1);
+        let member = |(node, segment): (IndexedNode<'_>, SegmentId)| MemberDescriptor {
+            segment,
+            node: node.name.clone(),
+            address: node.address.clone(),
+            zone: node.zone,
+            kind: SegmentKind::Full,
+        };
+        let mut members: Vec<MemberDescriptor> = chosen.into_iter().zip(identities).map(member).collect();
+        self.kinds
+            .assign(&mut members, |node| self.full_copies.get(node).copied().unwrap_or(0));
+        self.count_full(members.iter());
+        Some(GroupDescriptor {
+            group: number,
+            membership_version: 1,
+            members,
+            joining: None,
+        })
+    }
+
+    fn best_node(&self, zone: Zone, sibling: Option<IndexedNode<'a>>) -> Option<IndexedNode<'a>> {
+        // A zone whose hosts are only restarting is waited for: four segments on the first host could acknowledge a commit alone.
+        let real = self
+            .nodes
+            .in_zone(zone)
+            .filter(|node| !node.is_outside_zone() && node.is_lasting());
+        let has_hosts = real.take(COPIES_PER_ZONE).count() == COPIES_PER_ZONE;
+        let fits = self.nodes.in_zone(zone).filter(|node| {
+            let is_taken = sibling.is_some_and(|sibling| sibling.number == node.number);
+            let is_excluded = has_hosts && node.is_outside_zone();
+            node.takes_copies() && !is_taken && !is_excluded
+        });
+        fits.min_by_key(|one| {
+            let load = load(one, self.copies[one.number], self.group_bytes);
+            (one.exposure(sibling), load, &one.node.name)
+        })
+    }
+
+    fn count_full<'m>(&mut self, members: impl Iterator<Item = &'m MemberDescriptor>) {
+        for member in members.filter(|member| member.kind == SegmentKind::Full) {
+            *self.full_copies.entry(member.node.clone()).or_default() += 1;
+        }
+    }
 }
 
 /// The request that makes one of its segments, in the reign at the end of `path`.
@@ -121,8 +170,8 @@ mod tests {
     use units::{EngineId, PAGE_BYTES, VolumeId};
 
     use super::*;
+    use crate::creation;
     use crate::placement::DesiredState;
-    use crate::{SegmentKinds, creation};
 
     fn node(number: u8, zone: Zone) -> StorageNode {
         StorageNode::new(format!("storage-{number}"), zone, String::new())

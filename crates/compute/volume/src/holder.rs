@@ -80,6 +80,8 @@ pub struct Holder {
     heat: Rebalancer,
     /// Looks in a row that found a group which only an opening can help.
     hopeless_looks: u32,
+    /// Looks that pass before segments are spread again.
+    spreading_pause_looks: u32,
     growth: Growth,
     next_look: Duration,
     next_change: Duration,
@@ -99,6 +101,7 @@ impl Holder {
             without_spare: BTreeSet::new(),
             heat: Rebalancer::default(),
             hopeless_looks: 0,
+            spreading_pause_looks: 0,
             growth: Growth::default(),
             next_look: Duration::ZERO,
             next_change: Duration::ZERO,

@@ -19,6 +19,7 @@ pub mod growth;
 pub mod holder;
 pub mod holds;
 pub mod membership;
+mod nodes;
 pub mod outright;
 pub mod placement;
 pub mod rebalancing;
@@ -27,7 +28,9 @@ mod recovery;
 pub mod rescue;
 pub mod retention;
 mod shipper;
+pub mod spreading;
 pub mod stripes;
+pub mod tolerance;
 
 pub use descriptor::VolumeDescriptor;
 pub use descriptor::first_start::{FirstStart, ForkKind};

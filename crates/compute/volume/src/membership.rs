@@ -24,7 +24,7 @@
 use std::time::Duration;
 
 use quorum::Membership;
-use units::{GroupId, Lsn, SegmentId};
+use units::{GroupId, Lsn, SegmentId, SegmentKind};
 use wire_format::Member;
 
 use crate::CopyStanding;
@@ -131,8 +131,9 @@ impl Change {
     ) -> Option<Change> {
         let leaving = group.members.iter().find(|member| member.segment == leaving)?.clone();
         let is_known = group.members.iter().any(|member| member.segment == joining.segment);
-        // Like by like: the quorums of both lists are of the same kinds.
-        if group.joining.is_some() || is_known || leaving.kind != joining.kind {
+        // A list never loses a full segment: what its three full segments alone have made durable has to remain so.
+        let loses_pages = (leaving.kind, joining.kind) == (SegmentKind::Full, SegmentKind::Tail);
+        if group.joining.is_some() || is_known || loses_pages {
             return None;
         }
         let joint = group.joint(leaving.segment, joining.clone());
@@ -215,6 +216,15 @@ impl Change {
     /// Nobody wants it any more: it is taken back at its next step, if that is not the last one.
     pub fn abort(&mut self) {
         self.is_aborted = true;
+    }
+
+    /// Whether commits wait only because both lists count: the old list has a write quorum, and the new one has none yet.
+    pub(crate) fn blocks_writes(&self, standing: &[CopyStanding]) -> bool {
+        let voting = standing.iter().filter(|copy| copy.counts());
+        let voting = voting.map(|copy| copy.member.segment).collect();
+        matches!(self.step, Step::Copying { target: Some(_) })
+            && self.before.membership().writable(&voting)
+            && !self.joint.membership().writable(&voting)
     }
 
     /// Time passes. `standing` is how the group's copies are.
@@ -305,8 +315,8 @@ fn count(group: &GroupDescriptor) -> ChangeEffect {
 }
 
 /// Up to where any copy of the old list is complete, once a write quorum of it says so. Whatever was acknowledged before both
-/// lists counted lies below: the copies that made it durable, with the new one in the place of its like, are a write quorum of
-/// the new list.
+/// lists counted lies below: the copies that made it durable, with the new one in the place of the old one, are a write quorum of
+/// the new list. That also holds if a full segment replaces a tail segment: it is the fourth beside the three full ones.
 /// A copy that does not vouch, or has not told yet where it stands, says nothing here. Nothing is where a group ends that
 /// nobody ever wrote.
 fn held_by_all(before: &GroupDescriptor, standing: &[CopyStanding]) -> Option<Lsn> {

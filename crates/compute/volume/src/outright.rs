@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use units::{GroupId, SegmentId, Zone};
 
 use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
-use crate::placement::{Lost, StorageNode, copies_of_nodes, is_to_leave, spare};
+use crate::nodes::NodeIndex;
+use crate::placement::{Lost, StorageNode, is_to_leave, spare};
 
 /// A group's list of copies in which lost ones are replaced.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,12 +30,6 @@ pub struct Outright {
     pub rebuilt: Vec<Rebuilt>,
     /// Copies that ought to be replaced, but no node can take them: group, the node that they are on, and its zone.
     pub without_spare: Vec<(GroupId, String, Zone)>,
-}
-
-/// Whether a copy is likely to be of use, as the control process and its node say.
-pub fn seems_useful(member: &MemberDescriptor, nodes: &[StorageNode], lost: &Lost) -> bool {
-    let is_alive = nodes.iter().any(|node| node.name == member.node && node.is_alive);
-    is_alive && !lost.copies.contains(&member.segment)
 }
 
 /// Groups whose useful copies are a read quorum, but no write quorum: which copies those are.
@@ -62,7 +57,8 @@ pub fn outright(
     short: &BTreeMap<GroupId, BTreeSet<SegmentId>>,
     mut identity: impl FnMut() -> SegmentId,
 ) -> Outright {
-    let mut loads = copies_of_nodes(descriptor);
+    let nodes = &NodeIndex::new(nodes);
+    let mut loads = nodes.loads(descriptor);
     let mut plan = Outright::default();
     for (id, useful) in short {
         let Some(entry) = descriptor.group(*id) else {
@@ -83,7 +79,7 @@ pub fn outright(
                 plan.without_spare.push((*id, member.node, member.zone));
                 continue;
             };
-            *loads.entry(&to.name).or_default() += 1;
+            loads[to.number] += 1;
             let segment = identity();
             new.insert(segment, member.clone());
             list.members[at] = MemberDescriptor {

@@ -7,6 +7,7 @@
 //!   with it. So no move makes another disk full, no copy goes back, and where the whole fleet is full nothing moves.
 //! - A copy leaves a slow disk only after minutes.
 //! - No copy goes to a disk that was found slow lately, whatever it leaves.
+//! - No move makes a group depend more on one zone, host or disk, so [`crate::spreading`] never undoes one.
 //! - Only copies of groups of which all six are there move: whatever is lost is made anew first.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use std::time::Duration;
 use units::{GroupId, SegmentId};
 
 use crate::descriptor::{GroupDescriptor, MemberDescriptor, VolumeDescriptor};
-use crate::placement::{DISK_FREE_BYTES_MIN, StorageNode};
+use crate::nodes::{DISK_FREE_BYTES_MIN, NodeIndex, StorageNode};
 
 /// How many nodes beside the one in question must have synced something, so that their median says what is usual.
 const PEERS_MIN: usize = 3;
@@ -88,16 +89,25 @@ impl Rebalancer {
         if is_resting || descriptor.groups.iter().any(|group| group.joining.is_some()) {
             return None;
         }
+        let is_full = |node: &StorageNode| node.free_bytes().is_some_and(|free| free < full_below(node, limits));
+        if self.slow_since.is_empty() && !nodes.iter().any(is_full) {
+            return None;
+        }
+        let index = NodeIndex::new(nodes);
+        let mut movable: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        let is_whole = |group: &&GroupDescriptor| group.members.iter().all(|member| index.is_available(member, lost));
+        for group in descriptor.groups.iter().filter(is_whole) {
+            for member in &group.members {
+                movable.entry(&member.node).or_default().push((group, member));
+            }
+        }
         let view = View {
             limits,
             nodes,
+            index,
             slow_at: &self.slow_at,
             copy_bytes,
-            groups: descriptor
-                .groups
-                .iter()
-                .filter(|group| is_whole(group, nodes, lost))
-                .collect(),
+            movable,
         };
         let chosen = view.leave_full().or_else(|| self.leave_slow(now, &view))?;
         self.moved_at = Some(now);
@@ -165,8 +175,9 @@ struct View<'a> {
     /// Disks that were found slow lately.
     slow_at: &'a BTreeMap<String, Duration>,
     copy_bytes: &'a BTreeMap<SegmentId, u64>,
-    /// Those of which copies may move.
-    groups: Vec<&'a GroupDescriptor>,
+    index: NodeIndex<'a>,
+    /// The segments that may move, by the name of their node.
+    movable: BTreeMap<&'a str, Vec<(&'a GroupDescriptor, &'a MemberDescriptor)>>,
 }
 
 impl<'a> View<'a> {
@@ -174,11 +185,7 @@ impl<'a> View<'a> {
         &'b self,
         node: &'b StorageNode,
     ) -> impl Iterator<Item = (&'a GroupDescriptor, &'a MemberDescriptor)> + 'b {
-        let members = self
-            .groups
-            .iter()
-            .flat_map(|group| group.members.iter().map(move |member| (*group, member)));
-        members.filter(|(_, member)| member.node == node.name)
+        self.movable.get(node.name.as_str()).into_iter().flatten().copied()
     }
 
     fn bytes_of(&self, member: &MemberDescriptor) -> u64 {
@@ -191,11 +198,13 @@ impl<'a> View<'a> {
         group: &'a GroupDescriptor,
         leaving: &'a MemberDescriptor,
     ) -> impl Iterator<Item = &'a StorageNode> {
-        self.nodes.iter().filter(move |node| {
-            let has_one = group.members.iter().any(|member| member.node == node.name);
-            let is_slow = self.slow_at.contains_key(&node.name);
-            node.zone == leaving.zone && node.takes_copies() && !has_one && !is_slow
-        })
+        let own = self.index.of(leaving);
+        let before = own.map(|node| node.exposure(self.index.sibling(group, leaving)));
+        let fits = self.index.candidates(group, leaving).filter(move |(after, node)| {
+            let is_other = own.is_some_and(|own| own.number != node.number);
+            is_other && Some(*after) <= before && node.takes_copies() && !self.slow_at.contains_key(&node.name)
+        });
+        fits.map(|(_, indexed)| indexed.node)
     }
 
     fn free_after(&self, to: &StorageNode, bytes: u64) -> Option<u64> {
@@ -274,12 +283,4 @@ fn usual_sync_time(node: &StorageNode, nodes: &[StorageNode]) -> Option<Duration
     let mut times: Vec<Duration> = others.filter_map(|other| other.sync_time).collect();
     times.sort();
     (PEERS_MIN <= times.len()).then(|| times[times.len() / 2])
-}
-
-/// Whether all six copies of a group are there.
-fn is_whole(group: &GroupDescriptor, nodes: &[StorageNode], lost: &BTreeSet<SegmentId>) -> bool {
-    group.members.iter().all(|member| {
-        let is_alive = nodes.iter().any(|node| node.name == member.node && node.is_alive);
-        is_alive && !lost.contains(&member.segment)
-    })
 }

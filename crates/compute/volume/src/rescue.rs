@@ -11,7 +11,8 @@ use units::GroupId;
 
 use crate::descriptor::{DescriptorError, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
-use crate::outright::{outright, seems_useful, short_groups};
+use crate::nodes::NodeIndex;
+use crate::outright::{outright, short_groups};
 use crate::recovery::{RecoveryEffect, VolumeRecovery};
 
 /// What one opening does for groups without a write quorum.
@@ -52,7 +53,8 @@ impl Rescue {
         let Some(nodes) = fleet.nodes(now) else {
             return Vec::new();
         };
-        let short = short_groups(&self.descriptor, |member| seems_useful(member, nodes, &lost));
+        let index = NodeIndex::new(nodes);
+        let short = short_groups(&self.descriptor, |member| index.is_available(member, &lost.copies));
         let plan = outright(&self.descriptor, nodes, &lost, &short, || self.identities.draw());
         plan.rebuilt.iter().map(|rebuilt| rebuilt.group).collect()
     }

@@ -175,15 +175,15 @@ impl VolumeRestore {
                 ..node.clone()
             })
             .collect();
-        for number in 0..shape.groups_count {
-            let on = |nodes| growth::next_group(&like, nodes, None, || [SegmentId::from_bytes([0; 16]); _]);
-            let mut group = on(&living).or_else(|| on(&all)).ok_or_else(|| {
-                error!(LimitExceeded, "a zone has fewer than two storage nodes with free space"; "`borealis storage list` shows them")
-            })?;
-            group.group = number;
-            like.groups.truncate(number as usize);
-            like.groups.push(group);
-        }
+        let on = |nodes| {
+            let mut placer = growth::GroupPlacer::new(&like, nodes);
+            let groups = (0..shape.groups_count)
+                .map(|number| placer.place(number, std::iter::repeat(SegmentId::from_bytes([0; 16]))));
+            Some((groups.collect::<Option<_>>()?, placer.kinds()))
+        };
+        (like.groups, like.segments) = on(&living).or_else(|| on(&all)).ok_or_else(|| {
+            error!(LimitExceeded, "a zone has fewer than two storage nodes with free space"; "`borealis storage list` shows them")
+        })?;
         Ok(like)
     }
 }

@@ -14,6 +14,7 @@ pub mod frozen;
 pub mod hosts;
 pub mod identity;
 pub mod layout;
+pub mod locations;
 pub mod maintenance;
 pub mod network;
 pub mod place;

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use metadata_store::Client;
+use cluster_config::layout::Layout;
+use cluster_config::locations;
 use metadata_store::message::Heartbeat;
 use storage_node::load::{LOAD, SyncTimes};
 use storage_node::{DiskSpace, StorageConfig};
@@ -14,15 +15,23 @@ const PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Tells it for ever. A control process that is away hears the next one.
-pub async fn run(control: Client, config: StorageConfig) {
+pub async fn run(layout: Layout, config: StorageConfig) {
     let mut sync_times = SyncTimes::default();
+    let control = layout.control();
+    let mut location = None;
     loop {
+        // A node that is being removed keeps the location that it had.
+        match locations::load(&layout, &config.name) {
+            Ok(current) => location = current.or(location),
+            Err(error) => tracing::warn!(error = format!("{error:#}"), "storage.locate"),
+        }
         let sync_time = sync_times.look(&LOAD, Instant::now());
         let (disk_used_bytes, disk_total_bytes) = disk(&config.directory);
         let heartbeat = Heartbeat {
             name: config.name.clone(),
             zone: config.zone.clone(),
             address: config.listen.clone(),
+            location: location.clone(),
             disk_used_bytes,
             disk_total_bytes,
             held_bytes: LOAD.held_bytes(),

@@ -124,8 +124,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 // A stopped copy is repaired, a wrong one spreads.
                 telemetry::end_on_panic();
                 let config = configuration::of_storage(layout, &cluster, name)?;
-                let control = layout.control();
-                tokio::task::spawn_local(heartbeat::run(control, config.clone()));
+                tokio::task::spawn_local(heartbeat::run(layout.clone(), config.clone()));
                 let archives = NodeArchives::new(layout.home(), config.directory.clone());
                 apart(storage_node::run(
                     config,

@@ -266,6 +266,20 @@ pub struct Heartbeat {
     /// How long its journal's syncs took lately, in microseconds; `None`: there were none.
     #[serde(default)]
     pub sync_us: Option<u64>,
+    /// Where it runs; `None` on a single host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<NodeLocation>,
+}
+
+/// The failure domains of a storage node in a cluster of several hosts.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeLocation {
+    /// Its host.
+    pub host: String,
+    /// The zone of that host, which on the first host may differ from the node's nominal zone.
+    pub zone: String,
+    /// Its disk, unless that is the one of the host's directory.
+    pub disk: Option<String>,
 }
 
 /// What an operator wants of a storage node.
@@ -307,6 +321,9 @@ pub struct StorageNode {
     /// How long its journal's syncs took lately, in microseconds; `None`: there were none, or it is not known.
     #[serde(default)]
     pub sync_us: Option<u64>,
+    /// Where it runs; `None` on a single host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub location: Option<NodeLocation>,
 }
 
 /// All storage nodes, and what operators want of one cluster.

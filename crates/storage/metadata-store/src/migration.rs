@@ -131,6 +131,7 @@ impl Conversion {
             let record = NodeRecord {
                 zone: node.zone,
                 address: node.address,
+                location: None,
                 is_draining: node.wish == DesiredNodeState::Drain,
             };
             self.put(keys::node(&name), &record);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{self, DescriptorId};
-use crate::message::{Abandonment, Backtrack, BackupHold, Instance, StoredVolume};
+use crate::message::{Abandonment, Backtrack, BackupHold, Instance, NodeLocation, StoredVolume};
 use crate::update::encode;
 
 /// How many segment ids share one key of a replacement list.
@@ -64,6 +64,8 @@ pub(crate) struct NodeRecord {
     pub(crate) address: String,
     /// The segments of all clusters are to leave it.
     pub(crate) is_draining: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) location: Option<NodeLocation>,
 }
 
 /// The keys and values that list the segments of a cluster that are to be replaced on a node.

@@ -75,6 +75,7 @@ impl Registry {
             let node = NodeRecord {
                 zone: heartbeat.zone.clone(),
                 address: heartbeat.address.clone(),
+                location: heartbeat.location.clone(),
                 is_draining: known.as_ref().is_some_and(|known| known.is_draining),
             };
             if known.as_ref() != Some(&node) {
@@ -120,6 +121,7 @@ impl Registry {
             name: name.to_owned(),
             zone: node.zone,
             address: node.address,
+            location: node.location,
             wish: match node.is_draining {
                 true => DesiredNodeState::Drain,
                 false => DesiredNodeState::Keep,

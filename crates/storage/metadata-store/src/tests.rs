@@ -224,6 +224,7 @@ fn heartbeat(number: u32) -> Heartbeat {
         disk_total_bytes: 2,
         held_bytes: 1,
         sync_us: Some(u64::from(number)),
+        location: None,
     }
 }
 

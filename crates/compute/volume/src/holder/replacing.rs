@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use units::{GroupId, SegmentId};
+use units::{GroupId, SegmentId, SegmentKind};
 
 use super::effect::{Abdication, HolderEffect, Notice};
 use super::{Amendment, Holder, WriterStanding};
@@ -11,24 +11,43 @@ use crate::creation;
 use crate::descriptor::MemberDescriptor;
 use crate::fleet::Fleet;
 use crate::membership::{Change, ChangeEffect, Outcome};
-use crate::outright::{outright, seems_useful, short_groups};
+use crate::nodes::NodeIndex;
+use crate::outright::{outright, short_groups};
 use crate::placement::{self, DesiredState, Lost, Replacement, StorageNode, is_wished_away};
 use crate::shipper::CopyStanding;
+use crate::spreading;
 
 /// Copies that are being made at once.
 pub const CHANGES_MAX: usize = 4;
 /// So many looks in a row must find a group hopeless before the reign ends over it.
 const HOPELESS_LOOKS_MIN: u32 = 3;
+/// Spreading pauses for so many looks after one of its changes was undone.
+const SPREADING_PAUSE_LOOKS: u32 = 10;
 
 /// A change of members that is under way.
 #[derive(Debug)]
 pub struct RunningChange {
     /// Its steps.
     pub change: Change,
-    /// Why it began, if that was for a full or slow disk.
+    /// Why it began, if that was to spread its group or to relieve a disk.
     pub why: Option<String>,
     /// An operator ordered it, and may call it off.
     is_wished: bool,
+    /// It only improves the layout, so it is undone if commits would have to wait for it.
+    is_spreading: bool,
+}
+
+/// Why a change begins.
+enum Cause {
+    /// The segment is lost, or an operator wants it replaced.
+    Repair,
+    Rebalancing {
+        why: String,
+    },
+    Spreading {
+        why: &'static str,
+        kind: SegmentKind,
+    },
 }
 
 impl Holder {
@@ -48,7 +67,13 @@ impl Holder {
     ) {
         for group in self.changes.keys().copied().collect::<Vec<_>>() {
             let copies = (standing.copies_of)(group);
-            self.step_change(group, fleet, effects, |change, steps| change.tick(now, &copies, steps));
+            let is_spreading = self.changes[&group].is_spreading;
+            self.step_change(group, fleet, effects, |change, steps| {
+                if is_spreading && change.blocks_writes(&copies) {
+                    change.abort();
+                }
+                change.tick(now, &copies, steps);
+            });
         }
     }
 
@@ -63,7 +88,8 @@ impl Holder {
         let lost = fleet.find_lost(now, &self.descriptor);
         let Some(report) = &fleet.control else { return };
         self.resume_changes(&report.nodes, effects);
-        self.call_off_changes(&report.nodes, &lost);
+        let index = NodeIndex::new(&report.nodes);
+        self.call_off_changes(&index, &lost);
         // What was reported long ago is no reason to move anything.
         let Some(nodes) = fleet.nodes(now) else { return };
         self.withdraw_fulfilled_wishes(nodes, effects);
@@ -76,15 +102,19 @@ impl Holder {
                 effects.push(HolderEffect::Notice(Notice::WithoutSpare(group, node, zone)));
             }
         }
-        let is_calm = plan.replacements.is_empty() && self.changes.is_empty();
+        let needs_repair = !plan.replacements.is_empty();
         for replacement in plan.replacements {
             // Where a write quorum is lost, a change would never come to an end.
             let is_possible = !self.changes.contains_key(&replacement.group) && !hopeless.contains(&replacement.group);
             if self.changes.len() < CHANGES_MAX && is_possible {
-                self.begin_change(replacement, None, nodes, effects);
+                self.begin_change(replacement, Cause::Repair, &index, effects);
             }
         }
-        let Some(limits) = report.heat.as_ref().filter(|_| is_calm) else {
+        if needs_repair {
+            return;
+        }
+        self.spread(fleet, nodes, &lost, effects);
+        let Some(limits) = report.heat.as_ref().filter(|_| self.changes.is_empty()) else {
             return;
         };
         let segments = fleet.segments_of(self.descriptor.volume);
@@ -102,7 +132,42 @@ impl Holder {
                 to: chosen.to,
                 is_reversible: false,
             };
-            self.begin_change(replacement, Some(chosen.why), nodes, effects);
+            self.begin_change(replacement, Cause::Rebalancing { why: chosen.why }, &index, effects);
+        }
+    }
+
+    /// Begins changes that spread groups over zones, hosts and disks. One slot stays free for repairs.
+    fn spread(&mut self, fleet: &Fleet, nodes: &[StorageNode], lost: &Lost, effects: &mut Vec<HolderEffect>) {
+        if 0 < self.spreading_pause_looks {
+            self.spreading_pause_looks -= 1;
+            return;
+        }
+        // The control process may hear a node that this instance cannot reach.
+        let as_reached = |node: &StorageNode| StorageNode {
+            is_alive: node.is_alive && fleet.segments.contains_key(&node.name),
+            ..node.clone()
+        };
+        let nodes: Vec<StorageNode> = nodes.iter().map(as_reached).collect();
+        let moves: Vec<_> = spreading::moves(&self.descriptor, &nodes, &lost.copies)
+            .filter(|chosen| !self.changes.contains_key(&chosen.group))
+            .take((CHANGES_MAX - 1).saturating_sub(self.changes.len()))
+            .collect();
+        let index = NodeIndex::new(&nodes);
+        for spreading::SpreadingMove {
+            group,
+            leaving,
+            to,
+            kind,
+            why,
+        } in moves
+        {
+            let replacement = Replacement {
+                group,
+                leaving,
+                to: to.clone(),
+                is_reversible: false,
+            };
+            self.begin_change(replacement, Cause::Spreading { why, kind }, &index, effects);
         }
     }
 
@@ -120,17 +185,30 @@ impl Holder {
             {
                 effects.push(HolderEffect::Notice(Notice::Resumed(change.progress())));
                 effects.push(HolderEffect::Wake(group));
-                let (why, is_wished) = (None, false);
-                self.changes.insert(group, RunningChange { change, why, is_wished });
+                // The descriptor does not say why the change began. One that is still needed begins again after it was undone.
+                let is_spreading = placement::spans_hosts(nodes);
+                self.changes.insert(
+                    group,
+                    RunningChange {
+                        change,
+                        why: None,
+                        is_wished: false,
+                        is_spreading,
+                    },
+                );
             }
         }
     }
 
-    fn call_off_changes(&mut self, nodes: &[StorageNode], lost: &Lost) {
+    fn call_off_changes(&mut self, nodes: &NodeIndex<'_>, lost: &Lost) {
         for RunningChange { change, is_wished, .. } in self.changes.values_mut() {
             let is_withdrawn = *is_wished && !is_wished_away(change.leaving(), nodes);
+            // The removal of a host does not wait until a change gives up on its node.
+            let target = nodes.of(change.joining());
+            let is_target_removed =
+                target.is_some_and(|node| node.location.is_some() && node.wish == DesiredState::Drain);
             // A new copy that lost something before it was whole never will be: the next look makes another one.
-            if is_withdrawn || lost.overdue.contains(&change.joining().segment) {
+            if is_withdrawn || is_target_removed || lost.overdue.contains(&change.joining().segment) {
                 change.abort();
             }
         }
@@ -156,7 +234,9 @@ impl Holder {
         standing: &WriterStanding<'_>,
         effects: &mut Vec<HolderEffect>,
     ) -> BTreeSet<GroupId> {
-        if self.descriptor.listed().all(|member| seems_useful(member, nodes, lost)) {
+        let index = NodeIndex::new(nodes);
+        let seems_useful = |member: &MemberDescriptor| index.is_available(member, &lost.copies);
+        if self.descriptor.listed().all(seems_useful) {
             self.hopeless_looks = 0;
             return BTreeSet::new();
         }
@@ -169,7 +249,7 @@ impl Holder {
         let counting = groups.flat_map(standing.copies_of).filter(CopyStanding::counts);
         let counting: BTreeSet<SegmentId> = counting.map(|copy| copy.member.segment).collect();
         let short = short_groups(&self.descriptor, |member| {
-            counting.contains(&member.segment) || seems_useful(member, nodes, lost)
+            counting.contains(&member.segment) || seems_useful(member)
         });
         let plan = outright(&self.descriptor, nodes, lost, &short, || self.identities.draw());
         self.hopeless_looks = if plan.rebuilt.is_empty() {
@@ -186,8 +266,8 @@ impl Holder {
     fn begin_change(
         &mut self,
         replacement: Replacement,
-        why: Option<String>,
-        nodes: &[StorageNode],
+        cause: Cause,
+        nodes: &NodeIndex<'_>,
         effects: &mut Vec<HolderEffect>,
     ) {
         const PLANNED: &str = "the replacement was planned from this record";
@@ -203,18 +283,32 @@ impl Holder {
             .iter()
             .find(|member| member.segment == leaving)
             .expect(PLANNED);
+        let is_spreading = matches!(cause, Cause::Spreading { .. });
+        let (why, kind) = match cause {
+            Cause::Repair => (None, left.kind),
+            Cause::Rebalancing { why } => (Some(why), left.kind),
+            Cause::Spreading { why, kind } => (Some(why.to_owned()), kind),
+        };
         let joining = MemberDescriptor {
             segment: self.identities.draw(),
             node: to.name,
             address: to.address,
             zone: to.zone,
-            kind: left.kind,
+            kind,
         };
         let change = Change::new(entry, leaving, joining, is_reversible).expect(PLANNED);
         effects.push(HolderEffect::Notice(Notice::Began(change.progress())));
         effects.push(HolderEffect::Wake(group));
         let is_wished = is_wished_away(left, nodes);
-        self.changes.insert(group, RunningChange { change, why, is_wished });
+        self.changes.insert(
+            group,
+            RunningChange {
+                change,
+                why,
+                is_wished,
+                is_spreading,
+            },
+        );
     }
 
     /// Moves one change on.
@@ -254,7 +348,12 @@ impl Holder {
     }
 
     fn end_change(&mut self, group: GroupId, outcome: Outcome, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
-        let change = self.changes.remove(&group).expect("the group has a change").change;
+        let RunningChange {
+            change, is_spreading, ..
+        } = self.changes.remove(&group).expect("the group has a change");
+        if is_spreading && outcome == Outcome::TakenBack {
+            self.spreading_pause_looks = SPREADING_PAUSE_LOOKS;
+        }
         effects.push(HolderEffect::Notice(Notice::Ended(change.progress(), outcome)));
         // The copy came back: the operator who wanted it replaced has six copies again.
         let leaving = change.leaving();
