@@ -4,6 +4,7 @@
 mod backup;
 mod control;
 mod failover;
+mod hosts;
 mod network;
 mod operations;
 mod pooling;

@@ -7,6 +7,7 @@ pub mod bucket;
 mod clients;
 pub mod exposition;
 mod footprint;
+pub mod hosts;
 mod ledger;
 mod load;
 mod logs;

@@ -83,14 +83,36 @@ const TESTS: &[Need] = &[
         package: "valgrind",
     },
     Need {
-        what: "ip, with which tests connect from another network namespace",
-        files: &["/usr/bin/ip", "/bin/ip"],
-        package: "iproute2",
-    },
-    Need {
         what: "openssl, for the tests of TLS",
         files: &["/usr/bin/openssl"],
         package: "openssl",
+    },
+];
+
+/// What clusters of several hosts need in tests, in the demo and in the benchmark.
+const HOSTS: &[Need] = &[
+    Need {
+        what: "etcd, the metadata store of several hosts",
+        files: &["/usr/bin/etcd"],
+        package: "etcd-server",
+    },
+    Need {
+        what: "nft, which drops packets between hosts",
+        files: &["/usr/sbin/nft"],
+        package: "nftables",
+    },
+    Need {
+        what: "libfaketime, which shifts a host's clock",
+        files: &[
+            "/usr/lib/x86_64-linux-gnu/faketime",
+            "/usr/lib/aarch64-linux-gnu/faketime",
+        ],
+        package: "libfaketime",
+    },
+    Need {
+        what: "ip, with which tests connect from another network namespace",
+        files: &["/usr/bin/ip", "/bin/ip"],
+        package: "iproute2",
     },
 ];
 
@@ -216,14 +238,19 @@ pub fn install_mariadb() -> Result<()> {
     install_all(&[MARIADB])
 }
 
-/// What its long tests and its bench need.
+/// What the program needs on several hosts in namespaces.
+pub fn install_for_hosts() -> Result<()> {
+    install_all(&[PROGRAM, HOSTS])
+}
+
+/// What MariaDB's long tests and its bench need.
 pub fn install_for_mariadb_tests() -> Result<()> {
     install_all(&[PROGRAM, MARIADB, BENCH])
 }
 
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
-    install_all(&[PROGRAM, MARIADB, BENCH, TESTS])?;
+    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS])?;
     install_s3_server()
 }
 

@@ -53,6 +53,7 @@ usage: cargo xtask COMMAND
   drivers        build, then tenants on six drivers share few backends, through failovers and kills (--count N of each)
   up             build the program and nothing else, install it where cargo puts programs, then `borealis up` with its options
   down           `borealis down`
+  demo-hosts     build, then run a cluster of three hosts in namespaces, with the options of `borealis up` (as root)
   package        the Debian package, into target/debian
   fresh          README's commands, `cargo install` and the package on fresh Debian trees, timed (as root; forty minutes)
 
@@ -109,6 +110,9 @@ fn main() -> Result<()> {
             .and_then(|()| steps::built("drivers", options)),
         ["up", options @ ..] => up::run(options),
         ["down", options @ ..] => steps::built("borealis", &[&["down"], options].concat()),
+        ["demo-hosts", options @ ..] => dependencies::install_for_hosts()
+            .and_then(|()| steps::build())
+            .and_then(|()| steps::built("demo-hosts", &[&["start"], options].concat())),
         ["package"] => package::make(),
         ["fresh"] => package::fresh(),
         _ => bail!("{USAGE}"),

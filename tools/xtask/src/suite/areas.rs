@@ -14,6 +14,7 @@ const AREAS: &[Area] = &[
     Area::new("chaos", "chaos differential"),
     Area::new("control", "agent cluster-config control-api daemons operations planner"),
     Area::new("failover", "compute metadata-store node-link supervision"),
+    Area::new("hosts", "gateway host-link"),
     Area::new(
         "mariadb",
         "compute-mariadb innodb-log innodb-redo mariadb mariadb-library mariadb-messages",

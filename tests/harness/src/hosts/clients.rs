@@ -1,0 +1,135 @@
+//! Connections to either engine at one host's endpoint.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tokio_postgres::error::{DbError, Severity, SqlState};
+
+use crate::{Lines, Session};
+
+/// The port of the cluster endpoint on every host, for both engines.
+pub const PORT: u16 = 5433;
+/// With these options a client gives up a silent host. This driver counts `tcp_user_timeout` in seconds, unlike libpq.
+const KEEPALIVES: &str = "keepalives_idle=1&keepalives_interval=1&tcp_user_timeout=10";
+/// MariaDB's client prints this after each answer.
+const DONE: &str = "-- done --";
+/// A lock timeout, a deadlock and a read-only server: after these errors of MariaDB a statement has had no effect.
+const MARIADB_FAILURES: [&str; 3] = ["ERROR 1205", "ERROR 1213", "ERROR 1290"];
+
+#[derive(Clone)]
+pub struct Account {
+    scheme: String,
+    user: String,
+    password: String,
+}
+
+pub enum Connection {
+    Postgresql(Box<Session>),
+    Mariadb {
+        client: Child,
+        lines: Lines,
+        timeout: Duration,
+    },
+}
+
+/// What an error says about the statement that caused it.
+pub enum Verdict {
+    Failed,
+    Unknown,
+    Disconnected,
+}
+
+impl Account {
+    pub fn from_url(url: &str) -> Option<Account> {
+        let (scheme, rest) = url.split_once("://")?;
+        let (user, password) = rest.split_once('@')?.0.split_once(':')?;
+        let [scheme, user, password] = [scheme, user, password].map(str::to_owned);
+        Some(Account { scheme, user, password })
+    }
+
+    fn is_mariadb(&self) -> bool {
+        self.scheme == "mysql"
+    }
+
+    pub fn url(&self, endpoint: SocketAddr) -> String {
+        let database = if self.is_mariadb() { "" } else { "postgres" };
+        format!(
+            "{}://{}:{}@{endpoint}/{database}",
+            self.scheme, self.user, self.password
+        )
+    }
+
+    /// MariaDB's client has no keepalive options, so it gives up a statement after `timeout`.
+    pub fn connect(&self, endpoint: SocketAddr, timeout: Duration) -> Result<Connection> {
+        if !self.is_mariadb() {
+            let url = format!("{}?connect_timeout=3&{KEEPALIVES}", self.url(endpoint));
+            return Ok(Connection::Postgresql(Box::new(Session::open(&url)?)));
+        }
+        let (reader, writer) = std::io::pipe()?;
+        let client = Command::new("mariadb")
+            .args("--no-defaults -BNn --skip-reconnect --skip-ssl --skip-print-query-on-error".split(' '))
+            .args(["--user", &self.user, "--host", &endpoint.ip().to_string()])
+            .arg(format!("--port={}", endpoint.port()))
+            .env("MYSQL_PWD", &self.password)
+            .stdin(Stdio::piped())
+            .stderr(writer.try_clone()?)
+            .stdout(writer)
+            .spawn()
+            .context("start mariadb")?;
+        let lines = Lines::of(reader);
+        Ok(Connection::Mariadb { client, lines, timeout })
+    }
+}
+
+impl Connection {
+    /// The rows of all statements, with `|` between their fields.
+    pub fn sql(&mut self, statements: &str) -> Result<String> {
+        match self {
+            Connection::Postgresql(session) => session.sql(statements),
+            Connection::Mariadb { client, lines, timeout } => {
+                let input = client.stdin.as_mut().context("the client's input")?;
+                // If the client has ended, its output has the better explanation.
+                let sent = writeln!(
+                    input,
+                    "{};\nSELECT '{DONE}';",
+                    statements.trim_end().trim_end_matches(';')
+                );
+                let mut rows = Vec::new();
+                loop {
+                    let line = lines.wait_for("an answer", *timeout, |_| true)?;
+                    ensure!(!line.starts_with("ERROR "), "{line}");
+                    if line == DONE {
+                        return Ok(sent.map(|()| rows.join("\n"))?);
+                    }
+                    rows.push(line.replace('\t', "|"));
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Connection::Mariadb { client, .. } = self
+            && let Err(error) = client.kill().and_then(|()| client.wait())
+        {
+            eprintln!("stop MariaDB's client: {error}");
+        }
+    }
+}
+
+impl Verdict {
+    pub fn of(error: &anyhow::Error) -> Verdict {
+        let reported: Option<&DbError> = error.downcast_ref().and_then(tokio_postgres::Error::as_db_error);
+        match reported {
+            Some(error) if *error.code() == SqlState::T_R_STATEMENT_COMPLETION_UNKNOWN => Verdict::Unknown,
+            Some(error) if error.parsed_severity() == Some(Severity::Error) => Verdict::Failed,
+            Some(error) if *error.code() == SqlState::T_R_SERIALIZATION_FAILURE => Verdict::Failed,
+            None if MARIADB_FAILURES.iter().any(|code| error.to_string().starts_with(code)) => Verdict::Failed,
+            _ => Verdict::Disconnected,
+        }
+    }
+}

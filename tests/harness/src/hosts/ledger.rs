@@ -1,0 +1,163 @@
+//! Clients on all hosts' endpoints that record which commits were acknowledged, and which were reported as failed.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+use super::clients::{PORT, Verdict};
+use super::lan::{Lan, locked};
+use super::network::Network;
+use crate::{PAUSE, SOON, Troubles};
+
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Clients of either engine that insert one row in each transaction. A client that loses its connection tries the next host.
+pub struct Ledger {
+    record: Arc<Mutex<Record>>,
+    clients: Vec<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Record {
+    is_stopped: bool,
+    next_id: u64,
+    acknowledged: BTreeSet<u64>,
+    failed: BTreeSet<u64>,
+    troubles: Troubles,
+    last_error: Option<String>,
+}
+
+impl Ledger {
+    /// Creates the table `ledger.entry`, and starts the clients. They spread over the hosts again whenever one is added.
+    pub fn start(network: &Network, clients_count: usize) -> Result<Ledger> {
+        network.sql(
+            "CREATE SCHEMA IF NOT EXISTS ledger; DROP TABLE IF EXISTS ledger.entry;
+             CREATE TABLE ledger.entry (id bigint PRIMARY KEY, filler text)",
+        )?;
+        let record = Arc::<Mutex<Record>>::default();
+        let start = |number| {
+            let (lan, record) = (network.lan.clone(), record.clone());
+            std::thread::spawn(move || run_client(&lan, number, &record))
+        };
+        Ok(Ledger {
+            clients: (0..clients_count).map(start).collect(),
+            record,
+        })
+    }
+
+    /// Waits until `count` inserts that begin after this call are acknowledged, and returns how long that took.
+    pub fn wait_for_more(&self, count: usize) -> Result<Duration> {
+        let (first, started) = (locked(&self.record).next_id, Instant::now());
+        while locked(&self.record).acknowledged.range(first..).count() < count {
+            ensure!(
+                started.elapsed() < SOON,
+                "fewer than {count} commits within {SOON:?}; the last error was {:?}",
+                self.last_error()
+            );
+            std::thread::sleep(PAUSE);
+        }
+        Ok(started.elapsed())
+    }
+
+    /// The errors that the clients have seen so far.
+    pub fn troubles(&self) -> Troubles {
+        locked(&self.record).troubles
+    }
+
+    /// The most recent of these errors.
+    pub fn last_error(&self) -> Option<String> {
+        locked(&self.record).last_error.clone()
+    }
+
+    /// Stops the clients, and checks that every acknowledged row exists and no row that was reported as failed does.
+    pub fn settle(mut self, network: &Network) -> Result<()> {
+        locked(&self.record).is_stopped = true;
+        for client in self.clients.drain(..) {
+            client.join().map_err(|_| anyhow!("a ledger client panicked"))?;
+        }
+        let mut rows = String::new();
+        network.wait_for("the rows of the ledger", || {
+            rows = network.sql("SELECT id FROM ledger.entry")?;
+            Ok(true)
+        })?;
+        let present = rows.lines().map(str::parse).collect::<Result<_, _>>()?;
+        let record = locked(&self.record);
+        eprintln!(
+            "ledger: {} acknowledged, {:?}",
+            record.acknowledged.len(),
+            record.troubles
+        );
+        let missing = Vec::from_iter(record.acknowledged.difference(&present).take(10));
+        ensure!(missing.is_empty(), "acknowledged rows are missing: {missing:?}");
+        let unexpected = Vec::from_iter(record.failed.intersection(&present).take(10));
+        ensure!(
+            unexpected.is_empty(),
+            "rows that were reported as failed exist: {unexpected:?}"
+        );
+        ensure!(!record.acknowledged.is_empty(), "no commit was acknowledged");
+        Ok(())
+    }
+}
+
+impl Drop for Ledger {
+    fn drop(&mut self) {
+        locked(&self.record).is_stopped = true;
+    }
+}
+
+impl Record {
+    /// The ID of the next row, or `None` once the ledger has stopped.
+    fn begin(&mut self) -> Option<u64> {
+        self.next_id += 1;
+        (!self.is_stopped).then_some(self.next_id - 1)
+    }
+
+    /// Returns the error if it has ended the connection.
+    fn finish(&mut self, id: u64, outcome: Result<String>) -> Result<()> {
+        let Err(error) = outcome else {
+            self.acknowledged.insert(id);
+            return Ok(());
+        };
+        match Verdict::of(&error) {
+            Verdict::Failed => {
+                self.failed.insert(id);
+                self.troubles.lost += 1;
+            }
+            Verdict::Unknown => self.troubles.unknown += 1,
+            Verdict::Disconnected => return Err(error),
+        }
+        self.last_error = Some(format!("{error:#}"));
+        Ok(())
+    }
+}
+
+fn run_client(lan: &Lan, mut position: usize, record: &Mutex<Record>) {
+    while !locked(record).is_stopped {
+        if let Err(error) = run_session(lan, position, record) {
+            locked(record).troubles.dropped += 1;
+            locked(record).last_error = Some(format!("{error:#}"));
+            position += 1;
+            std::thread::sleep(RECONNECT_PAUSE);
+        }
+    }
+}
+
+/// Inserts rows until the connection ends, the ledger stops or a host is added.
+fn run_session(lan: &Lan, position: usize, record: &Mutex<Record>) -> Result<()> {
+    let known = locked(&lan.endpoints).clone();
+    let address = known[position.checked_rem(known.len()).context("no endpoint is running")?];
+    let mut connection = lan.account()?.connect((address, PORT).into(), STATEMENT_TIMEOUT)?;
+    while locked(&lan.endpoints).iter().all(|address| known.contains(address)) {
+        let Some(id) = locked(record).begin() else { break };
+        let outcome = connection.sql(&format!("INSERT INTO ledger.entry VALUES ({id}, repeat('x', 100))"));
+        locked(record)
+            .finish(id, outcome)
+            .with_context(|| format!("at {address}"))?;
+        std::thread::sleep(test_support::scaled(PAUSE, Duration::from_millis(2)));
+    }
+    Ok(())
+}

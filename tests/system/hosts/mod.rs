@@ -1,0 +1,4 @@
+//! Clusters that span several hosts, which `harness::hosts` builds from namespaces.
+
+mod failures;
+mod faults;
