@@ -32,7 +32,8 @@ const ARROWS: &[(&str, &[&str])] = &[
         "node-core",
         &["units", "engine", "timeline", "segment", "page-store", "wire-format"],
     ),
-    ("node-link", &["units", "wire-format"]),
+    ("host-link", &["wire-format", "io", "file-passing"]),
+    ("node-link", &["units", "wire-format", "host-link"]),
     ("object-store", &[]),
     ("archive", &["units", "timeline", "wire-format", "object-store"]),
     ("export", &[]),
@@ -49,6 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "node-core",
             "wire-format",
             "io",
+            "host-link",
             "node-link",
             "supervision",
             "telemetry",
@@ -149,7 +151,11 @@ const ARROWS: &[(&str, &[&str])] = &[
 const SHELLS: &[(&str, &[&str])] = &[
     ("cluster-config", &["control-api", "planner"]),
     ("backup-service", &["control-api", "cluster-config"]),
-    ("daemons", &["control-api", "cluster-config", "backup-service"]),
+    ("gateway", &["cluster-config"]),
+    (
+        "daemons",
+        &["control-api", "cluster-config", "backup-service", "gateway"],
+    ),
     (
         "operations",
         &["control-api", "planner", "cluster-config", "backup-service", "daemons"],

@@ -4,9 +4,16 @@
 //! copied directory has others than its original has: a link asks for the node by its name, each time anew.
 
 use std::fmt;
+use std::io;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use host_link::{HostLink, Service};
+use tokio::net::TcpStream;
 
 use crate::credentials::Credentials;
+use crate::stream::Stream;
+use crate::{handshake, keepalive};
 
 /// Who a caller is, and where it looks nodes up.
 #[derive(Clone, Debug)]
@@ -17,7 +24,45 @@ pub struct Caller {
     pub addresses: Addresses,
 }
 
-type Find = dyn Fn(&str) -> Option<String> + Send + Sync;
+impl Caller {
+    /// Connects to a node and greets it. `recorded` is the address that a volume's descriptor has for it.
+    pub async fn connect(&self, node: &str, recorded: Option<&str>) -> io::Result<Stream> {
+        Ok(self.connect_timed(node, recorded).await?.0)
+    }
+
+    /// The same, with the duration of one round trip.
+    pub(crate) async fn connect_timed(&self, node: &str, recorded: Option<&str>) -> io::Result<(Stream, Duration)> {
+        let address = match self.addresses.locate(node)? {
+            Location::Recorded => recorded.ok_or(io::ErrorKind::NotFound)?.to_owned(),
+            Location::Local(address) => address,
+            Location::Remote(link, host) => {
+                let mut stream = link.dial(&host, &Service::Storage { node: node.to_owned() }).await?;
+                let began = Instant::now();
+                handshake::greet_remote(&mut stream, &self.credentials.name).await?;
+                return Ok((Stream::Remote(stream), began.elapsed()));
+            }
+        };
+        let began = Instant::now();
+        let mut stream = TcpStream::connect(address).await?;
+        let round_trip = began.elapsed();
+        keepalive::configure(&stream)?;
+        handshake::greet(&mut stream, &self.credentials).await?;
+        Ok((Stream::Local(stream), round_trip))
+    }
+}
+
+/// Where a storage node is.
+#[derive(Debug)]
+pub enum Location {
+    /// Nothing is known beyond the address that was recorded for it.
+    Recorded,
+    /// It listens on this loopback address.
+    Local(String),
+    /// It runs on the host of this name.
+    Remote(HostLink, String),
+}
+
+type Find = dyn Fn(&str) -> io::Result<Location> + Send + Sync;
 
 /// Where storage nodes listen now, by their names.
 #[derive(Clone, Default)]
@@ -26,17 +71,15 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// `find` knows the address of a node by its name. It is asked before every connection.
-    pub fn known_to(find: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Addresses {
+    /// `find` knows the location of a node by its name. It is asked before every connection.
+    pub fn known_to(find: impl Fn(&str) -> io::Result<Location> + Send + Sync + 'static) -> Addresses {
         Addresses {
             find: Some(Arc::new(find)),
         }
     }
 
-    /// The address of a node: what is known now wins over what was recorded once.
-    pub fn of(&self, node: &str, recorded: &str) -> String {
-        let known = self.find.as_ref().and_then(|find| find(node));
-        known.unwrap_or_else(|| recorded.to_owned())
+    fn locate(&self, node: &str) -> io::Result<Location> {
+        self.find.as_ref().map_or(Ok(Location::Recorded), |find| find(node))
     }
 }
 
@@ -56,10 +99,11 @@ mod tests {
 
     #[test]
     fn what_is_known_now_wins_over_what_was_recorded() {
-        let recorded = "127.0.0.1:1";
-        assert_eq!(Addresses::default().of("storage-1", recorded), recorded);
-        let moved = Addresses::known_to(|node| (node == "storage-1").then(|| "127.0.0.1:2".to_owned()));
-        assert_eq!(moved.of("storage-1", recorded), "127.0.0.1:2");
-        assert_eq!(moved.of("storage-2", recorded), recorded);
+        assert!(matches!(
+            Addresses::default().locate("storage-1"),
+            Ok(Location::Recorded)
+        ));
+        let moved = Addresses::known_to(|_| Ok(Location::Local("127.0.0.1:2".to_owned())));
+        assert!(matches!(moved.locate("storage-1"), Ok(Location::Local(address)) if address == "127.0.0.1:2"));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A caller cannot know who has the port of a storage node that is down, and a node not who calls. So neither says the
 //! cluster's secret: the node proves first that it knows it, then the caller does, each with a proof (`proof`) that
-//! is good for this connection only.
+//! is good for this connection only. Between hosts, TLS has authenticated both sides, and the greeting has no proofs.
 
 use std::io;
 
@@ -10,8 +10,9 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::frame::{
-    self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX, PROTOCOL_VERSION, READ_BYTES_MIN, decode_hello, decode_hello_answer,
-    decode_hello_proof, decode_response, encode_greeting, encode_request, take_frame,
+    self, FRAME_BYTES_MAX, Frame, HELLO_BYTES_MAX, PROTOCOL_VERSION, PROTOCOL_VERSIONS_ACCEPTED, READ_BYTES_MIN,
+    decode_hello, decode_hello_answer, decode_hello_proof, decode_response, encode_greeting, encode_request,
+    take_frame,
 };
 use wire_format::message::{Hello, HelloAnswer, HelloProof};
 use wire_format::{CodecError, Request, Response};
@@ -19,6 +20,7 @@ use wire_format::{CodecError, Request, Response};
 use crate::credentials::Credentials;
 use crate::keepalive::take_pings;
 use crate::proof::{End, Meeting, Side};
+use crate::stream::Duplex;
 
 /// A piece of memory that is read into while a frame is on its way.
 const READ_BYTES: usize = 64 << 10;
@@ -58,6 +60,7 @@ pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Str
         HelloAnswer::Welcome => return Err(out_of_turn()),
     };
     let meeting = Meeting {
+        version: hello.version,
         cluster: ours.cluster,
         caller: End {
             name: &ours.name,
@@ -77,8 +80,23 @@ pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Str
     }
     let proof = meeting.proof(&ours.secret, Side::Caller);
     say(stream, encode_greeting(&HelloProof { proof })).await?;
+    hear_welcome(stream).await.map(|()| name)
+}
+
+/// Greets a node of another host, and waits for its welcome.
+pub(crate) async fn greet_remote(stream: &mut host_link::Stream, name: &str) -> io::Result<()> {
+    let hello = Hello {
+        version: PROTOCOL_VERSION,
+        nonce: [0; 32],
+        name: name.to_owned(),
+    };
+    say(stream, encode_greeting(&hello)).await?;
+    hear_welcome(stream).await
+}
+
+async fn hear_welcome(stream: &mut dyn Duplex) -> io::Result<()> {
     match answer(stream).await? {
-        HelloAnswer::Welcome => Ok(name),
+        HelloAnswer::Welcome => Ok(()),
         HelloAnswer::Refused { reason } => Err(refused(reason)),
         HelloAnswer::Proof { .. } => Err(out_of_turn()),
     }
@@ -87,16 +105,10 @@ pub async fn greet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Str
 /// The node's side: reads the caller's greeting, proves that the node belongs to the cluster, and lets the caller prove the
 /// same. Returns the caller's name; the caller then waits for [`admit`] or [`refuse`].
 pub async fn meet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<String> {
-    let hello = decode_hello(hear(stream).await?).map_err(invalid)?;
-    if hello.version != PROTOCOL_VERSION {
-        let reason = format!(
-            "it speaks version {} of the storage protocol, this node version {PROTOCOL_VERSION}: {ONE_BUILD}",
-            hello.version
-        );
-        return Err(refuse(stream, reason).await);
-    }
+    let hello = hear_hello(stream).await?;
     let nonce = nonce()?;
     let meeting = Meeting {
+        version: hello.version,
         cluster: ours.cluster,
         caller: End {
             name: &hello.name,
@@ -122,13 +134,30 @@ pub async fn meet(stream: &mut TcpStream, ours: &Credentials) -> io::Result<Stri
     Ok(hello.name)
 }
 
+/// As [`meet`], for a caller on another host.
+pub async fn meet_remote(stream: &mut host_link::Stream) -> io::Result<String> {
+    Ok(hear_hello(stream).await?.name)
+}
+
+async fn hear_hello(stream: &mut dyn Duplex) -> io::Result<Hello> {
+    let hello = decode_hello(hear(stream).await?).map_err(invalid)?;
+    if !PROTOCOL_VERSIONS_ACCEPTED.contains(&hello.version) {
+        let reason = format!(
+            "it speaks version {} of the storage protocol, this node version {PROTOCOL_VERSION}: {ONE_BUILD}",
+            hello.version
+        );
+        return Err(refuse(stream, reason).await);
+    }
+    Ok(hello)
+}
+
 /// Lets a caller in that has proved who it is.
-pub async fn admit(stream: &mut TcpStream) -> io::Result<()> {
+pub async fn admit(stream: &mut dyn Duplex) -> io::Result<()> {
     say(stream, encode_greeting(&HelloAnswer::Welcome)).await
 }
 
 /// Tells a caller why it is not let in. Gives the error that the connection ends with.
-pub async fn refuse(stream: &mut TcpStream, reason: String) -> io::Error {
+pub async fn refuse(stream: &mut dyn Duplex, reason: String) -> io::Error {
     let answer = HelloAnswer::Refused { reason: reason.clone() };
     match say(stream, encode_greeting(&answer)).await {
         Ok(()) => refused(reason),
@@ -142,15 +171,13 @@ fn nonce() -> io::Result<[u8; 32]> {
     Ok(nonce)
 }
 
-async fn say(stream: &mut TcpStream, frame: [Bytes; 2]) -> io::Result<()> {
-    for part in frame {
-        stream.write_all(&part).await?;
-    }
-    Ok(())
+async fn say(stream: &mut dyn Duplex, frame: [Bytes; 2]) -> io::Result<()> {
+    stream.write_all(&frame.concat()).await?;
+    stream.flush().await
 }
 
 /// The next frame of the greeting. The other side may be a stranger: it is short, and nothing follows it unasked.
-async fn hear(stream: &mut TcpStream) -> io::Result<Frame> {
+async fn hear(stream: &mut dyn Duplex) -> io::Result<Frame> {
     let mut buffer = BytesMut::with_capacity(HELLO_BYTES_MAX);
     loop {
         if let Some(frame) = take_frame(&mut buffer, HELLO_BYTES_MAX).map_err(invalid)? {
@@ -167,7 +194,7 @@ async fn hear(stream: &mut TcpStream) -> io::Result<Frame> {
 }
 
 /// What the node answers, fit for a log even if it is a stranger.
-async fn answer(stream: &mut TcpStream) -> io::Result<HelloAnswer> {
+async fn answer(stream: &mut dyn Duplex) -> io::Result<HelloAnswer> {
     Ok(match decode_hello_answer(hear(stream).await?).map_err(invalid)? {
         HelloAnswer::Refused { reason } => HelloAnswer::Refused {
             reason: reason.replace(char::is_control, " "),
@@ -179,7 +206,7 @@ async fn answer(stream: &mut TcpStream) -> io::Result<HelloAnswer> {
 /// Reads what has come into `buffer`; an end of the stream is an error.
 ///
 /// Frames are slices of the buffer and keep its memory, so a new piece is only begun when the old one is nearly full.
-pub async fn read_more(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut) -> io::Result<()> {
+pub async fn read_more(stream: &mut (impl AsyncRead + Unpin + ?Sized), buffer: &mut BytesMut) -> io::Result<()> {
     if buffer.capacity() - buffer.len() < READ_BYTES_MIN {
         buffer.reserve(if buffer.is_empty() { READ_BYTES_IDLE } else { READ_BYTES });
     }

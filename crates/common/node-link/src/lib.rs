@@ -10,8 +10,11 @@ pub mod keepalive;
 pub mod link;
 mod outbox;
 mod proof;
+mod round_trip;
+pub mod stream;
 
-pub use caller::{Addresses, Caller};
+pub use caller::{Addresses, Caller, Location};
 pub use credentials::{Credentials, Secret};
 pub use link::{CallError, LinkEvent, NodeLink};
 pub use outbox::Outbox;
+pub use stream::Stream;

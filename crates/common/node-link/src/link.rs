@@ -7,18 +7,19 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::frame::{call_number, posted_number, posted_tag};
 use wire_format::{Request, Response};
 
 use crate::caller::Caller;
-use crate::handshake::{greet, read_more, request_frame, take_response};
-use crate::keepalive::{self, Action, Keepalive, PING};
+use crate::handshake::{read_more, request_frame, take_response};
+use crate::keepalive::{self, Action, Keepalive, PING, take_pings};
+use crate::round_trip::RoundTrip;
+use crate::stream::Stream;
 
 /// Messages waiting to be written to one node; a link that cannot keep up is cut and starts over.
 const QUEUE_MESSAGES_MAX: usize = 4096;
@@ -62,6 +63,7 @@ enum Outgoing {
 pub struct NodeLink {
     outgoing: mpsc::Sender<Outgoing>,
     connected: Rc<Cell<bool>>,
+    round_trip: Rc<RefCell<RoundTrip>>,
     in_flight: Rc<Cell<usize>>,
     _open: watch::Sender<()>,
 }
@@ -105,6 +107,7 @@ impl NodeLink {
         let link = NodeLink {
             outgoing,
             connected: connected.clone(),
+            round_trip: Rc::default(),
             in_flight: Rc::default(),
             _open: open,
         };
@@ -116,6 +119,7 @@ impl NodeLink {
             pings: link.outgoing.downgrade(),
             keepalive: Keepalive::new(),
             connected,
+            round_trip: link.round_trip.clone(),
             bytes_sent,
             on_event: Box::new(on_event),
         };
@@ -132,6 +136,11 @@ impl NodeLink {
     /// Whether messages can be sent right now.
     pub fn is_connected(&self) -> bool {
         self.connected.get()
+    }
+
+    /// The network's round-trip time: the shortest of the latest pings. It is `None` before the first connection.
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.round_trip.borrow().estimate()
     }
 
     /// Calls without an answer so far.
@@ -182,6 +191,7 @@ struct LinkTask {
     pings: mpsc::WeakSender<Outgoing>,
     keepalive: Keepalive,
     connected: Rc<Cell<bool>>,
+    round_trip: Rc<RefCell<RoundTrip>>,
     bytes_sent: Rc<Cell<u64>>,
     on_event: Box<dyn Fn(LinkEvent)>,
 }
@@ -220,25 +230,33 @@ impl LinkTask {
         }
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
-        let address = self.caller.addresses.of(&self.node, &self.recorded);
-        let mut stream = TcpStream::connect(address).await?;
-        keepalive::configure(&stream)?;
-        greet(&mut stream, &self.caller.credentials).await?;
+    async fn connect(&self) -> io::Result<Stream> {
+        let (stream, round_trip) = self.caller.connect_timed(&self.node, Some(&self.recorded)).await?;
+        self.round_trip.borrow_mut().record(round_trip);
         Ok(stream)
     }
 
     /// Until the connection breaks (an error) or the last handle is dropped (`Ok`).
-    async fn exchange(&mut self, stream: TcpStream) -> io::Result<()> {
+    async fn exchange(&mut self, stream: Stream) -> io::Result<()> {
+        let is_remote = stream.remote_peer().is_some();
         let (mut reader, mut writer) = stream.into_split();
         let waiting: Waiting = Rc::default();
         let on_event = &self.on_event;
         // The greeting counts.
         let has_received = Cell::new(true);
+        let (pinged_at, round_trip) = (Cell::new(None::<Instant>), &self.round_trip);
+        let next_response = |buffer: &mut BytesMut| {
+            if take_pings(buffer)
+                && let Some(sent) = pinged_at.take()
+            {
+                round_trip.borrow_mut().record(sent.elapsed());
+            }
+            take_response(buffer)
+        };
         let reading = async {
             let mut buffer = BytesMut::new();
             loop {
-                while let Some((number, response)) = take_response(&mut buffer)? {
+                while let Some((number, response)) = next_response(&mut buffer)? {
                     if let Some(tag) = posted_tag(number) {
                         on_event(LinkEvent::Response(tag, response));
                     } else if let Some(reply) = waiting.borrow_mut().remove(&number) {
@@ -284,6 +302,7 @@ impl LinkTask {
                     };
                 }
                 writer.write_all(&out).await?;
+                writer.flush().await?;
                 bytes_sent.set(bytes_sent.get() + out.len() as u64);
                 out.clear();
                 out.shrink_to(4 * WRITE_BYTES);
@@ -293,25 +312,32 @@ impl LinkTask {
         tokio::select! {
             ended = reading => ended,
             ended = writing => ended,
-            error = ping_until_silent(&mut self.keepalive, &has_received, &self.pings) => Err(error),
+            error = ping_until_silent(&mut self.keepalive, &has_received, &self.pings, &pinged_at, is_remote) => Err(error),
         }
     }
 }
 
+/// A link to another host also pings while it is busy, to measure the round trip. At most one ping is unanswered.
 async fn ping_until_silent(
     keepalive: &mut Keepalive,
     has_received: &Cell<bool>,
     pings: &mpsc::WeakSender<Outgoing>,
+    pinged_at: &Cell<Option<Instant>>,
+    is_remote: bool,
 ) -> io::Error {
     loop {
-        match keepalive.tick(has_received.take()) {
-            Action::Wait => {}
-            Action::Ping => {
-                let frame = [Bytes::from_static(PING), Bytes::new()];
-                // If the queue is full, the answers to its requests serve the same purpose.
-                drop(pings.upgrade().map(|queue| queue.try_send(Outgoing::Post { frame })));
-            }
+        let is_due = match keepalive.tick(has_received.take()) {
+            Action::Wait => is_remote,
+            Action::Ping => true,
             Action::Reconnect => return io::Error::new(io::ErrorKind::TimedOut, "the node does not answer pings"),
+        };
+        if is_due
+            && pinged_at.get().is_none()
+            && let Some(queue) = pings.upgrade()
+        {
+            let frame = [Bytes::from_static(PING), Bytes::new()];
+            // If the queue is full, the answers to its requests show that the node is alive.
+            pinged_at.set(queue.try_send(Outgoing::Post { frame }).is_ok().then(Instant::now));
         }
         tokio::time::sleep(keepalive::TICK).await;
     }
@@ -320,7 +346,7 @@ async fn ping_until_silent(
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::Notify;
     use units::ClusterId;
 

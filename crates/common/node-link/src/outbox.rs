@@ -43,7 +43,7 @@ impl Outbox {
     }
 
     /// Writes everything, with as few calls as the stream allows, and is empty afterwards.
-    pub async fn write_to(&mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    pub async fn write_to(&mut self, stream: &mut (impl AsyncWrite + Unpin + ?Sized)) -> io::Result<()> {
         self.end_short();
         {
             let mut slices: Vec<IoSlice> = self.parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -60,7 +60,7 @@ impl Outbox {
         if KEPT_BYTES < self.short.capacity() {
             self.short = BytesMut::new();
         }
-        Ok(())
+        stream.flush().await
     }
 }
 

@@ -12,7 +12,6 @@ use std::net::{IpAddr, SocketAddr};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use units::ClusterId;
-use wire_format::frame::PROTOCOL_VERSION;
 
 use crate::credentials::Secret;
 
@@ -37,6 +36,8 @@ pub(crate) struct End<'a> {
 /// What both sides know of their connection once each has said its name and its nonce.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meeting<'a> {
+    /// The protocol version that the caller has named.
+    pub(crate) version: u32,
     pub(crate) cluster: ClusterId,
     pub(crate) caller: End<'a>,
     pub(crate) node: End<'a>,
@@ -56,7 +57,7 @@ impl Meeting<'_> {
     fn code(&self, secret: &Secret, side: Side) -> Hmac<Sha256> {
         let mut code = Hmac::<Sha256>::new_from_slice(secret.bytes()).expect("a key may have any length");
         code.update(PURPOSE);
-        code.update(&PROTOCOL_VERSION.to_le_bytes());
+        code.update(&self.version.to_le_bytes());
         code.update(&[side as u8]);
         code.update(&self.cluster.bytes());
         for end in [&self.caller, &self.node] {
@@ -93,6 +94,7 @@ mod tests {
             address: SocketAddr::from(([127, 0, 0, 1], port)),
         };
         Meeting {
+            version: 10,
             cluster: ClusterId::from_bytes([1; 16]),
             caller: end("instance-1", 2, 40_000),
             node: end("storage-1", 3, 15_001),

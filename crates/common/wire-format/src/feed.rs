@@ -9,6 +9,8 @@ use crate::layout;
 
 /// Version of these messages.
 pub const FEED_VERSION: u32 = 2;
+/// The versions that a writer accepts from a reader. One release adds a version here, and only the next one raises [`FEED_VERSION`].
+pub const FEED_VERSIONS_ACCEPTED: std::ops::RangeInclusive<u32> = FEED_VERSION..=FEED_VERSION;
 
 /// What a reader says.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -12,6 +12,9 @@ use crate::message::{Hello, HelloAnswer, HelloProof, Request, Response};
 
 /// Version of the protocol between instances, nodes and peers.
 pub const PROTOCOL_VERSION: u32 = 10;
+/// The versions that a node accepts in a greeting. So that adjacent releases interoperate, one release adds a version here, and only
+/// the next one raises [`PROTOCOL_VERSION`], which callers speak.
+pub const PROTOCOL_VERSIONS_ACCEPTED: std::ops::RangeInclusive<u32> = PROTOCOL_VERSION..=PROTOCOL_VERSION;
 /// The longest frame that is taken, in bytes.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// The longest batch that is sent: it fits a frame, also as the only one in a peer's answer.
@@ -138,7 +141,9 @@ pub fn encode_greeting(greeting: &impl Element) -> [Bytes; 2] {
 /// The first message in a frame. Of a caller that speaks another version, only the version is read.
 pub fn decode_hello(frame: Frame) -> Result<Hello, CodecError> {
     match Reader::new(frame.head.clone()).u32("protocol version")? {
-        PROTOCOL_VERSION => decode(frame, |input| Hello::read(input, "greeting")),
+        version if PROTOCOL_VERSIONS_ACCEPTED.contains(&version) => {
+            decode(frame, |input| Hello::read(input, "greeting"))
+        }
         version => Ok(Hello {
             version,
             nonce: [0; 32],

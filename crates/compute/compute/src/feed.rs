@@ -22,7 +22,8 @@ use volume::holds::Holds;
 use volume::{FlushParts, VolumeDescriptor};
 use wire_format::Item;
 use wire_format::feed::{
-    Directive, Drain, FEED_VERSION, FedFlush, FeedEvent, FeedRequest, InstanceStanding, Participant, StartingPoint,
+    Directive, Drain, FEED_VERSION, FEED_VERSIONS_ACCEPTED, FedFlush, FeedEvent, FeedRequest, InstanceStanding,
+    Participant, StartingPoint,
 };
 use wire_format::frame::{HELLO_BYTES_MAX, encode_fed};
 
@@ -363,7 +364,7 @@ impl Shared {
     fn admit(&self, hello: FeedRequest) -> io::Result<(String, Option<Lsn>)> {
         let durable = *self.durable.borrow();
         Err(io::Error::other(match hello {
-            FeedRequest::Hello { version, .. } if version != FEED_VERSION => {
+            FeedRequest::Hello { version, .. } if !FEED_VERSIONS_ACCEPTED.contains(&version) => {
                 format!("the reader speaks version {version} of the feed, the writer version {FEED_VERSION}")
             }
             FeedRequest::Hello { hold: Some(hold), .. } if durable < hold => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use compute::system::random_bytes;
-use node_link::Credentials;
+use node_link::Caller;
 use volume::VolumeDescriptor;
 use volume::abandoned::{self, Holdings};
 use volume::fleet::Identities;
@@ -12,7 +12,7 @@ use wire_format::{Request, Response};
 
 use super::requests::Shared;
 use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::{ask_node, ask_node_all, credentials};
+use cluster_config::probe::{ask_node, ask_node_all, caller};
 
 /// Between two looks while nothing moves, and while something does.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
@@ -45,8 +45,8 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
     let Some(present) = histories.present.descriptor.filter(|_| !histories.left.is_empty()) else {
         return Ok(false);
     };
-    let (present, credentials) = (VolumeDescriptor::parse(&present)?, credentials(layout, directory)?);
-    let holdings = holdings(directory, &credentials).await;
+    let (present, caller) = (VolumeDescriptor::parse(&present)?, caller(layout)?);
+    let holdings = holdings(directory, &caller).await;
     let mut identities = Identities::from_seed(random_bytes().map_err(|why| anyhow!("{why:?}"))?);
     for kept in histories.left.into_iter().rev() {
         let descriptor = VolumeDescriptor::parse(&kept.descriptor)?;
@@ -62,7 +62,7 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
             let Some(orders) = upkeep.orders.get(&node.name) else {
                 continue;
             };
-            for answer in ask_node_all(&credentials, node.port, orders).await.unwrap_or_default() {
+            for answer in ask_node_all(&caller, &node.name, orders).await.unwrap_or_default() {
                 if let Response::Refused(refusal) = answer {
                     tracing::debug!(node = node.name, %refusal, "left.order: the next look orders it again");
                 }
@@ -75,10 +75,10 @@ async fn look(layout: &Layout, directory: &Cluster) -> Result<bool> {
     Ok(false)
 }
 
-async fn holdings(directory: &Cluster, credentials: &Credentials) -> Holdings {
+async fn holdings(directory: &Cluster, caller: &Caller) -> Holdings {
     let mut holdings = Holdings::new();
     for node in &directory.storage {
-        if let Ok(status) = ask_node(credentials, node.port, &Request::Status).await {
+        if let Ok(status) = ask_node(caller, &node.name, &Request::Status).await {
             let segments = status.segments.into_iter().map(|held| (held.segment, held));
             holdings.insert(node.name.clone(), segments.collect());
         }

@@ -99,7 +99,7 @@ impl Agent {
         let has_proxy = self.cluster.exists() && (has_role(HostRole::Endpoint) || has_role(HostRole::Compute));
         let has_backup = self.has_local_writer() && backup_service::config::exists(&self.layout)?;
         for (is_assigned, kind, name) in [
-            //GATEWAY (self.layout.is_home(), Kind::Gateway, "gateway"),
+            (self.layout.is_home(), Kind::Gateway, "gateway"),
             (has_proxy, Kind::Proxy, "proxy"),
             (has_backup, Kind::Backup, backup_service::NAME),
         ] {

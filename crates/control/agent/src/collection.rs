@@ -17,7 +17,7 @@ use super::requests::Shared;
 use backup_service::sources;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout, Stage};
-use cluster_config::probe::{ask_node, ask_node_all, credentials};
+use cluster_config::probe::{ask_node, ask_node_all, caller};
 
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.
@@ -57,9 +57,9 @@ async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Resu
     if files.is_empty() || super::all(first).iter().any(is_unfinished) {
         return Ok(());
     }
-    let credentials = credentials(layout, cluster)?;
+    let caller = caller(layout)?;
     for node in &cluster.storage {
-        let status = ask_node(&credentials, node.port, &Request::Status).await;
+        let status = ask_node(&caller, &node.name, &Request::Status).await;
         if !status.is_ok_and(|status| status.segments.iter().all(|segment| segment.unfetched_bytes == 0)) {
             return Ok(());
         }
@@ -99,9 +99,9 @@ async fn remove_discarded(layout: &Layout, cluster: &Cluster, seen_at: &mut BTre
     if volumes.is_empty() {
         return Ok(());
     }
-    let (credentials, mut is_all_gone) = (credentials(layout, cluster)?, true);
+    let (caller, mut is_all_gone) = (caller(layout)?, true);
     for node in &cluster.storage {
-        let status = ask_node(&credentials, node.port, &Request::Status).await;
+        let status = ask_node(&caller, &node.name, &Request::Status).await;
         let held = status.iter().flat_map(|status| &status.segments);
         let removals = held
             .filter(|held| volumes.contains_key(&held.volume))
@@ -112,9 +112,7 @@ async fn remove_discarded(layout: &Layout, cluster: &Cluster, seen_at: &mut BTre
         let removals: Vec<Request> = removals.collect();
         is_all_gone &= status.is_ok() && removals.is_empty();
         if !removals.is_empty() {
-            let answers = ask_node_all(&credentials, node.port, &removals)
-                .await
-                .unwrap_or_default();
+            let answers = ask_node_all(&caller, &node.name, &removals).await.unwrap_or_default();
             let removed = answers
                 .iter()
                 .filter(|answer| **answer == Response::SegmentRemoved)

@@ -6,6 +6,7 @@ mod abandoned;
 mod assignment;
 mod backup;
 mod blocking;
+mod certificates;
 mod clusters;
 mod collection;
 mod component;
@@ -298,6 +299,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     });
     tokio::pin!(measured);
     tokio::task::spawn_local(finish_failovers(agent.clone()));
+    tokio::task::spawn_local(certificates::run(agent.clone()));
     tokio::task::spawn_local(watchdog::run(agent.clone()));
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));

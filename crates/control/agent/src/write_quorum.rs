@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{ask_node, credentials, descriptor, volumes};
+use cluster_config::probe::{ask_node, caller, descriptor, volumes};
 use planner::failover::{STORE_RETRY_PAUSE, STORE_TIMEOUT};
 use planner::{Desired, QuorumSurvey, Refusal};
 use tokio::task::JoinSet;
@@ -48,16 +48,16 @@ async fn conduct(
     mut survey: QuorumSurvey,
     request: Request,
 ) -> Result<Result<(), Refusal>> {
-    let credentials = credentials(layout, host)?;
+    let caller = caller(layout)?;
     let mut answers = JoinSet::new();
     for name in Vec::from_iter(survey.pending().map(str::to_owned)) {
-        let Some(port) = host.storage.iter().find(|node| node.name == name).map(|node| node.port) else {
+        if !host.storage.iter().any(|node| node.name == name) {
             // The node was removed meanwhile.
             survey.note_answer(&name, None);
             continue;
-        };
-        let (credentials, request) = (credentials.clone(), request.clone());
-        answers.spawn(async move { (name, ask_node(&credentials, port, &request).await) });
+        }
+        let (caller, request) = (caller.clone(), request.clone());
+        answers.spawn(async move { (name.clone(), ask_node(&caller, &name, &request).await) });
     }
     loop {
         if let Some(verdict) = survey.verdict() {

@@ -1,7 +1,7 @@
 //! The cluster as an archiver's source: its storage nodes, its control process and its directory. No connection is kept: requests
 //! are rare or large.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -9,7 +9,7 @@ use archive::{ArchiveError, Left, Look, Ownership, Settings, Shape, Source};
 use compute::pin::Pin;
 use compute::state::said;
 use metadata_store::message::{BackupHold, Histories};
-use node_link::Credentials;
+use node_link::Caller;
 use tokio::runtime::Runtime;
 use units::{GroupId, Lsn, Position, SegmentId, SegmentKind, VolumeId};
 use volume::{SegmentKinds, VolumeDescriptor};
@@ -21,7 +21,8 @@ use super::{config, metrics, sources};
 use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::probe::{ask_node, ask_node_within, credentials, descriptor};
+use cluster_config::links::Role;
+use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
 use cluster_config::settings_bundle::Purpose;
 use control_api::backups::OmittedFile;
 
@@ -41,12 +42,12 @@ pub(super) struct Nodes {
     layout: Layout,
     engine: &'static dyn Engine,
     settings: BackupSettings,
-    credentials: Credentials,
+    caller: Caller,
     runtime: Runtime,
     /// As of the last look.
     descriptor: Option<VolumeDescriptor>,
-    /// The nodes that have answered everything since, with their ports.
-    answering: BTreeMap<String, u16>,
+    /// The nodes that have answered everything since.
+    answering: BTreeSet<String>,
     /// As of the last time that the settings were read.
     pub(super) omitted_files: Vec<OmittedFile>,
 }
@@ -62,13 +63,10 @@ impl Nodes {
             layout: layout.clone(),
             engine: engines::of(cluster.engine),
             settings: settings.clone(),
-            credentials: Credentials {
-                name: super::NAME.to_owned(),
-                ..credentials(layout, &cluster)?
-            },
+            caller: caller_as(layout, Role::Backup)?,
             runtime: tokio::runtime::Builder::new_current_thread().enable_all().build()?,
             descriptor: None,
-            answering: BTreeMap::new(),
+            answering: BTreeSet::new(),
             omitted_files: Vec::new(),
         };
         // The first report already names the omitted files.
@@ -152,9 +150,9 @@ impl Nodes {
     /// The copies of group 0 that count, on the nodes that still answer; all are asked at once.
     fn statuses(&mut self, volume: VolumeId) -> Result<Vec<SegmentStatus>> {
         let mut statuses = Vec::new();
-        let asked = self.answering.clone().into_iter().map(|(name, port)| {
-            let credentials = self.credentials.clone();
-            let ask = async move { ask_node(&credentials, port, &Request::VolumeStatus { volume }).await };
+        let asked = self.answering.clone().into_iter().map(|name| {
+            let (caller, node) = (self.caller.clone(), name.clone());
+            let ask = async move { ask_node(&caller, &node, &Request::VolumeStatus { volume }).await };
             (name, self.runtime.spawn(ask))
         });
         for (name, answer) in asked.collect::<Vec<_>>() {
@@ -235,7 +233,7 @@ impl Nodes {
 
     fn ask_all_again(&mut self) -> Result<()> {
         let nodes = Cluster::load(&self.layout.home())?.storage.into_iter();
-        self.answering = nodes.map(|node| (node.name, node.port)).collect();
+        self.answering = nodes.map(|node| node.name).collect();
         Ok(())
     }
 
@@ -254,7 +252,7 @@ impl Nodes {
 
     /// `None`: the node does not answer, and is not asked again before the next look.
     fn call(&mut self, node: &str, requests: &[Request]) -> Option<Vec<Response>> {
-        let asked = ask_node_within(ANSWER_LIMIT, &self.credentials, *self.answering.get(node)?, requests);
+        let asked = ask_node_within(ANSWER_LIMIT, &self.caller, self.answering.get(node)?, requests);
         let responses = self.runtime.block_on(asked);
         if responses.is_err() {
             self.answering.remove(node);

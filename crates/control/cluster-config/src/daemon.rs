@@ -26,12 +26,20 @@ pub enum Kind {
     Proxy,
     /// The backup process.
     Backup,
+    /// The gateway, through which other hosts reach this one.
+    Gateway,
 }
 
 impl Kind {
     /// The writer stops first, so that it can ship its log. The daemons that the others need stop last.
-    pub const IN_ORDER_OF_STOPPING: [Kind; 5] =
-        [Kind::Instance, Kind::Proxy, Kind::Backup, Kind::Storage, Kind::Control];
+    pub const IN_ORDER_OF_STOPPING: [Kind; 6] = [
+        Kind::Instance,
+        Kind::Proxy,
+        Kind::Backup,
+        Kind::Storage,
+        Kind::Control,
+        Kind::Gateway,
+    ];
 }
 
 /// A daemon, as the agent sees it.
@@ -96,7 +104,7 @@ pub fn state(listed: Option<&Listed>, reported: Option<State>) -> State {
 
 /// Whether the daemon of this name belongs to the host rather than to one cluster.
 pub fn serves_all_clusters(name: &str) -> bool {
-    name == "control" || name.starts_with("storage-")
+    name == "control" || name == "gateway" || name.starts_with("storage-")
 }
 
 /// Asks the agent for the daemons of a cluster, including those of the host. It fails if the agent is not running.

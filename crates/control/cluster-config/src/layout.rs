@@ -10,7 +10,6 @@ use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result};
 use compute::config::Readers;
 use control_api::{fail, require};
-use node_link::Addresses;
 
 use crate::network::Network;
 pub use additional::CLUSTERS_MAX;
@@ -85,21 +84,6 @@ impl Layout {
                  shorter directory with --dir");
         }
         Ok(())
-    }
-
-    /// Where the storage nodes listen: the cluster's file is read whenever a link asks.
-    pub fn addresses(&self) -> Addresses {
-        let layout = self.home();
-        Addresses::known_to(move |node| match Cluster::load(&layout) {
-            Ok(cluster) => {
-                let entry = cluster.storage.iter().find(|entry| entry.name == node);
-                entry.map(StorageEntry::address)
-            }
-            Err(error) => {
-                tracing::warn!(node, "node.find: {error:#}");
-                None
-            }
-        })
     }
 
     /// Which instances are readers: the cluster's file is read whenever an instance asks.

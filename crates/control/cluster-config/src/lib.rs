@@ -2,6 +2,7 @@
 
 pub mod agent_protocol;
 pub mod agent_settings;
+pub mod authority;
 pub mod backup;
 pub mod crash_points;
 pub mod daemon;
@@ -14,6 +15,7 @@ pub mod frozen;
 pub mod hosts;
 pub mod identity;
 pub mod layout;
+pub mod links;
 pub mod locations;
 pub mod maintenance;
 pub mod network;

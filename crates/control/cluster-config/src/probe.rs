@@ -12,13 +12,13 @@ use metadata_store::message::{Roster, StorageNode};
 use metadata_store::{Client, ControlError};
 use node_link::{Caller, Credentials, Secret, handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use volume::VolumeDescriptor;
 use wire_format::frame::call_number;
 use wire_format::message::NodeStatus;
 use wire_format::{Request, Response};
 
 use crate::layout::{Cluster, Layout, Stage};
+use crate::links::Role;
 
 /// How long one daemon may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -100,26 +100,28 @@ fn decode_status(answer: &[u8]) -> Result<InstanceStatus, ProbeError> {
     })
 }
 
-/// The credentials with which this process authenticates to storage nodes.
-pub fn credentials(layout: &Layout, cluster: &Cluster) -> Result<Credentials> {
-    Ok(Credentials {
-        cluster: cluster.cluster.parse().map_err(|error| anyhow::anyhow!("{error}"))?,
-        secret: Secret::read(&layout.cluster_secret_file()).map_err(anyhow::Error::msg)?,
-        name: "command line".to_owned(),
-    })
+/// How the agent or the command line finds storage nodes and authenticates to them.
+pub fn caller(layout: &Layout) -> Result<Caller> {
+    caller_as(layout, Role::Agent)
 }
 
-/// The same, with the addresses of the storage nodes.
-pub fn caller(layout: &Layout) -> Result<Caller> {
+/// The same for a process of another role.
+pub fn caller_as(layout: &Layout, role: Role) -> Result<Caller> {
+    let cluster = Cluster::load(&layout.home())?.cluster;
+    let credentials = Credentials {
+        cluster: cluster.parse().map_err(|error| anyhow::anyhow!("{error}"))?,
+        secret: Secret::read(&layout.cluster_secret_file()).map_err(anyhow::Error::msg)?,
+        name: role.to_string(),
+    };
     Ok(Caller {
-        credentials: credentials(layout, &Cluster::load(layout)?)?,
-        addresses: layout.addresses(),
+        credentials,
+        addresses: layout.addresses(role),
     })
 }
 
 /// Sends a request that a storage node answers with its status.
-pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -> Result<NodeStatus, ProbeError> {
-    let mut responses = ask_node_all(credentials, port, std::slice::from_ref(request)).await?;
+pub async fn ask_node(caller: &Caller, node: &str, request: &Request) -> Result<NodeStatus, ProbeError> {
+    let mut responses = ask_node_all(caller, node, std::slice::from_ref(request)).await?;
     match responses.pop() {
         Some(Response::Status(status)) => Ok(status),
         Some(Response::Refused(refusal)) => Err(ProbeError::InvalidAnswer(refusal.to_string())),
@@ -128,28 +130,25 @@ pub async fn ask_node(credentials: &Credentials, port: u16, request: &Request) -
 }
 
 /// Sends several requests to a storage node at once. The responses have the order of the requests.
-pub async fn ask_node_all(
-    credentials: &Credentials,
-    port: u16,
-    requests: &[Request],
-) -> Result<Vec<Response>, ProbeError> {
-    ask_node_within(ANSWER_TIMEOUT, credentials, port, requests).await
+pub async fn ask_node_all(caller: &Caller, node: &str, requests: &[Request]) -> Result<Vec<Response>, ProbeError> {
+    ask_node_within(ANSWER_TIMEOUT, caller, node, requests).await
 }
 
 /// The same, for requests that may take longer.
 pub async fn ask_node_within(
     timeout: Duration,
-    credentials: &Credentials,
-    port: u16,
+    caller: &Caller,
+    node: &str,
     requests: &[Request],
 ) -> Result<Vec<Response>, ProbeError> {
     let exchange = async {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        handshake::greet(&mut stream, credentials).await?;
+        let mut connection = caller.connect(node, None).await?;
+        let stream = connection.duplex();
         let frames = (0..)
             .zip(requests)
             .flat_map(|(calls, request)| handshake::request_frame(call_number(calls), request));
         stream.write_all(&frames.collect::<Vec<_>>().concat()).await?;
+        stream.flush().await?;
         let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
         while responses.len() < requests.len() {
             if let Some((number, response)) = handshake::take_response(&mut buffer)? {

@@ -145,6 +145,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told));
                 proxy::run(config, further, metrics, stop).await?;
             }
+            Kind::Gateway => gateway::run(layout, metrics, stop).await?,
             Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;

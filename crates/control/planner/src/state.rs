@@ -56,6 +56,8 @@ pub enum DaemonKind {
     Proxy,
     /// The backup process.
     Backup,
+    /// The gateway, through which other hosts reach this one.
+    Gateway,
 }
 
 /// Counts the plans that have changed an assignment.

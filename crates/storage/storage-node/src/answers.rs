@@ -3,11 +3,13 @@
 //! Invariant: who writes a part of an answer leaves the rest in the outbox, and nobody writes past an outbox that is not empty.
 
 use std::io::IoSlice;
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes};
-use node_link::Outbox;
-use tokio::net::tcp::OwnedWriteHalf;
+use node_link::{Outbox, stream};
+use tokio::io::AsyncWrite;
 use tokio::sync::{Mutex, Notify, mpsc};
 
 /// Answers waiting to be written to one connection; a caller that does not read them is cut off.
@@ -19,7 +21,7 @@ const WRITE_BYTES: usize = 64 << 10;
 type Answer = [Bytes; 2];
 
 struct Writer {
-    socket: OwnedWriteHalf,
+    socket: stream::Writer,
     outbox: Outbox,
 }
 
@@ -34,7 +36,7 @@ pub(crate) struct Answers {
 
 impl Answers {
     /// With the task that writes what is queued.
-    pub(crate) fn new(socket: OwnedWriteHalf) -> (Answers, impl Future<Output = ()>) {
+    pub(crate) fn new(socket: stream::Writer) -> (Answers, impl Future<Output = ()>) {
         let (queue, queued) = mpsc::channel(ANSWERS_MAX);
         let outbox = Outbox::default();
         let writer = Arc::new(Mutex::new(Writer { socket, outbox }));
@@ -61,14 +63,20 @@ impl Answers {
             return self.queue(answer);
         };
         let parts = answer.each_ref().map(|part| IoSlice::new(part));
+        // The task waits for the socket only while it holds the lock, so this waker displaces none.
+        let context = &mut Context::from_waker(Waker::noop());
         // The task meets the same error, or waits for room.
-        let mut written = writer.socket.try_write_vectored(&parts).unwrap_or(0);
+        let mut written = match Pin::new(&mut writer.socket).poll_write_vectored(context, &parts) {
+            Poll::Ready(Ok(written)) => written,
+            Poll::Ready(Err(_)) | Poll::Pending => 0,
+        };
+        let is_flushed = Pin::new(&mut writer.socket).poll_flush(context).is_ready();
         for part in &mut answer {
             let count = written.min(part.len());
             part.advance(count);
             written -= count;
         }
-        if answer.iter().any(|part| !part.is_empty()) {
+        if !is_flushed || answer.iter().any(|part| !part.is_empty()) {
             answer.into_iter().for_each(|part| writer.outbox.push(part));
             self.queue(Answer::default());
         }
@@ -109,7 +117,7 @@ mod tests {
         let mut caller = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (_reader, socket) = listener.accept().await.unwrap().0.into_split();
         socket.writable().await.unwrap();
-        let (answers, writing) = Answers::new(socket);
+        let (answers, writing) = Answers::new(Box::new(socket));
         let answer = |number: u8| [vec![number].into(), vec![number; length_of(number)].into()];
         // Before the task runs: the first ones go whole, one in part, and the others must wait behind it.
         (0..7).for_each(|number| answers.write(answer(number)));

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use host_link::HostLink;
 use node_link::{Addresses, Credentials, Secret};
 use page_store::StoreConfig;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub struct StorageConfig {
     /// Where its peers listen. Not a setting.
     #[serde(skip)]
     pub addresses: Addresses,
+    /// Its identity towards other hosts, and the socket on which the gateway passes their connections. Not a setting.
+    #[serde(skip)]
+    pub remote: Option<(HostLink, PathBuf)>,
     /// Memory that memtables, caches and queues may take, in bytes. At least 64 MiB.
     #[serde(default = "default_memory")]
     pub memory_bytes: u64,

@@ -127,6 +127,7 @@ async fn serve(
         reads: read_queue.0.clone(),
         copies,
         shares,
+        hosts: config.remote.as_ref().map(|(link, _)| link.clone()),
     };
     let named = |name: &str| thread::Builder::new().name(name.to_owned());
     let (closed, journal_closed) = oneshot::channel();
@@ -206,13 +207,7 @@ async fn serve(
     let measured = telemetry::metrics::serve(metrics_address, STORAGE, |scrape| {
         sampling::look_up(&served, &config.directory, config.memory_bytes, scrape);
     });
-    let serving = network::serve(
-        &config.listen,
-        config.connections_max,
-        credentials,
-        served.clone(),
-        logs,
-    );
+    let serving = network::serve(&config, credentials, served.clone(), logs);
     let ended = tokio::select! {
         never = measured => match never {},
         ended = serving => ended,

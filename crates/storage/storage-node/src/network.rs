@@ -4,17 +4,20 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use host_link::{HostLink, Listener, Role, Service};
 use node_core::reads::is_read;
 use node_link::keepalive::{self, PING, take_pings};
-use node_link::{Credentials, handshake};
+use node_link::stream::Reader;
+use node_link::{Credentials, Stream, handshake};
 use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::OwnedReadHalf;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use wire_format::Request;
+use wire_format::frame::encode_response;
 use wire_format::message::Response;
 
 use crate::answers::Answers;
+use crate::config::StorageConfig;
 use crate::error::StorageError;
 use crate::handshakes::PendingHandshakes;
 use crate::metrics::{CONNECTIONS, CONNECTIONS_REFUSED};
@@ -36,12 +39,14 @@ pub(crate) struct Served {
     pub(crate) copies: mpsc::Sender<ReadWork>,
     /// Requests to share layers with a fork.
     pub(crate) shares: mpsc::Sender<ReadWork>,
+    /// Tells when the host of a remote caller is removed.
+    pub(crate) hosts: Option<HostLink>,
 }
 
 /// A caller that was welcome, and its first request.
 pub(crate) struct Connection {
     number: u64,
-    stream: std::net::TcpStream,
+    stream: Stream,
     buffer: BytesMut,
     first: (u64, Request),
     /// One of as many as there may be at once, kept until the connection ends.
@@ -52,23 +57,24 @@ pub(crate) struct Connection {
 /// are. Connections for the log go to the journal thread, which `logs` leads to: the answers to what it syncs then leave from
 /// where they are made. All others stay here, and never wait for a sync.
 pub(crate) async fn serve(
-    address: &str,
-    connections_max: usize,
+    config: &StorageConfig,
     credentials: Credentials,
     served: Served,
     logs: mpsc::Sender<Connection>,
 ) -> Result<(), StorageError> {
+    let (address, connections_max) = (&config.listen, config.connections_max);
     let listen_error = |error| StorageError::Listen {
         address: address.to_owned(),
         error,
     };
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    let mut remote = listen_for_hosts(config)?;
     let mut connections = 0;
     let places = Arc::new(Semaphore::new(connections_max));
     let mut handshakes = PendingHandshakes::new(connections_max);
     let credentials = Arc::new(credentials);
     loop {
-        let (stream, caller) = match listener.accept().await {
+        let (stream, caller) = match accept(&listener, remote.as_mut()).await {
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of file handles, most likely: others will be closed.
@@ -94,6 +100,29 @@ pub(crate) async fn serve(
     }
 }
 
+/// A node on a single host listens too, because other hosts may join while it runs.
+fn listen_for_hosts(config: &StorageConfig) -> Result<Option<Listener>, StorageError> {
+    let Some((link, path)) = &config.remote else {
+        return Ok(None);
+    };
+    let (node, address) = (config.name.clone(), path.display().to_string());
+    let listener = link.listen(path, Service::Storage { node });
+    listener
+        .map(Some)
+        .map_err(|error| StorageError::Listen { address, error })
+}
+
+/// The next connection, and its origin for the log.
+async fn accept(local: &TcpListener, remote: Option<&mut Listener>) -> io::Result<(Stream, String)> {
+    tokio::select! {
+        accepted = local.accept() => accepted.map(|(stream, address)| (Stream::Local(stream), address.to_string())),
+        Some(stream) = async { Some(remote?.accept().await) } => {
+            let host = stream.peer().host.clone();
+            Ok((Stream::Remote(stream), host))
+        }
+    }
+}
+
 /// Whether a request is for the journal thread.
 fn is_log(request: &Request) -> bool {
     let is_told = matches!(
@@ -114,31 +143,36 @@ fn note_end(connection: u64, error: &io::Error) {
 /// A caller that was welcome.
 struct Caller {
     number: u64,
-    stream: TcpStream,
+    stream: Stream,
     place: OwnedSemaphorePermit,
 }
 
 /// Lets a caller prove that it belongs to the cluster, and gives it a place if there is one.
 async fn welcome(
-    mut stream: TcpStream,
+    mut stream: Stream,
     number: u64,
     credentials: &Credentials,
     places: Arc<Semaphore>,
 ) -> io::Result<Caller> {
-    keepalive::configure(&stream)?;
     let greeting = async {
-        let name = handshake::meet(&mut stream, credentials).await?;
+        let name = match &mut stream {
+            Stream::Local(stream) => {
+                keepalive::configure(stream)?;
+                handshake::meet(stream, credentials).await?
+            }
+            Stream::Remote(stream) => handshake::meet_remote(stream).await?,
+        };
         let Ok(place) = places.try_acquire_owned() else {
             CONNECTIONS_REFUSED.increment();
             let reason = "every connection that it may have is open; see connections_max in its settings";
-            return Err(handshake::refuse(&mut stream, reason.to_owned()).await);
+            return Err(handshake::refuse(stream.duplex(), reason.to_owned()).await);
         };
-        handshake::admit(&mut stream).await?;
+        handshake::admit(stream.duplex()).await?;
         Ok((name, place))
     };
     let greeted = tokio::time::timeout(GREETING_LIMIT, greeting).await;
     let (name, place) = greeted.map_err(|_| io::ErrorKind::TimedOut)??;
-    tracing::debug!(caller = %name, connection = number, address = ?stream.peer_addr(), "connection.open");
+    tracing::debug!(caller = %name, connection = number, remote = ?stream.remote_peer(), "connection.open");
     Ok(Caller { number, stream, place })
 }
 
@@ -163,16 +197,17 @@ impl Caller {
         let mut buffer = BytesMut::new();
         let first = loop {
             if take_pings(&mut buffer) {
-                self.stream.write_all(PING).await?;
+                self.stream.duplex().write_all(PING).await?;
+                self.stream.duplex().flush().await?;
             }
             match handshake::take_request(&mut buffer)? {
                 Some(first) => break first,
-                None => handshake::read_more(&mut self.stream, &mut buffer).await?,
+                None => handshake::read_more(self.stream.duplex(), &mut buffer).await?,
             }
         };
         Ok(Connection {
             number: self.number,
-            stream: self.stream.into_std()?,
+            stream: self.stream,
             buffer,
             first,
             place: self.place,
@@ -185,13 +220,21 @@ impl Connection {
     pub(crate) async fn converse(self, served: Served) {
         let (number, place) = (self.number, self.place);
         let _counted = CONNECTIONS.hold();
-        let reader = match TcpStream::from_std(self.stream) {
+        let peer = self.stream.remote_peer().cloned();
+        let role = peer.as_ref().map(|peer| peer.role);
+        let removal = async {
+            let host = peer?.host;
+            served.hosts.as_ref()?.removed(&host).await;
+            Some(host_link::Refusal::NotMember(host))
+        };
+        let reader = match self.stream.into_current_runtime() {
             Ok(stream) => {
                 let (reader, writer) = stream.into_split();
                 let (answers, writing) = Answers::new(writer);
                 let (answers, writing) = (Arc::new(answers), tokio::spawn(writing));
                 let ended = tokio::select! {
-                    ended = answer_all(reader, self.buffer, self.first, number, answers.clone(), &served) => ended,
+                    ended = answer_all(reader, role, self.buffer, self.first, number, answers.clone(), &served) => ended,
+                    Some(refusal) = removal => Err(refusal.into()),
                     () = answers.stuck.notified() => Err(io::Error::other("cut off: its answers are not read")),
                 };
                 writing.abort();
@@ -207,7 +250,8 @@ impl Connection {
 }
 
 async fn answer_all(
-    mut reader: OwnedReadHalf,
+    mut reader: Reader,
+    remote_role: Option<Role>,
     mut buffer: BytesMut,
     first: (u64, Request),
     connection: u64,
@@ -217,6 +261,12 @@ async fn answer_all(
     let mut next = Some(first);
     loop {
         while let Some((number, request)) = next {
+            if let Some(role) = remote_role.filter(|role| !role.may_send(&request)) {
+                let reason = format!("the role {role} may not send this request");
+                let refusal = wire_format::Refusal::Malformed { what: reason.clone() };
+                answers.write(encode_response(number, &Response::Refused(refusal)));
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+            }
             let reply = ReplyTo {
                 connection,
                 number,

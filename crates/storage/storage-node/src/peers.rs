@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use node_core::{ALARMS_AT_ONCE_MAX, Question};
-use node_link::{Caller, Outbox, handshake};
+use node_link::{Caller, Outbox, Stream, handshake};
 use segment::Taken;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use wire_format::Member;
 use wire_format::message::{Request, Response};
@@ -116,26 +115,20 @@ async fn ask_all(caller: Caller, mut questions: mpsc::Receiver<Question>, answer
 /// Asks short questions in one write. Answers with the connection that they were asked on, and a response for each, in their order.
 pub(crate) async fn ask(
     caller: &Caller,
-    kept: Option<TcpStream>,
+    kept: Option<Stream>,
     peer: &Member,
     requests: &[&Request],
-) -> std::io::Result<(TcpStream, Vec<Response>)> {
+) -> std::io::Result<(Stream, Vec<Response>)> {
     let mut stream = match kept {
         Some(stream) => stream,
-        None => {
-            let address = caller.addresses.of(&peer.node, &peer.address);
-            let mut stream = TcpStream::connect(address).await?;
-            node_link::keepalive::configure(&stream)?;
-            handshake::greet(&mut stream, &caller.credentials).await?;
-            stream
-        }
+        None => caller.connect(&peer.node, Some(&peer.address)).await?,
     };
     let mut outbox = Outbox::default();
     let frames = (1..)
         .zip(requests)
         .flat_map(|(number, request)| handshake::request_frame(number, request));
     frames.for_each(|part| outbox.push(part));
-    outbox.write_to(&mut stream).await?;
+    outbox.write_to(stream.duplex()).await?;
     let (mut buffer, mut responses) = (BytesMut::new(), BTreeMap::new());
     while responses.len() < requests.len() {
         match handshake::take_response(&mut buffer)? {
@@ -143,7 +136,7 @@ pub(crate) async fn ask(
                 return Err(std::io::Error::other("an answer to no question"));
             }
             Some((number, response)) => drop(responses.insert(number, response)),
-            None => handshake::read_more(&mut stream, &mut buffer).await?,
+            None => handshake::read_more(stream.duplex(), &mut buffer).await?,
         }
     }
     Ok((stream, responses.into_values().collect()))
@@ -153,7 +146,7 @@ pub(crate) async fn ask(
 mod tests {
     use node_link::{Addresses, Credentials, Secret};
     use tokio::io::AsyncWriteExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
     use units::{ClusterId, SegmentId, SegmentKind, Zone};
     use wire_format::Refusal;
     use wire_format::frame::encode_response;
@@ -191,7 +184,9 @@ mod tests {
             kind: SegmentKind::Full,
         };
         let request = Request::TellStanding { segment: peer.segment };
-        Ok(ask(&caller, Some(asking), &peer, &[&request; 2]).await?.1)
+        Ok(ask(&caller, Some(Stream::Local(asking)), &peer, &[&request; 2])
+            .await?
+            .1)
     }
 
     #[tokio::test]

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use node_core::repairer::{RepairEffect, RepairError, RepairInput, Repairer, Subject};
-use node_link::Caller;
-use tokio::net::TcpStream;
+use node_link::{Caller, Stream};
 use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::Member;
 use wire_format::message::{Request, Response};
@@ -55,7 +54,7 @@ pub(crate) async fn run(node: &Node, caller: &Caller, work: &mpsc::Sender<Work>,
 /// `connection` is the one to the node that answered last.
 async fn ask(
     caller: &Caller,
-    connection: &mut Option<(String, TcpStream)>,
+    connection: &mut Option<(String, Stream)>,
     peer: Member,
     request: &Request,
 ) -> Result<Box<Response>, String> {

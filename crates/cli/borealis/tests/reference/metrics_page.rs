@@ -20,13 +20,14 @@ A histogram `NAME` is exposed as `NAME_bucket` (with the label `le`), `NAME_sum`
 ";
 
 /// Every daemon, and its table.
-fn chapters() -> [(&'static str, &'static Table); 7] {
+fn chapters() -> [(&'static str, &'static Table); 8] {
     [
         ("Storage nodes", storage_node::metrics::STORAGE),
         ("Instances", compute::metrics::INSTANCE),
         ("The control process", metadata_store::metrics::CONTROL),
         ("The proxy", proxy::metrics::PROXY),
         ("The backup process", backup_service::metrics::BACKUP),
+        ("The gateway", gateway::metrics::GATEWAY),
         ("The agent", agent::metrics::AGENT),
         ("Every daemon", PROCESS),
     ]

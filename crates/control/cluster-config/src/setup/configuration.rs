@@ -21,6 +21,7 @@ use serde_json::{Map, Value};
 use storage_node::StorageConfig;
 
 use crate::layout::{Cluster, InstanceEntry, Layout, StorageEntry, write_atomically};
+use crate::links::{Role, direct_socket};
 
 /// Storage nodes of a new volume in each zone.
 const NODES_PER_ZONE: usize = 2;
@@ -67,7 +68,8 @@ pub fn of_storage(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Stor
         listen: entry.address(),
         cluster: cluster.cluster.clone(),
         cluster_secret_file: layout.cluster_secret_file(),
-        addresses: layout.addresses(),
+        addresses: layout.addresses(Role::Storage),
+        remote: Some((layout.host_link(Role::Storage), direct_socket(layout, name))),
         ..settings
     })
 }
@@ -90,7 +92,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         is_being_created: cluster.is_created_empty() && cluster.stage() == crate::layout::Stage::Newborn,
         postgresql_bin: postgresql_bin(settings.postgresql_bin),
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
-        addresses: layout.addresses(),
+        addresses: layout.addresses(Role::Instance),
         readers: layout.readers(),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),

@@ -123,6 +123,7 @@ fn kind_of(cluster: &Cluster, name: &str) -> Kind {
     match name {
         "control" => Kind::Control,
         "proxy" => Kind::Proxy,
+        "gateway" => Kind::Gateway,
         backup_service::NAME => Kind::Backup,
         _ if cluster.instances.iter().any(|instance| instance.name == name) => Kind::Instance,
         _ => Kind::Storage,
@@ -160,6 +161,7 @@ fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str
             config.instance().map(drop).map_err(anyhow::Error::msg)
         }
         Kind::Proxy => configuration::of_proxy(layout, cluster).map(drop),
+        Kind::Gateway => layout.network().map(drop),
         Kind::Backup => backup_service::config::require(layout).map(drop),
         Kind::Storage => configuration::of_storage(layout, cluster, name).map(drop),
         Kind::Control => configuration::of_control(layout, cluster).map(drop),
@@ -199,12 +201,13 @@ async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
             let host = Cluster::load(layout)?;
             let node = host.storage.iter().find(|node| node.name == name);
             let node = node.ok_or_else(|| error!(NotFound, "{name} was removed meanwhile"))?;
-            let credentials = probe::credentials(layout, &host)?;
-            let status = probe::ask_node(&credentials, node.port, &wire_format::Request::Status).await;
+            let caller = probe::caller(layout)?;
+            let status = probe::ask_node(&caller, &node.name, &wire_format::Request::Status).await;
             status.is_ok()
         }
         Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
         Kind::Control => layout.control().storage().await.is_ok(),
+        Kind::Gateway => cluster_config::links::is_gateway_listening(layout)?,
         Kind::Backup => protocol::ask(layout, &protocol::Request::Report).is_ok(),
     })
 }

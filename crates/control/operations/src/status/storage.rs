@@ -72,14 +72,14 @@ pub(super) async fn collect(
 
 /// Probes all nodes at once, so that their timeouts do not add up.
 async fn probe_all(survey: &Survey) -> Result<Vec<Result<NodeStatus, ProbeError>>> {
-    let credentials = probe::credentials(&survey.layout, &survey.host)?;
+    let caller = probe::caller(&survey.layout)?;
     let (mut probes, mut answers) = (Vec::new(), Vec::new());
     for node in &survey.host.storage {
-        let (credentials, port) = (credentials.clone(), node.port);
+        let (caller, name) = (caller.clone(), node.name.clone());
         let can_answer = survey.daemon(&node.name).is_some_and(Listed::can_answer);
         probes.push(tokio::spawn(async move {
             match can_answer {
-                true => probe::ask_node(&credentials, port, &Request::Status).await,
+                true => probe::ask_node(&caller, &name, &Request::Status).await,
                 false => Err(ProbeError::NotRunning),
             }
         }));

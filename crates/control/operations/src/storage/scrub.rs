@@ -7,7 +7,7 @@ use cluster_config::layout::{Cluster, StorageEntry};
 use cluster_config::{daemon, probe};
 use control_api::storage::{ScrubOutcome, ScrubReport, ScrubStorage, ScrubbedNode, UnreachableNode};
 use control_api::{Plan, error, require};
-use node_link::Credentials;
+use node_link::Caller;
 use wire_format::Request;
 use wire_format::message::{NodeStatus, ScrubStatus};
 
@@ -37,12 +37,12 @@ impl Change for ScrubStorage {
     fn apply(self, context: &Context<'_>) -> Result<ScrubReport> {
         let host = context.host()?;
         let nodes = chosen(&host, self.name.as_deref())?;
-        let credentials = probe::credentials(context.home, &host)?;
+        let caller = probe::caller(context.home)?;
         block_on(async {
             let (mut report, mut started) = (ScrubReport::default(), Vec::new());
             for node in nodes {
                 let name = node.name.clone();
-                match probe::ask_node(&credentials, node.port, &Request::Scrub).await {
+                match probe::ask_node(&caller, &node.name, &Request::Scrub).await {
                     Ok(status) => {
                         context.step(format!("{name}: scrubbing {} MiB", stored_bytes(&status).div_ceil(MIB)));
                         started.push((node, status.scrub));
@@ -55,7 +55,7 @@ impl Change for ScrubStorage {
             }
             for (node, before) in started {
                 let outcome = match self.waits {
-                    true => Some(wait(context, &credentials, node, &before).await?),
+                    true => Some(wait(context, &caller, node, &before).await?),
                     false => None,
                 };
                 let name = node.name.clone();
@@ -81,14 +81,14 @@ fn stored_bytes(status: &NodeStatus) -> u64 {
 /// Waits until the scrub and its repairs have ended. `before` is the node's answer to the request that started it.
 async fn wait(
     context: &Context<'_>,
-    credentials: &Credentials,
+    caller: &Caller,
     node: &StorageEntry,
     before: &ScrubStatus,
 ) -> Result<ScrubOutcome> {
     let name = &node.name;
     let (mut answered_at, mut reported_at, mut ended_at) = (Instant::now(), Instant::now(), None);
     loop {
-        let status = match probe::ask_node(credentials, node.port, &Request::Status).await {
+        let status = match probe::ask_node(caller, &node.name, &Request::Status).await {
             Err(_) if answered_at.elapsed() <= UNREACHABLE_TIMEOUT => {
                 tokio::time::sleep(POLL).await;
                 continue;

@@ -1,0 +1,93 @@
+//! A daemon's end of a direct service: it receives sockets from the gateway and performs their handshakes.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::net::{TcpStream, UnixListener};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::link::{HANDSHAKE_TIMEOUT, HostLink};
+use crate::pending::Pending;
+use crate::refusal::{Refusal, log_failure};
+use crate::route::{Route, Service};
+use crate::stream::Stream;
+
+const HANDSHAKES_MAX: usize = 1024;
+/// The pause after a failure such as a lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The authorized connections to one service. Dropping it closes its socket.
+pub struct Listener {
+    accepted: mpsc::Receiver<Stream>,
+    task: JoinHandle<()>,
+}
+
+impl HostLink {
+    /// Listens on the Unix socket to which the gateway passes the connections for `service`.
+    pub fn listen(&self, path: &Path, service: Service) -> io::Result<Listener> {
+        let (sender, accepted) = mpsc::channel(HANDSHAKES_MAX);
+        let task = tokio::spawn(serve(self.clone(), bind_replacing(path)?, service, sender));
+        Ok(Listener { accepted, task })
+    }
+}
+
+impl Listener {
+    /// Waits for the next connection. It is safe to cancel.
+    pub async fn accept(&mut self) -> Stream {
+        match self.accepted.recv().await {
+            Some(stream) => stream,
+            // The runtime is shutting down.
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Listens on a Unix socket, in place of one that an earlier process has left behind.
+pub fn bind_replacing(path: &Path) -> io::Result<UnixListener> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => UnixListener::bind(path),
+    }
+}
+
+async fn serve(link: HostLink, listener: UnixListener, service: Service, accepted: mpsc::Sender<Stream>) {
+    let mut pending = Pending::new(HANDSHAKES_MAX);
+    loop {
+        let (route, socket) = match receive(&listener, &service).await {
+            Ok(received) => received,
+            Err(error) => {
+                tracing::warn!(%error, "host.accept");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        // A socket that its client has reset has no address any more.
+        let Ok(source) = socket.peer_addr() else { continue };
+        let (link, accepted) = (link.clone(), accepted.clone());
+        let handshake = tokio::spawn(async move {
+            match link.accept(socket, route).await {
+                // If the listener was dropped, the connection is closed.
+                Ok(stream) => drop(accepted.send(stream).await),
+                Err(error) => log_failure(source.ip(), &error),
+            }
+        });
+        pending.admit(source.ip(), handshake.abort_handle());
+    }
+}
+
+async fn receive(listener: &UnixListener, service: &Service) -> io::Result<(Route, TcpStream)> {
+    let (gateway, _) = listener.accept().await?;
+    let (route, socket) = tokio::time::timeout(HANDSHAKE_TIMEOUT, Route::receive(gateway)).await??;
+    match route.service == *service {
+        true => Ok((route, socket)),
+        false => Err(Refusal::Misrouted.into()),
+    }
+}

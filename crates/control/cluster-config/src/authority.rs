@@ -1,0 +1,156 @@
+//! The hosts' certificate authority in the metadata store, and the renewal of this host's certificates.
+//!
+//! Each host keeps a copy of the record. A host reaches the store only with valid certificates, so without the copy it could not
+//! return after a shutdown that has outlasted them.
+
+mod rotation;
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use anyhow::{Context, Result};
+use control_api::error;
+use host_link::{Authority, Certificates, Keys, PublicKeys, is_renewal_due};
+use metadata_store::{Store, Transaction};
+use serde::{Deserialize, Serialize};
+
+use crate::hosts::{self, FIRST_HOST, Hosts};
+use crate::layout::{Cluster, Layout};
+use crate::links::certificates_folder;
+use crate::records;
+pub use rotation::{AuthorityRecord, Phase};
+
+const KEY: &str = "hosts/authority";
+
+/// The record from which this host's certificates were issued, and the time by its own clock.
+#[derive(Serialize, Deserialize)]
+struct Installed {
+    record: AuthorityRecord,
+    issued_at: SystemTime,
+}
+
+/// Creates the authority and the first host's certificates unless they exist, and returns the authority's fingerprint.
+pub fn ensure(layout: &Layout, store: &dyn Store) -> Result<String> {
+    if records::get::<AuthorityRecord>(store, KEY)?.is_none() {
+        let authority = Authority::generate(&Cluster::load(&layout.home())?.cluster)?;
+        // A concurrent call may win, and its authority is as good.
+        replace(store, 0, &AuthorityRecord::new(authority))?;
+    }
+    let (record, _) = read(store)?;
+    // Once there is a list of hosts, the agent maintains the files.
+    if Hosts::load(layout)?.is_none() {
+        reissue(layout, FIRST_HOST, &record, SystemTime::now())?;
+    }
+    Ok(record.signer.fingerprint()?)
+}
+
+/// Signs the keys of a joining host.
+pub fn issue(store: &dyn Store, host: &str, keys: &PublicKeys) -> Result<Certificates> {
+    sign(&read(store)?.0, host, keys, SystemTime::now())
+}
+
+/// Writes this host's keys and certificates. Running daemons use them from their next connection on.
+pub fn install(layout: &Layout, keys: &Keys, certificates: &Certificates) -> Result<()> {
+    let folder = certificates_folder(layout);
+    keys.install(&folder, certificates)
+        .with_context(|| format!("write the certificates in {}", folder.display()))
+}
+
+/// The record and its revision.
+pub fn read(store: &dyn Store) -> Result<(AuthorityRecord, u64)> {
+    let missing = error!(InvalidState, "a single host has no certificate authority for hosts";
+        "`borealis host invite` creates it");
+    records::get(store, KEY)?.context(missing)
+}
+
+/// Begins a rotation, unless one is in progress. The agents complete it.
+pub fn begin_rotation(store: &dyn Store) -> Result<()> {
+    let (mut record, revision) = read(store)?;
+    if !record.is_rotating() {
+        record.begin(record.signer.successor()?);
+        // A stable record changes only when another rotation begins.
+        replace(store, revision, &record)?;
+    }
+    Ok(())
+}
+
+/// Replaces this host's keys and certificates if they are old or missing. It does not need the store.
+pub fn renew(layout: &Layout, host: &str, now: SystemTime) -> Result<()> {
+    match installed(layout)? {
+        Some(copy) if is_renewal_due(copy.issued_at, now) || !Keys::are_installed(&certificates_folder(layout)) => {
+            reissue(layout, host, &copy.record, now)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Installs what the store's record demands of this host, and confirms that. The next call repeats a write that has lost a race.
+pub fn synchronize(layout: &Layout, host: &str, store: &dyn Store) -> Result<()> {
+    let (stored, revision) = read(store)?;
+    match installed(layout)?.map(|copy| copy.record) {
+        // The store was recovered from older data. A replaced authority must not return.
+        Some(copy) if stored.generation < copy.generation => return replace(store, revision, &copy),
+        Some(copy) if copy.signer == stored.signer && copy.also_trusted() == stored.also_trusted() => {}
+        _ => reissue(layout, host, &stored, SystemTime::now())?,
+    }
+    if stored.is_rotating() {
+        let mut record = stored.clone();
+        record.confirm(host, &hosts::read_members(store)?.into_keys().collect());
+        if record != stored {
+            replace(store, revision, &record)?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the record, unless it has changed since `revision`.
+fn replace(store: &dyn Store, revision: u64, record: &AuthorityRecord) -> Result<()> {
+    let transaction = Transaction {
+        expect: vec![(KEY.to_owned(), revision)],
+        put: vec![(KEY.to_owned(), serde_json::to_string(record)?)],
+        ..Transaction::default()
+    };
+    records::try_commit(store, &transaction).map(drop)
+}
+
+fn sign(record: &AuthorityRecord, host: &str, keys: &PublicKeys, now: SystemTime) -> Result<Certificates> {
+    let mut certificates = record.signer.issue(host, keys, now).context("issue certificates")?;
+    if let Some(other) = record.also_trusted() {
+        certificates.trust(other);
+    }
+    Ok(certificates)
+}
+
+/// The copy is written last, so an interrupted call is repeated.
+fn reissue(layout: &Layout, host: &str, record: &AuthorityRecord, now: SystemTime) -> Result<()> {
+    let keys = Keys::generate()?;
+    install(layout, &keys, &sign(record, host, &keys.public(), now)?)?;
+    let (path, copy) = (
+        copy_file(layout),
+        Installed {
+            record: record.clone(),
+            issued_at: now,
+        },
+    );
+    io::replace_file(&path, &serde_json::to_vec(&copy)?, io::Access::OwnerOnly)
+        .with_context(|| format!("write {}", path.display()))?;
+    tracing::info!(generation = record.generation, "certificates.issue");
+    Ok(())
+}
+
+fn installed(layout: &Layout) -> Result<Option<Installed>> {
+    let path = copy_file(layout);
+    let text = match std::fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        text => text.with_context(|| format!("read {}", path.display()))?,
+    };
+    // The decoder's error could quote the key.
+    let damaged =
+        || error!(Corruption, "{} cannot be decoded", path.display(); "remove it, and the agent writes it again");
+    serde_json::from_slice(&text).ok().map(Some).with_context(damaged)
+}
+
+fn copy_file(layout: &Layout) -> PathBuf {
+    certificates_folder(layout).join("authority.json")
+}
