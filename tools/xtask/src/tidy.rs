@@ -56,7 +56,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
-    ("metadata-store", &["units", "telemetry"]),
+    ("metadata-store", &["units", "io", "telemetry"]),
     ("pg-settings", &[]),
     ("page-cache", &["units"]),
     // No crate of an engine.
