@@ -11,6 +11,7 @@ mod clusters;
 mod collection;
 mod component;
 mod desired;
+mod etcd;
 mod failover;
 mod first_start;
 mod jobs;
@@ -307,6 +308,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(placement::run(agent.clone()));
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
+    tokio::task::spawn_local(etcd::follow(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));
     loop {
         let is_idle = all(&agent).iter().all(|cluster| cluster.borrow().is_settled);

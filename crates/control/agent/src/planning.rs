@@ -233,7 +233,7 @@ impl Agent {
 
 pub(crate) fn daemon_kind(kind: Kind) -> DaemonKind {
     match kind {
-        Kind::Control => DaemonKind::Control,
+        Kind::Control | Kind::Etcd => DaemonKind::Control,
         Kind::Storage => DaemonKind::Storage,
         Kind::Instance => DaemonKind::Instance,
         Kind::Proxy => DaemonKind::Proxy,

@@ -20,6 +20,8 @@ pub enum Kind {
     Storage,
     /// The control process, which serves the metadata store.
     Control,
+    /// This host's member of the etcd cluster that keeps the metadata store.
+    Etcd,
     /// A writer or a reader.
     Instance,
     /// The proxy, which serves the endpoints.
@@ -32,12 +34,13 @@ pub enum Kind {
 
 impl Kind {
     /// The writer stops first, so that it can ship its log. The daemons that the others need stop last.
-    pub const IN_ORDER_OF_STOPPING: [Kind; 6] = [
+    pub const IN_ORDER_OF_STOPPING: [Kind; 7] = [
         Kind::Instance,
         Kind::Proxy,
         Kind::Backup,
         Kind::Storage,
         Kind::Control,
+        Kind::Etcd,
         Kind::Gateway,
     ];
 }
@@ -104,7 +107,7 @@ pub fn state(listed: Option<&Listed>, reported: Option<State>) -> State {
 
 /// Whether the daemon of this name belongs to the host rather than to one cluster.
 pub fn serves_all_clusters(name: &str) -> bool {
-    name == "control" || name == "gateway" || name.starts_with("storage-")
+    ["control", "etcd", "gateway"].contains(&name) || name.starts_with("storage-")
 }
 
 /// Asks the agent for the daemons of a cluster, including those of the host. It fails if the agent is not running.

@@ -97,7 +97,7 @@ pub fn adopt(home: &Layout) -> Result<()> {
     crash_point(begin);
     // One that has outlived its agent has migrated the store. If it is paused, the agent synchronizes with it later.
     let control = Process::from_file(&home.pid_file("control"), home.directory());
-    if control.is_none() {
+    if control.is_none() && crate::hosts::Hosts::load(home)?.is_none() {
         RedbStore::open(&home.metadata_file()).context("open the metadata store")?;
     }
     crash_point(migrated);

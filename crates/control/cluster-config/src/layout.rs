@@ -179,6 +179,9 @@ impl Layout {
         let control = supervision::Process::from_file(&home.pid_file("control"), &home.directory);
         require!(!control.is_some_and(|control| control.is_stopped()),
             Unavailable, "the control process is paused"; "`borealis start control` resumes it");
+        if home.directory.join("hosts.json").exists() {
+            return Ok(metadata_store::Connection::without_file(&self.control_socket()));
+        }
         Ok(metadata_store::Connection::new(
             &self.control_socket(),
             &self.metadata_file(),

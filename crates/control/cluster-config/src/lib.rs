@@ -18,6 +18,7 @@ pub mod layout;
 pub mod links;
 pub mod locations;
 pub mod maintenance;
+pub mod metadata;
 pub mod network;
 pub mod place;
 pub mod probe;

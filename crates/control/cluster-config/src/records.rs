@@ -55,8 +55,12 @@ pub fn delete(store: &dyn Store, keys: &[String]) -> Result<()> {
     })
 }
 
-pub(crate) fn explain(error: StoreError) -> control_api::Error {
+/// Gives an error of the store its code and its hint.
+pub fn explain(error: StoreError) -> control_api::Error {
     match error.is_unavailable() {
+        true if matches!(error, StoreError::Unavailable(_)) => {
+            error!(Unavailable, "{error}"; "`borealis metadata` shows its members")
+        }
         true => error!(Unavailable, "{error}"; "`borealis status` shows whether the control process runs"),
         false => error!(Internal, "{error}"),
     }

@@ -1,5 +1,6 @@
 //! The daemons: each reads its own settings, logs to its own file, and ends on SIGTERM.
 
+mod etcd;
 mod heartbeat;
 pub mod members;
 
@@ -137,8 +138,16 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             }
             Kind::Control => {
                 let config = configuration::of_control(layout, &cluster)?;
-                metadata_store::run(&layout.metadata_file(), &layout.control_socket(), config, metrics, stop).await?;
+                metadata_store::run(
+                    cluster_config::metadata::site(layout),
+                    &layout.control_socket(),
+                    config,
+                    metrics,
+                    stop,
+                )
+                .await?;
             }
+            Kind::Etcd => etcd::run(layout, stop).await?,
             Kind::Proxy => {
                 let config = configuration::of_proxy(layout, &cluster)?;
                 let (told, further) = watch::channel(Vec::new());

@@ -31,8 +31,13 @@ impl Changes {
     /// Begins with a store whose last deletion had this revision.
     pub(crate) fn after_deletion(forgotten: u64) -> Changes {
         let changes = Changes::default();
-        changes.recent().forgotten = forgotten;
+        changes.forget_through(forgotten);
         changes
+    }
+
+    /// Records that deletions up to this revision may be missing.
+    pub(crate) fn forget_through(&self, revision: u64) {
+        self.recent().forgotten = revision;
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
@@ -52,7 +57,7 @@ impl Changes {
         while DELETIONS_MAX < recent.deletions.len()
             && let Some((revision, _)) = recent.deletions.pop_front()
         {
-            recent.forgotten = revision;
+            recent.forgotten = recent.forgotten.max(revision);
         }
         self.committed.notify_all();
     }

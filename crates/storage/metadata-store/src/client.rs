@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+use crate::error::StoreError;
 use crate::message::{
     Abandonment, Backtrack, BackupHold, ControlAnswer, ControlRequest, DesiredNodeState, Discarded, Heartbeat,
     Histories, Instance, Roster, StoredVolume,
@@ -19,7 +20,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
-    /// The process cannot be reached. What was asked for may have been done or not.
+    /// The process, or the store behind it, cannot be reached. What was asked for may have been done or not.
     #[error("the control process does not answer on {socket}: {error}")]
     Unreachable {
         /// Its socket.
@@ -44,6 +45,7 @@ pub struct Client {
     socket: PathBuf,
     /// The key of its cluster; `None` means the main cluster.
     cluster: Option<String>,
+    is_recent: bool,
     /// Shared by clones, because one takes the epoch and another one changes the descriptor.
     held: Arc<Mutex<Option<HeldDescriptor>>>,
 }
@@ -66,6 +68,7 @@ impl Client {
         Client {
             socket: socket.to_owned(),
             cluster: None,
+            is_recent: false,
             held: Arc::default(),
         }
     }
@@ -75,8 +78,17 @@ impl Client {
     pub fn of_cluster(self, cluster: Option<String>) -> Client {
         Client {
             socket: self.socket,
+            is_recent: self.is_recent,
             cluster,
             held: Arc::default(),
+        }
+    }
+
+    /// The same for a polling loop. Its reads cost almost nothing, but may lack what other hosts have committed in the last 100 ms.
+    pub fn recent(self) -> Client {
+        Client {
+            is_recent: true,
+            ..self
         }
     }
 
@@ -103,6 +115,7 @@ impl Client {
             .map_err(unreachable)?;
         match answer {
             ControlAnswer::Failed(what) => Err(ControlError::Failed(what)),
+            ControlAnswer::Unavailable(why) => Err(unreachable(std::io::Error::other(StoreError::Unavailable(why)))),
             ControlAnswer::Refused(volume) => Err(ControlError::Refused(volume)),
             ControlAnswer::OtherWriter(name) => Err(ControlError::OtherWriter(name)),
             answer => Ok(answer),
@@ -111,15 +124,14 @@ impl Client {
 
     async fn ask_once(&self, request: &ControlRequest) -> std::io::Result<ControlAnswer> {
         let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
-        let mut line = match self.cluster.clone() {
-            Some(cluster) => {
-                let request = Box::new(request.clone());
-                serde_json::to_vec(&ControlRequest::Of { cluster, request })?
-            }
-            None => serde_json::to_vec(request)?,
-        };
-        line.push(b'\n');
-        stream.write_all(&line).await?;
+        let mut request = request.clone();
+        if let Some(cluster) = self.cluster.clone() {
+            request = ControlRequest::Of {
+                cluster,
+                request: Box::new(request),
+            };
+        }
+        stream.write_all(&request.into_line(self.is_recent)?).await?;
         let mut answer = String::new();
         if stream.read_line(&mut answer).await? == 0 {
             return Err(std::io::ErrorKind::UnexpectedEof.into());

@@ -9,11 +9,15 @@ use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use crate::error::StoreError;
 use crate::file::{LOCK_RETRY_INTERVAL, RedbStore};
+use crate::incarnation::Incarnation;
 use crate::kv::{Outcome, Snapshot, Store, Transaction};
-use crate::message::{ControlAnswer, ControlRequest, WAIT_MAX};
+use crate::message::{ControlAnswer, ControlRequest, HostRequest, WAIT_MAX};
+use crate::report::StoreStatus;
 
 /// How long the control process may take to answer. A commit waits for a disk that the storage nodes may be keeping busy.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for writing a whole store.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a locked file is retried.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting call checks the file while the control process is stopped.
@@ -24,16 +28,64 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone, Debug)]
 pub struct Connection {
     socket: PathBuf,
-    file: PathBuf,
+    file: Option<PathBuf>,
+    is_recent: bool,
 }
 
 impl Connection {
     /// Refers to the control process behind `socket`, whose store is `file`. Nothing is opened yet.
     pub fn new(socket: &Path, file: &Path) -> Connection {
         Connection {
-            socket: socket.to_owned(),
-            file: file.to_owned(),
+            file: Some(file.to_owned()),
+            ..Connection::without_file(socket)
         }
+    }
+
+    /// Refers only to the control process. With several hosts, only that process knows whether a file is still the store.
+    pub fn without_file(socket: &Path) -> Connection {
+        Connection {
+            socket: socket.to_owned(),
+            file: None,
+            is_recent: false,
+        }
+    }
+
+    /// The same for a polling loop. Its reads cost almost nothing, but may lack what other hosts have committed in the last 100 ms.
+    pub fn recent(self) -> Connection {
+        Connection {
+            is_recent: true,
+            ..self
+        }
+    }
+
+    /// The place and the health of the store. The control process answers from its memory, also without a majority.
+    pub fn status(&self) -> Result<StoreStatus, StoreError> {
+        match self.ask_host(HostRequest::Status, TIMEOUT)? {
+            ControlAnswer::Status(status) => Ok(status),
+            other => Err(failure(other)),
+        }
+    }
+
+    /// The latest content of the store that the host has. It needs no majority, and may lack acknowledged commits.
+    pub fn export(&self) -> Result<Option<Snapshot>, StoreError> {
+        match self.ask_host(HostRequest::Export, TIMEOUT)? {
+            ControlAnswer::Exported(content) => Ok(content),
+            other => Err(failure(other)),
+        }
+    }
+
+    /// Replaces the store with a new one on this host. All hosts that hear of it abandon the earlier one.
+    pub fn install(&self, incarnation: Incarnation, entries: Vec<(String, String)>) -> Result<(), StoreError> {
+        match self.ask_host(HostRequest::Install { incarnation, entries }, INSTALL_TIMEOUT)? {
+            ControlAnswer::Done => Ok(()),
+            other => Err(failure(other)),
+        }
+    }
+
+    fn ask_host(&self, request: HostRequest, timeout: Duration) -> Result<ControlAnswer, StoreError> {
+        let answer = connect(&self.socket, TIMEOUT)
+            .and_then(|stream| exchange(stream, ControlRequest::Host(request), false, timeout));
+        answer.map_err(|error| self.unreachable(error))
     }
 
     /// Sends the request, or runs `in_file` if nothing listens. A request that was sent is never repeated.
@@ -45,16 +97,20 @@ impl Connection {
     ) -> Result<ControlAnswer, StoreError> {
         let began = Instant::now();
         loop {
-            let error = match connect(&self.socket) {
-                Ok(stream) => return exchange(stream, request, timeout).map_err(|error| self.unreachable(error)),
+            let error = match connect(&self.socket, TIMEOUT) {
+                Ok(stream) => {
+                    return exchange(stream, request.clone(), self.is_recent, timeout)
+                        .map_err(|error| self.unreachable(error));
+                }
                 Err(error) => error,
             };
             let is_stopped = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused);
             // If it is unknown whether the file exists, opening it reports why.
-            if !is_stopped || matches!(self.file.try_exists(), Ok(false)) {
+            let is_usable = |file: &&Path| is_stopped && !matches!(file.try_exists(), Ok(false));
+            let Some(file) = self.file.as_deref().filter(is_usable) else {
                 return Err(self.unreachable(error));
-            }
-            match in_file(&self.file) {
+            };
+            match in_file(file) {
                 // The lock's holder is another caller, or a control process that will listen in a moment.
                 Err(StoreError::Locked(_)) if began.elapsed() < LOCK_TIMEOUT => std::thread::sleep(LOCK_RETRY_INTERVAL),
                 outcome => return outcome,
@@ -122,19 +178,23 @@ impl Store for Connection {
 }
 
 /// Connects with a timeout: the backlog of a suspended process fills up, and a plain `connect` would then block forever.
-fn connect(path: &Path) -> std::io::Result<UnixStream> {
+pub(crate) fn connect(path: &Path, timeout: Duration) -> std::io::Result<UnixStream> {
     let socket = net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     let stream = UnixStream::from(socket);
-    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(timeout))?;
     net::connect(&stream, &SocketAddrUnix::new(path)?)?;
     Ok(stream)
 }
 
-fn exchange(mut stream: UnixStream, request: &ControlRequest, timeout: Duration) -> std::io::Result<ControlAnswer> {
+fn exchange(
+    mut stream: UnixStream,
+    request: ControlRequest,
+    is_recent: bool,
+    timeout: Duration,
+) -> std::io::Result<ControlAnswer> {
     stream.set_write_timeout(Some(timeout))?;
     stream.set_read_timeout(Some(timeout))?;
-    let mut line = serde_json::to_vec(request)?;
-    line.push(b'\n');
+    let mut line = request.into_line(is_recent)?;
     stream.write_all(&line)?;
     line.clear();
     match BufReader::new(stream).read_until(b'\n', &mut line) {
@@ -149,6 +209,7 @@ fn exchange(mut stream: UnixStream, request: &ControlRequest, timeout: Duration)
 fn failure(answer: ControlAnswer) -> StoreError {
     match answer {
         ControlAnswer::Failed(why) => StoreError::Failed(why),
+        ControlAnswer::Unavailable(why) => StoreError::Unavailable(why),
         _ => StoreError::Failed("its answer does not match the request".to_owned()),
     }
 }

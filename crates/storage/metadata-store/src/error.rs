@@ -30,6 +30,9 @@ pub enum StoreError {
         /// The operating system's error.
         error: std::io::Error,
     },
+    /// etcd has no majority, or the hosts that have the store are out of reach.
+    #[error("the metadata store is unavailable: {0}")]
+    Unavailable(String),
     /// The control process reported a failure.
     #[error("the control process: {0}")]
     Failed(String),
@@ -67,7 +70,7 @@ impl StoreError {
     pub fn is_unavailable(&self) -> bool {
         matches!(
             self,
-            StoreError::Locked(_) | StoreError::Unreachable { .. } | StoreError::Contended
+            StoreError::Locked(_) | StoreError::Unreachable { .. } | StoreError::Unavailable(_) | StoreError::Contended
         )
     }
 }

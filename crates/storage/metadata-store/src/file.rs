@@ -60,7 +60,7 @@ impl RedbStore {
     pub fn open(file: &Path) -> Result<RedbStore, StoreError> {
         // An error is not an absence: an empty store must not replace one that is inaccessible at the moment.
         if !file.try_exists().map_err(io(file))? {
-            create(file)?;
+            create(file, 0, &[])?;
         }
         // The process that created an existing file may have died before it synced the name.
         sync_name(file)?;
@@ -74,6 +74,19 @@ impl RedbStore {
         std::fs::set_permissions(file, Permissions::from_mode(OWNER_ONLY)).map_err(io(file))?;
         migrate(&database)?;
         RedbStore::of(database)
+    }
+
+    /// Creates a file that has these entries at this revision. It must not exist yet.
+    pub(crate) fn create_with(
+        file: &Path,
+        revision: u64,
+        entries: &[(String, String)],
+    ) -> Result<RedbStore, StoreError> {
+        if file.try_exists().map_err(io(file))? {
+            return Err(io(file)(ErrorKind::AlreadyExists.into()));
+        }
+        create(file, revision, entries)?;
+        RedbStore::open(file)
     }
 
     /// Opens a file that exists in the current format, without waiting for its lock.
@@ -158,7 +171,7 @@ impl Store for RedbStore {
     }
 }
 
-fn io(path: &Path) -> impl FnOnce(std::io::Error) -> StoreError + '_ {
+pub(crate) fn io(path: &Path) -> impl FnOnce(std::io::Error) -> StoreError + '_ {
     move |error| StoreError::Io {
         path: path.to_owned(),
         error,
@@ -178,8 +191,8 @@ fn open_database(file: &Path) -> Result<Database, StoreError> {
     opened.map_err(open_error(file))
 }
 
-/// Creates an empty store under another name and renames it, so that a crash leaves a complete file or none.
-fn create(file: &Path) -> Result<(), StoreError> {
+/// Creates a store under another name and renames it, so that a crash leaves a complete file or none.
+fn create(file: &Path, revision: u64, entries: &[(String, String)]) -> Result<(), StoreError> {
     // The directory's lock keeps two processes from creating the store at once, of which one would replace the other's.
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
@@ -196,15 +209,21 @@ fn create(file: &Path) -> Result<(), StoreError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create_new(true).mode(OWNER_ONLY);
     let created = Database::builder().create_file(options.open(&new).map_err(io(&new))?);
-    initialize(&created.map_err(open_error(&new))?)?;
+    initialize(&created.map_err(open_error(&new))?, revision, entries)?;
     File::open(&new).and_then(|file| file.sync_all()).map_err(io(&new))?;
     std::fs::rename(&new, file).map_err(io(file))
 }
 
-fn initialize(database: &Database) -> Result<(), redb::Error> {
+fn initialize(database: &Database, revision: u64, content: &[(String, String)]) -> Result<(), redb::Error> {
     let write = begin_write(database)?;
-    write.open_table(NUMBERS)?.insert(VERSION, FORMAT_VERSION)?;
-    write.open_table(ENTRIES)?;
+    let (mut numbers, mut entries) = (write.open_table(NUMBERS)?, write.open_table(ENTRIES)?);
+    numbers.insert(VERSION, FORMAT_VERSION)?;
+    numbers.insert(REVISION, revision)?;
+    numbers.insert(LAST_DELETION, revision)?;
+    for (key, value) in content {
+        entries.insert(key.as_str(), (revision, value.as_str()))?;
+    }
+    drop((numbers, entries));
     Ok(write.commit()?)
 }
 
@@ -264,7 +283,7 @@ fn replace_format_1(database: &Database, converted: &BTreeMap<String, String>) -
 }
 
 /// Syncs the names of the file and of its directory.
-fn sync_name(file: &Path) -> Result<(), StoreError> {
+pub(crate) fn sync_name(file: &Path) -> Result<(), StoreError> {
     let directories = file.ancestors().skip(1).take(2);
     for directory in directories.filter(|directory| !directory.as_os_str().is_empty()) {
         let synced = File::open(directory).and_then(|directory| directory.sync_all());

@@ -15,6 +15,8 @@ pub(crate) const NUMBER_COUNTER: &str = "counters/number";
 pub(crate) const DESCRIPTOR_COUNTER: &str = "counters/descriptor";
 /// Present once the main cluster has been removed, which otherwise exists without any key.
 pub(crate) const MAIN_REMOVED: &str = "clusters/main/removed";
+/// Present once etcd has all entries of the redb file.
+pub(crate) const IMPORTED: &str = "imported";
 
 pub(crate) const CLUSTERS: &str = "clusters/";
 pub(crate) const NODES: &str = "nodes/";

@@ -6,12 +6,13 @@
 //! | module | job |
 //! |---|---|
 //! | [`kv`], `error` | the [`Store`] interface |
-//! | `memory`, `file`, `connection`, `changes` | its implementations: in memory, in `metadata.redb`, and through the socket |
+//! | `memory`, `file`, `etcd`, `connection`, `changes` | its implementations: in memory, in `metadata.redb`, in etcd, and through the socket |
 //! | `update` | read-modify-write on that interface |
 //! | `keys`, `header`, `records`, `migration` | the format, and the conversion of format 1 |
 //! | `parts`, `descriptors` | volume descriptors, split into keys of bounded size |
 //! | `cluster`, `discarded`, `registry` | the rules for epochs, writers, volumes and storage nodes |
 //! | [`message`], `requests`, `server`, [`config`] | the control process, which serves one line of JSON for each request |
+//! | `routing`, `replication`, `incarnation`, `report` | several hosts: forwarding, the move to etcd, its members, and snapshots |
 //! | [`metrics`], `sampling` | its metrics |
 //! | [`client`] | the asynchronous client for clusters and storage nodes |
 
@@ -23,8 +24,10 @@ mod connection;
 mod descriptors;
 mod discarded;
 mod error;
+mod etcd;
 mod file;
 mod header;
+mod incarnation;
 mod keys;
 pub mod kv;
 mod memory;
@@ -34,7 +37,10 @@ mod migration;
 mod parts;
 mod records;
 mod registry;
+mod replication;
+mod report;
 mod requests;
+mod routing;
 mod sampling;
 mod server;
 mod update;
@@ -46,10 +52,14 @@ pub use config::ControlConfig;
 pub use connection::Connection;
 pub use error::{FORMAT_VERSION, StoreError};
 pub use file::RedbStore;
+pub use incarnation::Incarnation;
 pub use keys::MAIN_CLUSTER;
 pub use kv::{Entry, Outcome, Snapshot, Store, Transaction};
 pub use memory::MemoryStore;
-pub use server::{CONNECTIONS_MAX, SILENCE_MAX, run};
+pub use replication::files::{Files, LocalMember, etcd_program};
+pub use replication::host::{Peer, Topology};
+pub use report::{Backend, MemberStatus, StoreStatus};
+pub use server::{CONNECTIONS_MAX, SILENCE_MAX, Site, run};
 
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,23 @@
 //! The requests and answers of the control process: one line of JSON each.
 
+mod request;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::kv::{Outcome, Snapshot, Transaction};
 pub use crate::parts::Patch;
+use crate::report::{Report, StoreStatus};
+pub use request::HostRequest;
 
 /// The longest that one [`ControlRequest::Wait`] occupies a connection.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
+/// How far the answer to a [`ControlRequest::Recent`] may lag behind the commits of other hosts.
+pub(crate) const STALENESS_MAX: Duration = Duration::from_millis(100);
+/// The longest request. The largest has two descriptors, which take about 20 MB each for a volume of 128 TiB, and twice
+/// that if every group is changing its members.
+pub(crate) const LINE_BYTES_MAX: u64 = 128 << 20;
 
 /// A request to the control process.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -179,6 +188,10 @@ pub enum ControlRequest {
         /// How long to wait; the control process answers after a few seconds at the latest.
         timeout: Duration,
     },
+    /// A request of a polling loop. If it only reads, its answer may be slightly stale.
+    Recent(Box<ControlRequest>),
+    /// A request about this host's part in the store.
+    Host(HostRequest),
 }
 
 /// What a backup still has to fetch.
@@ -426,6 +439,14 @@ pub enum ControlAnswer {
     Outcome(Outcome),
     /// Whether a key under the prefix has changed.
     Changed(bool),
+    /// The process's state, and the last heartbeat of each storage node on its host, with its age.
+    Report(Report, Vec<(Heartbeat, Duration)>),
+    /// The place and the health of the store.
+    Status(StoreStatus),
+    /// The latest content of the store that the host has.
+    Exported(Option<Snapshot>),
+    /// The store is out of reach. The outcome of a change is unknown.
+    Unavailable(String),
     /// Done.
     Done,
     /// It could not be done.

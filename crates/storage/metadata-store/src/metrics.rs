@@ -59,7 +59,7 @@ pub(crate) fn count(request: &ControlRequest) {
         | ControlRequest::ForgetDiscarded { .. } => 14,
         ControlRequest::ReadPrefix { .. } | ControlRequest::Commit(_) | ControlRequest::Wait { .. } => 15,
         // What it holds is counted.
-        ControlRequest::Of { .. } => return,
+        ControlRequest::Of { .. } | ControlRequest::Recent(_) | ControlRequest::Host(_) => return,
     };
     REQUESTS.add(at, 1);
 }

@@ -3,7 +3,8 @@
 //! Zone, address and draining are stored. Heartbeats are only observed, and silence is measured in the time for which the
 //! control process was awake, so a machine that sleeps for an hour has not lost its nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::config::ControlConfig;
@@ -23,11 +24,32 @@ pub(crate) const PASSED_MAX: Duration = Duration::from_secs(1);
 
 /// What this process has observed of the storage nodes.
 pub(crate) struct Registry {
+    /// Never held during a request to the store.
+    observed: Mutex<Observed>,
+    config: ControlConfig,
+}
+
+#[derive(Default)]
+struct Observed {
     /// How long the process has been awake.
     awake: Duration,
     /// Each node's last heartbeat, and the value of `awake` when it arrived.
     heartbeats: BTreeMap<String, (Heartbeat, Duration)>,
-    config: ControlConfig,
+    /// The nodes on this host. Only their heartbeats are passed on, so that none circulates.
+    local: BTreeSet<String>,
+}
+
+impl Observed {
+    /// `false` means that there are too many nodes.
+    fn note(&mut self, heartbeat: Heartbeat, age: Duration) -> bool {
+        let at = self.awake.saturating_sub(age);
+        match self.heartbeats.get(&heartbeat.name) {
+            None if NODES_MAX <= self.heartbeats.len() => return false,
+            Some((_, known)) if at < *known => {}
+            _ => drop(self.heartbeats.insert(heartbeat.name.clone(), (heartbeat, at))),
+        }
+        true
+    }
 }
 
 /// Starts or ends the draining of a node. `false` means that there is no such node.
@@ -53,20 +75,46 @@ impl Registry {
     /// Begins without any heartbeat.
     pub(crate) fn new(config: ControlConfig) -> Registry {
         Registry {
-            awake: Duration::ZERO,
-            heartbeats: BTreeMap::new(),
+            observed: Mutex::default(),
             config,
         }
     }
 
+    fn observed(&self) -> MutexGuard<'_, Observed> {
+        self.observed.lock().expect("no thread panics with the lock")
+    }
+
+    /// Records a heartbeat of a node on this host, whether or not the store is available.
+    pub(crate) fn note_local(&self, heartbeat: Heartbeat) {
+        let (mut observed, name) = (self.observed(), heartbeat.name.clone());
+        if observed.note(heartbeat, Duration::ZERO) {
+            observed.local.insert(name);
+        }
+    }
+
+    /// The last heartbeats of this host's living nodes, with their ages.
+    pub(crate) fn local(&self) -> Vec<(Heartbeat, Duration)> {
+        let observed = self.observed();
+        let heard = observed.local.iter().filter_map(|name| observed.heartbeats.get(name));
+        let aged = heard.map(|(heartbeat, at)| (heartbeat.clone(), observed.awake - *at));
+        aged.filter(|(_, age)| *age < ALIVE_LIMIT).collect()
+    }
+
+    /// Records what [`Registry::local`] has returned on another host.
+    pub(crate) fn note_remote(&self, heartbeats: Vec<(Heartbeat, Duration)>) {
+        for (heartbeat, age) in heartbeats {
+            self.observed().note(heartbeat, age);
+        }
+    }
+
     /// Advances the clock by the time since the last call.
-    pub(crate) fn pass(&mut self, passed: Duration) {
-        self.awake += passed.min(PASSED_MAX);
+    pub(crate) fn pass(&self, passed: Duration) {
+        self.observed().awake += passed.min(PASSED_MAX);
     }
 
     /// Records a heartbeat, and stores a node that is new or has moved. `false` means that there are too many nodes.
-    pub(crate) fn heard(&mut self, store: &dyn Store, heartbeat: Heartbeat) -> Result<bool, StoreError> {
-        if !self.heartbeats.contains_key(&heartbeat.name) && NODES_MAX <= self.heartbeats.len() {
+    pub(crate) fn heard(&self, store: &dyn Store, heartbeat: Heartbeat) -> Result<bool, StoreError> {
+        if !self.observed().note(heartbeat.clone(), Duration::ZERO) {
             return Ok(false);
         }
         let key = keys::node(&heartbeat.name);
@@ -83,17 +131,18 @@ impl Registry {
             }
             Ok::<(), StoreError>(())
         })?;
-        self.heartbeats.insert(heartbeat.name.clone(), (heartbeat, self.awake));
         Ok(true)
     }
 
     /// Removes a node. Its next heartbeat registers it again.
-    pub(crate) fn forget(&mut self, store: &dyn Store, name: &str) -> Result<(), StoreError> {
+    pub(crate) fn forget(&self, store: &dyn Store, name: &str) -> Result<(), StoreError> {
         update(store, |update| {
             update.delete(keys::node(name));
             Ok::<(), StoreError>(())
         })?;
-        self.heartbeats.remove(name);
+        let mut observed = self.observed();
+        observed.heartbeats.remove(name);
+        observed.local.remove(name);
         Ok(())
     }
 
@@ -114,8 +163,11 @@ impl Registry {
     }
 
     fn describe(&self, name: &str, node: NodeRecord) -> StorageNode {
-        let heard = self.heartbeats.get(name);
-        let silent = self.awake.saturating_sub(heard.map_or(Duration::ZERO, |(_, at)| *at));
+        let observed = self.observed();
+        let heard = observed.heartbeats.get(name);
+        let silent = observed
+            .awake
+            .saturating_sub(heard.map_or(Duration::ZERO, |(_, at)| *at));
         let heartbeat = heard.map(|(heartbeat, _)| heartbeat);
         StorageNode {
             name: name.to_owned(),

@@ -11,15 +11,16 @@ use crate::registry::{self, Registry};
 use crate::{descriptors, discarded};
 
 /// Performs a request. It never waits: [`ControlRequest::Wait`] only reports whether there is a change already.
-pub(crate) fn answer(store: &dyn Store, registry: &mut Registry, request: ControlRequest) -> ControlAnswer {
+pub(crate) fn answer(store: &dyn Store, registry: &Registry, request: ControlRequest) -> ControlAnswer {
     let (key, request) = match request {
         ControlRequest::Of { cluster, request } => (Some(cluster), *request),
+        ControlRequest::Recent(request) => return answer(store, registry, *request),
         request => (None, request),
     };
     metrics::count(&request);
     let needs_collection = may_leave_descriptors(&request);
     let answered = Cluster::new(store, key.as_deref().unwrap_or(MAIN_CLUSTER)).and_then(|cluster| {
-        let mut handler = Handler {
+        let handler = Handler {
             store,
             registry,
             cluster: &cluster,
@@ -31,7 +32,11 @@ pub(crate) fn answer(store: &dyn Store, registry: &mut Registry, request: Contro
             answered => answered,
         }
     });
-    if needs_collection && let Err(error) = descriptors::collect(store) {
+    let is_unavailable = matches!(answered, Err(Rejection::Store(StoreError::Unavailable(_))));
+    if needs_collection
+        && !is_unavailable
+        && let Err(error) = descriptors::collect(store)
+    {
         tracing::warn!(%error, "control.collect: unreferenced descriptors remain until the next attempt");
     }
     match answered {
@@ -48,8 +53,15 @@ pub(crate) fn answer(store: &dyn Store, registry: &mut Registry, request: Contro
 /// Counts and logs an error of the store, and returns the answer that reports it.
 pub(crate) fn failure(error: &StoreError) -> ControlAnswer {
     FAILURES.increment();
-    tracing::error!(%error, "control.store");
-    ControlAnswer::Failed(error.to_string())
+    match error {
+        // An outage is logged once, not for each request.
+        StoreError::Unavailable(why) => ControlAnswer::Unavailable(why.clone()),
+        StoreError::Contended => ControlAnswer::Unavailable("too many concurrent changes".to_owned()),
+        _ => {
+            tracing::error!(%error, "control.store");
+            ControlAnswer::Failed(error.to_string())
+        }
+    }
 }
 
 fn may_leave_descriptors(request: &ControlRequest) -> bool {
@@ -68,14 +80,14 @@ fn may_leave_descriptors(request: &ControlRequest) -> bool {
 
 struct Handler<'a> {
     store: &'a dyn Store,
-    registry: &'a mut Registry,
+    registry: &'a Registry,
     cluster: &'a Cluster<'a>,
     /// A request that names no cluster is for the main cluster, and for the storage nodes as a whole even without it.
     names_cluster: bool,
 }
 
 impl Handler<'_> {
-    fn perform(&mut self, request: ControlRequest) -> Result<ControlAnswer, Rejection> {
+    fn perform(&self, request: ControlRequest) -> Result<ControlAnswer, Rejection> {
         let (store, cluster) = (self.store, self.cluster);
         let done = |()| ControlAnswer::Done;
         let summary = |record: ClusterRecord| ControlAnswer::Summary(record.summary());
@@ -113,6 +125,9 @@ impl Handler<'_> {
             ControlRequest::SetDesiredNodeState { name, state } => self.set_desired_node_state(&name, &state)?,
             ControlRequest::ForgetStorage { name } => done(self.forget_node(&name)?),
             ControlRequest::Of { .. } => ControlAnswer::Failed("a request can name only one cluster".to_owned()),
+            ControlRequest::Recent(_) | ControlRequest::Host(_) => {
+                ControlAnswer::Failed("this request cannot be part of another".to_owned())
+            }
             ControlRequest::SetBackupHold(hold) => done(cluster.set_backup_hold(hold)?),
             ControlRequest::AddCluster => done(cluster.add()?),
             ControlRequest::RemoveCluster => done(cluster.remove()?),
@@ -201,7 +216,7 @@ impl Handler<'_> {
         Ok(ControlAnswer::Done)
     }
 
-    fn forget_node(&mut self, name: &str) -> Result<(), Rejection> {
+    fn forget_node(&self, name: &str) -> Result<(), Rejection> {
         cluster::forget_replacements(self.store, name)?;
         self.registry.forget(self.store, name)?;
         tracing::info!(%name, "storage.forget");

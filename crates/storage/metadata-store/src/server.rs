@@ -1,32 +1,31 @@
 //! The control process: the store behind a unix socket.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::cluster::Cluster;
 use crate::config::ControlConfig;
+use crate::descriptors;
 use crate::error::StoreError;
-use crate::file::RedbStore;
-use crate::kv::Store;
-use crate::message::{ControlAnswer, ControlRequest, WAIT_MAX};
+use crate::message::{ControlAnswer, ControlRequest, LINE_BYTES_MAX};
 use crate::metrics::{CONNECTIONS, CONTROL, FAILURES};
 use crate::registry::{PASSED_MAX, Registry};
-use crate::{descriptors, requests, sampling};
+use crate::replication::files::Files;
+use crate::replication::host::{Host, Topology};
+use crate::replication::{maintenance, snapshots};
+use crate::routing::Router;
 
-/// The longest request. The largest has two descriptors, which take about 20 MB each for a volume of 128 TiB, and twice
-/// that if every group is changing its members.
-const LINE_BYTES_MAX: u64 = 128 << 20;
-/// How many connections can wait for a change without counting towards the limit of connections.
-const WAITING_MAX: usize = 256;
+/// How many connections can wait for a change, or come from other hosts, without counting towards the limit of connections.
+const WAITING_MAX: usize = 512;
 
 /// What bounds the connections.
 #[derive(Clone, Copy, Debug)]
@@ -60,45 +59,74 @@ pub enum ServeError {
         /// What the operating system says.
         error: std::io::Error,
     },
+    /// The list of hosts cannot be read.
+    #[error("{0}")]
+    Topology(std::io::Error),
+}
+
+/// The host on which a control process runs.
+pub struct Site {
+    /// Its files.
+    pub files: Files,
+    /// Reads the current list of hosts; `None` means a single host.
+    pub topology: Box<dyn Fn() -> std::io::Result<Option<Topology>>>,
+}
+
+impl Site {
+    /// A host that stays alone, with its store in this file.
+    pub fn single(file: &Path) -> Site {
+        Site {
+            files: Files {
+                redb: file.to_owned(),
+                etcd: file.with_file_name("etcd"),
+            },
+            topology: Box::new(|| Ok(None)),
+        }
+    }
 }
 
 /// What all connections share.
 struct State {
-    store: RedbStore,
-    registry: RefCell<Registry>,
-    /// Changes with every commit.
-    last_commit: watch::Sender<u64>,
+    router: Router,
     waiting_places: Arc<Semaphore>,
 }
 
-/// Serves the store in `file` on `socket`, and its metrics on their address, until `stop` says so.
+/// Serves the store on `socket`, and its metrics on their address, until `stop` says so.
 pub async fn run(
-    file: &Path,
+    site: Site,
     socket: &Path,
     config: ControlConfig,
     metrics: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Result<(), ServeError> {
-    serve(file, socket, config, metrics, stop, LIMITS).await
+    serve(site, socket, config, metrics, stop, LIMITS).await
+}
+
+fn open(site: &Site, config: ControlConfig) -> Result<Router, ServeError> {
+    let topology = (site.topology)().map_err(ServeError::Topology)?;
+    // With several hosts, only the writer itself knows its address.
+    let is_alone = topology.is_none();
+    let host = Host::open(site.files.clone(), topology)?;
+    let prepared = host.with_file(|store| {
+        if is_alone && let Some(writer) = Cluster::main(store).correct_writer(&config.instances)? {
+            tracing::info!(name = %writer.name, address = %writer.address, "writer.set: its address has changed");
+        }
+        descriptors::collect(store)
+    });
+    prepared.transpose()?;
+    Ok(Router::new(host, Registry::new(config)))
 }
 
 pub(crate) async fn serve(
-    file: &Path,
+    site: Site,
     socket: &Path,
     config: ControlConfig,
     metrics_address: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
     limits: Limits,
 ) -> Result<(), ServeError> {
-    let store = RedbStore::open(file)?;
-    if let Some(writer) = Cluster::main(&store).correct_writer(&config.instances)? {
-        tracing::info!(name = %writer.name, address = %writer.address, "writer.set: its address has changed");
-    }
-    descriptors::collect(&store)?;
     let state = Rc::new(State {
-        last_commit: watch::Sender::new(store.last_commit()),
-        store,
-        registry: RefCell::new(Registry::new(config)),
+        router: open(&site, config)?,
         waiting_places: Arc::new(Semaphore::new(WAITING_MAX)),
     });
     let failed = |error| ServeError::Socket {
@@ -112,7 +140,7 @@ pub(crate) async fn serve(
     let listener = UnixListener::bind(socket).map_err(failed)?;
     tracing::info!(socket = %socket.display(), "control.start");
     let local = tokio::task::LocalSet::new();
-    let serving = local.run_until(async {
+    let serving = async {
         let places = Arc::new(Semaphore::new(limits.connections_max));
         loop {
             let place = places.clone().acquire_owned().await.expect("it is never closed");
@@ -132,26 +160,41 @@ pub(crate) async fn serve(
                 }
             }
         }
-    });
-    let measured = telemetry::metrics::serve(metrics_address, CONTROL, |scrape| {
-        sampling::look_up(&state.store, &state.registry.borrow(), scrape)
-    });
+    };
+    let measured = telemetry::metrics::serve(metrics_address, CONTROL, |scrape| state.router.sample(scrape));
     tokio::select! {
-        () = serving => Ok(()),
-        () = pass(&state) => Ok(()),
+        _ = local.run_until(async { tokio::join!(serving, pass(&state.router, &site, socket)) }) => Ok(()),
         never = measured => match never {},
         _ = stop.wait_for(|stop| *stop) => Ok(()),
     }
 }
 
-/// Tells the registry that time passes.
-async fn pass(state: &State) {
-    let mut before = Instant::now();
+/// Advances the registry's clock and follows the list of hosts. A single host starts no thread.
+async fn pass(router: &Router, site: &Site, socket: &Path) {
+    let (mut before, mut threads) = (Instant::now(), None);
     loop {
+        match (site.topology)() {
+            Ok(None) => {}
+            Ok(Some(topology)) => {
+                router.set_topology(topology);
+                router.wake_if_sealed();
+                let threads = threads.get_or_insert_with(|| start_threads(&router.host, socket));
+                assert!(!threads.iter().any(JoinHandle::is_finished), "a thread has panicked");
+            }
+            Err(error) => tracing::warn!(%error, "hosts.read"),
+        }
         tokio::time::sleep(PASSED_MAX / 2).await;
-        state.registry.borrow_mut().pass(before.elapsed());
+        router.registry.pass(before.elapsed());
         before = Instant::now();
     }
+}
+
+fn start_threads(host: &Arc<Host>, socket: &Path) -> [JoinHandle<()>; 2] {
+    let (maintained, saved, socket) = (Arc::downgrade(host), Arc::downgrade(host), socket.to_owned());
+    [
+        std::thread::spawn(move || maintenance::run(&maintained)),
+        std::thread::spawn(move || snapshots::run(&saved, &socket)),
+    ]
 }
 
 async fn converse(
@@ -183,35 +226,14 @@ async fn converse(
 
 impl State {
     async fn answer(&self, request: ControlRequest, place: &mut OwnedSemaphorePermit) -> ControlAnswer {
-        let wait = match &request {
-            ControlRequest::Wait { prefix, after, timeout } => Some((prefix.clone(), *after, *timeout)),
-            _ => None,
-        };
-        let answer = requests::answer(&self.store, &mut self.registry.borrow_mut(), request);
-        let last_commit = self.store.last_commit();
-        self.last_commit
-            .send_if_modified(|known| std::mem::replace(known, last_commit) != last_commit);
-        match (answer, wait) {
-            (ControlAnswer::Changed(false), Some((prefix, after, timeout))) => {
-                // Waiting connections must not keep heartbeats and failovers out.
-                if let Ok(waiting_place) = self.waiting_places.clone().try_acquire_owned() {
-                    *place = waiting_place;
-                }
-                let changed = self.next_change(&prefix, after, timeout.min(WAIT_MAX)).await;
-                changed.map_or_else(|error| requests::failure(&error), ControlAnswer::Changed)
-            }
-            (answer, _) => answer,
+        // Long-lived connections must not keep heartbeats and failovers out.
+        if matches!(
+            request.innermost(),
+            ControlRequest::Wait { .. } | ControlRequest::Host(_)
+        ) && let Ok(waiting_place) = self.waiting_places.clone().try_acquire_owned()
+        {
+            *place = waiting_place;
         }
-    }
-
-    /// Waits for a later commit that changes a key under `prefix`.
-    async fn next_change(&self, prefix: &str, after: u64, timeout: Duration) -> Result<bool, StoreError> {
-        let (deadline, mut commits) = (Instant::now() + timeout, self.last_commit.subscribe());
-        while timeout_at(deadline, commits.changed()).await.is_ok() {
-            if self.store.wait(prefix, after, Duration::ZERO)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        self.router.answer(request).await
     }
 }

@@ -3,6 +3,8 @@
 mod clusters;
 mod descriptors;
 mod file;
+mod hosts;
+mod membership;
 mod migration;
 mod suite;
 
@@ -13,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::message::{DesiredNodeState, Heartbeat};
 use crate::registry::Registry;
-use crate::server::{Limits, serve};
+use crate::server::{Limits, Site, serve};
 use crate::{Client, ControlConfig, ControlError, MemoryStore};
 
 struct Folder(PathBuf);
@@ -46,15 +48,18 @@ async fn with_configured_server<T>(folder: &Folder, config: ControlConfig, work:
     };
     let (file, socket) = (folder.file(), folder.socket());
     let (stop, stopping) = watch::channel(false);
-    let (served, outcome) = tokio::join!(serve(&file, &socket, config, None, stopping, limits), async {
-        let client = Client::new(&socket);
-        while client.storage().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
+    let (served, outcome) = tokio::join!(
+        serve(Site::single(&file), &socket, config, None, stopping, limits),
+        async {
+            let client = Client::new(&socket);
+            while client.storage().await.is_err() {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            let outcome = work(client).await;
+            let _ = stop.send(true);
+            outcome
         }
-        let outcome = work(client).await;
-        let _ = stop.send(true);
-        outcome
-    });
+    );
     served.expect("the server ends as it was told");
     outcome
 }
@@ -272,7 +277,7 @@ fn replaces_after(seconds: Option<u64>) -> ControlConfig {
 #[test]
 fn a_silent_node_is_overdue_in_time_that_was_lived_through() {
     let store = MemoryStore::default();
-    let mut registry = Registry::new(replaces_after(Some(10)));
+    let registry = Registry::new(replaces_after(Some(10)));
     for number in [1, 2] {
         assert!(registry.heard(&store, heartbeat(number)).expect("kept"));
     }
@@ -294,7 +299,7 @@ fn a_silent_node_is_overdue_in_time_that_was_lived_through() {
     assert_eq!(states(&registry), [(true, false), (false, true)]);
     registry.heard(&store, heartbeat(2)).expect("kept");
     assert_eq!(states(&registry), [(true, false); 2], "it is back");
-    let mut never = Registry::new(replaces_after(None));
+    let never = Registry::new(replaces_after(None));
     (0..1000).for_each(|_| never.pass(Duration::from_secs(1)));
     assert_eq!(states(&never), [(false, false); 2]);
 }

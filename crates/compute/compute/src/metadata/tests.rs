@@ -71,7 +71,13 @@ async fn a_volume_of_128_tib_fits_and_a_swap_writes_only_what_changed() {
     let (server_file, server_socket) = (file.clone(), socket.clone());
     let server = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let serving = metadata_store::run(&server_file, &server_socket, ControlConfig::default(), None, stopping);
+        let serving = metadata_store::run(
+            metadata_store::Site::single(&server_file),
+            &server_socket,
+            ControlConfig::default(),
+            None,
+            stopping,
+        );
         runtime.unwrap().block_on(serving).unwrap();
     });
     let control = Client::new(&socket);

@@ -122,6 +122,7 @@ fn choose(names: Vec<String>, daemons: &[Listed]) -> Result<Restarted> {
 fn kind_of(cluster: &Cluster, name: &str) -> Kind {
     match name {
         "control" => Kind::Control,
+        "etcd" => Kind::Etcd,
         "proxy" => Kind::Proxy,
         "gateway" => Kind::Gateway,
         backup_service::NAME => Kind::Backup,
@@ -164,6 +165,7 @@ fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str
         Kind::Gateway => layout.network().map(drop),
         Kind::Backup => backup_service::config::require(layout).map(drop),
         Kind::Storage => configuration::of_storage(layout, cluster, name).map(drop),
+        Kind::Etcd => Ok(()),
         Kind::Control => configuration::of_control(layout, cluster).map(drop),
     }
 }
@@ -206,6 +208,7 @@ async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
             status.is_ok()
         }
         Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
+        Kind::Etcd => cluster_config::metadata::files(layout).is_member_ready().await,
         Kind::Control => layout.control().storage().await.is_ok(),
         Kind::Gateway => cluster_config::links::is_gateway_listening(layout)?,
         Kind::Backup => protocol::ask(layout, &protocol::Request::Report).is_ok(),

@@ -136,7 +136,7 @@ fn concurrent_increments_are_not_lost(store: &dyn Store) {
     assert_eq!(store.read("n").unwrap().entries[0].value, "15");
 }
 
-fn check(store: &dyn Store) {
+pub(super) fn check(store: &dyn Store) {
     a_read_returns_its_prefix_in_order(store);
     a_commit_needs_all_its_conditions(store);
     a_wait_ends_with_a_change_under_its_prefix(store);
