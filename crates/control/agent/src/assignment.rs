@@ -141,14 +141,14 @@ impl Agent {
         known.any(|one| one.identity.id == instance.identity.id && one.host == instance.host)
     }
 
-    /// Gives the instances that arrive on this host a free port, and settings if theirs have not arrived yet.
+    /// Gives a new instance a free port if it runs here, and the writer's settings if its own have not arrived yet.
     fn prepare_instances(&self, next: &mut Cluster) -> Result<()> {
         for index in 0..next.instances.len() {
             let instance = next.instances[index].clone();
-            if !self.is_local(&instance.host) || self.keeps(&instance) {
+            if self.keeps(&instance) {
                 continue;
             }
-            if ports::is_taken(instance.port) {
+            if self.is_local(&instance.host) && ports::is_taken(instance.port) {
                 next.instances[index].port = ports::next(next)?;
             }
             let has_file = |one: &&InstanceEntry| self.layout.config_file(&one.name).exists();

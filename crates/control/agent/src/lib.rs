@@ -25,6 +25,7 @@ mod rendering;
 mod requests;
 mod restart;
 mod routing;
+mod silence;
 mod storage;
 mod watchdog;
 mod write_quorum;
@@ -219,7 +220,12 @@ impl Agent {
             {
                 tracing::error!(name = %component.name, "directory.unmark: a copy of it will be refused: {error:#}");
             }
-            observed.insert(component.name.clone(), state);
+            // On several hosts only the metadata store retires a writer. One that was fenced but is still named starts again.
+            let is_fenced = state == ProcessState::Replaced && self.hosts.is_some();
+            observed.insert(
+                component.name.clone(),
+                if is_fenced { ProcessState::Down } else { state },
+            );
         }
         observed
     }
@@ -305,6 +311,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(password::complete_interrupted(agent.clone()));
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
     tokio::task::spawn_local(rendering::run(agent.clone()));
+    tokio::task::spawn_local(silence::run(agent.clone()));
     tokio::task::spawn_local(placement::run(agent.clone()));
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));

@@ -18,6 +18,8 @@ telemetry::metrics! {
     pub(super) PROMOTIONS: Counter = Counter::new("agent_promotions_total");
     /// Writer failures after which no reader was promoted, because no write quorum could be confirmed.
     pub(super) PROMOTIONS_WITHHELD: Counter = Counter::new("agent_promotions_withheld_total");
+    /// Writers of silent hosts that this agent has replaced.
+    pub(super) SILENT_WRITERS: Counter = Counter::new("agent_silent_writers_replaced_total");
     /// Whether the agent of this host answers (1) or not (0). A single host has no series.
     pub(super) HOST_REACHABLE: Sampled = Sampled::gauge("agent_host_reachable", &["host"]);
     /// Starts of the daemon by this agent. All but the first are restarts.

@@ -1,0 +1,140 @@
+//! Watches the writers of other hosts, and replaces one that the storage nodes no longer hear, as [`planner::silence`] decides.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use cluster_config::hosts;
+use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage};
+use cluster_config::probe::{ask_node_all, caller, descriptor};
+use planner::silence::{NAMING_GRACE, take_over, unheard_for};
+use tokio::task::{JoinHandle, JoinSet, spawn_local};
+use tokio::time::sleep;
+use wire_format::lease::LEASE_TERM;
+use wire_format::{Request, Response};
+
+use super::metrics::SILENT_WRITERS;
+use super::requests::Shared;
+use super::{Agent, failover, peers};
+
+/// The storage nodes are asked once the writer's host has been silent for this long, which is before the lease can expire.
+const SUSPECT_AFTER: Duration = Duration::from_secs(1);
+/// How often a single host looks whether it has invited another.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs for as long as the agent does. Each cluster is examined by a task of its own.
+pub(super) async fn run(first: Shared) {
+    let mut examinations = BTreeMap::<String, JoinHandle<()>>::new();
+    loop {
+        let interval = first.borrow().hosts.as_ref().map_or(IDLE_INTERVAL, |_| peers::INTERVAL);
+        sleep(interval).await;
+        examinations.retain(|_, task| !task.is_finished());
+        for agent in super::all(&first) {
+            let (id, suspect) = (
+                agent.borrow().cluster.identity.id.clone(),
+                agent.borrow().suspect_writer().cloned(),
+            );
+            if let Some(writer) = suspect {
+                examinations
+                    .entry(id)
+                    .or_insert_with(|| spawn_local(examine(agent, writer)));
+            }
+        }
+    }
+}
+
+/// Returns when the writer was replaced, or is no longer suspect.
+async fn examine(agent: Shared, writer: InstanceEntry) {
+    let (mut expired_at, mut last_error) = (None, None);
+    while agent
+        .borrow()
+        .suspect_writer()
+        .is_some_and(|one| one.name == writer.name)
+    {
+        let pause = replace_if_due(&agent, &writer, &mut expired_at).await;
+        let error = pause.as_ref().err().map(|error| format!("{error:#}"));
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            tracing::warn!(
+                cluster = agent.borrow().layout.name(),
+                writer = writer.name,
+                "writer.silent: it is not replaced: {error}"
+            );
+        }
+        last_error = error;
+        sleep(pause.unwrap_or(peers::INTERVAL)).await;
+    }
+}
+
+/// Returns the pause before the next attempt. `expired_at` is when this host first found the lease expired.
+async fn replace_if_due(agent: &Shared, writer: &InstanceEntry, expired_at: &mut Option<Instant>) -> Result<Duration> {
+    let (layout, known_expiry) = (agent.borrow().layout.clone(), expired_at.take());
+    let unheard = survey(&layout, writer).await?;
+    if unheard < LEASE_TERM {
+        return Ok(LEASE_TERM - unheard);
+    }
+    let expired_for = expired_at.insert(known_expiry.unwrap_or_else(Instant::now)).elapsed();
+    let cause = {
+        let agent = agent.borrow();
+        let suspect = agent.suspect_writer().filter(|one| one.name == writer.name);
+        suspect.and_then(|_| take_over(&agent.placement(), agent.own_host(), expired_for))
+    };
+    if let Some(cause) = cause {
+        failover::begin(agent, cause).await?;
+        tracing::warn!(
+            cluster = layout.name(),
+            writer = writer.name,
+            ?unheard,
+            "writer.silent: it was replaced"
+        );
+        SILENT_WRITERS.increment();
+    }
+    Ok(peers::INTERVAL)
+}
+
+/// For how long no write quorum has heard the writer. It waits for no node once that is a lease term.
+async fn survey(layout: &Layout, writer: &InstanceEntry) -> Result<Duration> {
+    let volume = descriptor(&layout.control())
+        .await?
+        .context("its volume is being created")?;
+    let (group, caller, mut answers) = (&volume.groups[0], caller(layout)?, JoinSet::new());
+    for node in Cluster::load(&layout.home())?.storage {
+        let is_member = group.all_members().iter().any(|member| member.node == node.name);
+        if is_member && hosts::name_of(&node.host) != hosts::name_of(&writer.host) {
+            let (caller, requests) = (caller.clone(), [Request::LeaseStatus { volume: volume.volume }]);
+            answers.spawn(async move { ask_node_all(&caller, &node.name, &requests).await });
+        }
+    }
+    let mut silences = BTreeMap::new();
+    while unheard_for(group, &silences) < LEASE_TERM
+        && let Some(answer) = answers.join_next().await
+    {
+        match answer?.as_deref() {
+            Ok([Response::LeaseStatus(segments)]) => {
+                silences.extend(
+                    segments
+                        .iter()
+                        .map(|one| (one.segment, Duration::from_millis(one.silent_ms))),
+                );
+            }
+            other => tracing::debug!(?other, "writer.silent: a storage node gave no answer"),
+        }
+    }
+    Ok(unheard_for(group, &silences))
+}
+
+impl Agent {
+    /// The writer of another host whose own agent cannot be relied on to replace it.
+    fn suspect_writer(&self) -> Option<&InstanceEntry> {
+        let writer = self.cluster.writer().filter(|writer| !self.is_local(&writer.host))?;
+        let host = hosts::name_of(&writer.host);
+        let is_meant_to_run = || {
+            let mut daemons = self.remote_daemons().into_iter();
+            daemons.any(|(.., listed)| listed.name == writer.name && listed.is_enabled())
+        };
+        let is_suspect = SUSPECT_AFTER <= self.silence_of(host) || (self.is_partitioned(host) && is_meant_to_run());
+        let has_volume = matches!(self.cluster.stage(), Stage::Newborn | Stage::Ready);
+        let may_act =
+            has_volume && self.has_settings && !self.going_down && NAMING_GRACE <= self.writer_since.elapsed();
+        (is_suspect && may_act).then_some(writer)
+    }
+}
