@@ -7,6 +7,7 @@
 //! takes for granted and what it leaves out stands in `docs/internals/specification.md`.
 //!
 //! Read [`names`], [`descriptor`], [`segment`], [`recovery`], [`writer`], [`membership`], [`forks`] in this order; then [`properties`].
+//! The read [`lease`] has a separate model.
 //!
 //! Invariants:
 //! - A state is all the memory there is; a step depends on nothing else. No clock, no chance.
@@ -20,6 +21,7 @@ pub mod descriptor;
 mod explorer;
 mod fingerprint;
 mod injected_bug;
+pub mod lease;
 pub mod membership;
 mod model;
 pub mod names;
