@@ -3,3 +3,4 @@
 mod cluster_functions;
 mod reader_limits;
 pub mod replicas;
+mod without_writer;

@@ -58,11 +58,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("metadata-store", &["units", "io", "telemetry"]),
     ("pg-settings", &[]),
+    ("lease-deadline", &[]),
     ("page-cache", &["units"]),
     // No crate of an engine.
     (
         "compute",
         &[
+            "lease-deadline",
             "io",
             "units",
             "engine",
@@ -126,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pg-extension",
         &[
+            "lease-deadline",
             "io",
             "units",
             "pg-wal",
@@ -138,7 +141,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     // It lives in a program under the GPL 2, so it links only crates that may be taken under the MIT licence.
-    ("mariadb-library", &["innodb-log", "mariadb-messages", "file-passing"]),
+    (
+        "mariadb-library",
+        &["innodb-log", "mariadb-messages", "file-passing", "lease-deadline"],
+    ),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),
     ("build-version", &[]),

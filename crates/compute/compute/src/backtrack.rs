@@ -56,7 +56,8 @@ impl<D: Database> Process<'_, D> {
             return Ok(());
         };
         self.status.borrow_mut().failure = None;
-        let (opened, copies, _) = self.open().await?;
+        // The holding renews the read lease, so that the writer does not seem silent during the fork.
+        let (opened, copies, _holding) = self.open().await?;
         let (_, catalog) = self.read_end(&opened, &copies).await?;
         drop(copies);
         let identifier_counter = D::identifier_counter(&opened, &catalog)?;

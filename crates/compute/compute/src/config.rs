@@ -11,6 +11,7 @@ use node_link::Caller;
 use serde::{Deserialize, Serialize};
 use volume::{SegmentKinds, ShipperLimits};
 
+use crate::saved_volume::SavedVolume;
 use crate::topology::Topology;
 
 /// Readers of one volume.
@@ -35,6 +36,17 @@ impl Readers {
 impl fmt::Debug for Readers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Readers")
+    }
+}
+
+/// The file that lists the hosts. It exists only if there are several, and may appear while the instance runs.
+#[derive(Clone, Debug, Default)]
+pub struct HostsFile(pub PathBuf);
+
+impl HostsFile {
+    /// Whether the cluster spans hosts. In doubt it does, which is the safe answer.
+    pub(crate) fn exists(&self) -> bool {
+        self.0.try_exists().unwrap_or(true)
     }
 }
 
@@ -68,6 +80,10 @@ pub struct Instance {
     pub limits: Limits,
     /// The cluster's readers; it may be one of them.
     pub readers: Readers,
+    /// Tells whether the read lease is in force.
+    pub hosts: HostsFile,
+    /// The last descriptor that it has seen as a reader.
+    pub saved_volume: SavedVolume,
     /// Those that take part just now.
     pub topology: Rc<Topology>,
 }

@@ -45,14 +45,34 @@ pub struct VolumeEnd<'a> {
     pub log: LogReader,
 }
 
+/// Where a reader starts, and who has told it.
+pub enum ReaderOrigin {
+    /// What [`Server::starting_point`] gave on the writer.
+    Writer(StartingPoint),
+    /// There is no writer, so it is unknown which transactions are running.
+    Storage {
+        /// The end of a durable flush.
+        at: Lsn,
+        /// The engine's marks in that flush's header.
+        marks: Bytes,
+    },
+}
+
+impl ReaderOrigin {
+    pub(crate) fn at(&self) -> Lsn {
+        let (ReaderOrigin::Writer(StartingPoint { at, .. }) | ReaderOrigin::Storage { at, .. }) = self;
+        *at
+    }
+}
+
 /// What a reader's server starts with.
 pub struct ReaderStart<'a> {
     /// Which volume it reads.
     pub volume: VolumeId,
     /// The writer's reign.
     pub epoch: Epoch,
-    /// What [`Server::starting_point`] gave on the writer.
-    pub point: &'a StartingPoint,
+    /// Where it starts.
+    pub point: &'a ReaderOrigin,
     /// The catalog as of there.
     pub catalog: &'a Catalog,
     /// Reads pages of group 0 as of there.

@@ -462,9 +462,10 @@ impl Shared {
         }
         if told.topology_at.is_none_or(|at| HEARTBEAT <= at.elapsed()) {
             told.topology_at = Some(Instant::now());
-            frames.extend_from_slice(&encode_fed(&FeedEvent::Topology(
-                self.topology.participants.borrow().clone(),
-            )));
+            let mut participants = self.topology.participants.borrow().clone();
+            // A reader on another host takes the volume's time from the writer's entry.
+            participants[0].heard_at_us = now_us().unsigned_abs();
+            frames.extend_from_slice(&encode_fed(&FeedEvent::Topology(participants)));
         }
         let first = state.kept.partition_point(|(end, _)| *end <= told.log);
         told.log = durable;

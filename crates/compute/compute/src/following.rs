@@ -128,14 +128,14 @@ async fn follow<D: Database>(
 ) -> Result<Infallible, Ended> {
     status.borrow_mut().activity = "waiting for the writer".to_owned();
     let point = subscription.starting_point().await;
-    let (view, reader) = (subscription.view(), subscription.state_at(point.at));
+    let (view, reader) = (subscription.view(), subscription.state_at(point.at()));
     if view.descriptor.engine != D::ENGINE {
         return Err(Ended::Unusable(format!(
             "the volume has the log of {}",
             view.descriptor.engine
         )));
     }
-    tracing::info!(at = %point.at, "reader.open");
+    tracing::info!(at = %point.at(), "reader.open");
     status.borrow_mut().activity = format!("starting {}", D::NAME);
     let geometry = view.descriptor.geometry();
     let catalog = reader.catalog(geometry, view.descriptor.groups.len()).await;
@@ -155,7 +155,7 @@ async fn follow<D: Database>(
     let mut supply = Supply {
         subscription,
         standby,
-        given: point.at,
+        given: point.at(),
         sizes: catalog.sizes(),
         stripe_blocks: geometry.stripe_blocks,
         stripes_counts: catalog.forks().iter().map(stripes_of).collect(),

@@ -3,13 +3,14 @@
 use std::rc::Rc;
 
 use tokio::sync::mpsc;
-use units::SegmentId;
+use units::{GroupId, SegmentId};
 use volume::holder::{Abdication, Holder, HolderEffect, Notice, RunningChange, WriterStanding};
 use volume::rebalancing::RebalancingReason;
 use volume::stripes::Stripes;
 
 use crate::ended::Ended;
 use crate::fleet::FleetWatch;
+use crate::lease::Lease;
 use crate::metadata::Metadata;
 use crate::metrics::REBALANCING_MOVES;
 use crate::shipping::Shipping;
@@ -26,18 +27,20 @@ pub(crate) struct Holding {
     pub(crate) holder: Holder,
     watch: Rc<FleetWatch>,
     metadata: Rc<Metadata>,
+    lease: Lease,
     sender: mpsc::UnboundedSender<Outcome>,
     outcomes: mpsc::UnboundedReceiver<Outcome>,
 }
 
 impl Holding {
-    pub(crate) fn new(holder: Holder, watch: Rc<FleetWatch>, metadata: Metadata) -> Holding {
+    pub(crate) fn new(holder: Holder, watch: Rc<FleetWatch>, metadata: Metadata, lease: Lease) -> Holding {
         // Bounded by the holder: each outcome is that of one effect.
         let (sender, outcomes) = mpsc::unbounded_channel();
         Holding {
             holder,
             watch,
             metadata: Rc::new(metadata),
+            lease,
             sender,
             outcomes,
         }
@@ -45,6 +48,7 @@ impl Holding {
 
     /// Time passes, and the holder hears what came of its effects. Answers whether the descriptor has changed.
     pub(crate) fn tick(&mut self, stripes: &mut Stripes, shipping: &mut Shipping) -> Result<bool, Ended> {
+        self.lease.check()?;
         let (mut effects, mut is_amended) = (Vec::new(), false);
         while let Ok(outcome) = self.outcomes.try_recv() {
             let fleet = self.watch.fleet.borrow();
@@ -84,6 +88,12 @@ impl Holding {
             why: why.clone(),
             ..ChangeStatus::of(change.group(), change.joining(), change.progress().activity, &fleet)
         };
+        let holds_lease = self.lease.is_held();
+        match (std::mem::replace(&mut status.holds_lease, holds_lease), holds_lease) {
+            (Some(true), Some(false)) => tracing::warn!("lease.expire: statements wait until a read quorum answers"),
+            (Some(false), Some(true)) => tracing::info!("lease.resume"),
+            _ => {}
+        }
         status.changes = self.holder.changes().map(one).collect();
         status.without_spare = self.holder.without_spare().iter().cloned().collect();
     }
@@ -106,7 +116,12 @@ impl Holding {
                 group,
                 membership,
                 members,
-            } => shipping.change_members(group, membership, members)?,
+            } => {
+                if group == GroupId::LEAD {
+                    self.lease.change_members(membership.clone(), members.clone())?;
+                }
+                shipping.change_members(group, membership, members)?;
+            }
             HolderEffect::Wake(group) => shipping.wake(group)?,
             HolderEffect::AddGroup(members) => {
                 tracing::info!(group = %members.group, "volume.grow");

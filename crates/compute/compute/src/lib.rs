@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`database`], [`no_standby`] | all that it asks of an engine, and what one without readers answers |
 //! | `process`, `writer_epoch`, `epoch`, `idle`, `pauses` | one writer epoch from its beginning to its end, and when the next one begins |
+//! | [`lease`] | the read lease, on several hosts |
 //! | `keeping` | a writer epoch without a server, for a cluster that is stopped |
 //! | `creation`, [`fork`], `backtrack` | a new volume: empty, of another's history, or of the cluster's own |
 //! | [`moments`], [`pin`] | where a fork can leave a volume, and what keeps that place meanwhile |
@@ -19,6 +20,7 @@
 //! | [`broker`], `read_ahead`, [`pages`], `groups` | pages for backends |
 //! | `feed` | the writer's log for readers, and their holds |
 //! | `following`, `subscription`, `replay` | a reader: its server, its side of the feed, and how far it is |
+//! | [`saved_volume`] | the descriptor for a reader that starts without the metadata store |
 //! | [`drain`], `promotion` | the writer makes way, and a reader takes its place |
 //! | [`topology`] | the cluster as statements see it |
 //! | [`files`], [`discarded`], [`server_log`] | for an engine's half: its folders, what writer epochs leave there, what its server says |
@@ -49,6 +51,7 @@ mod groups;
 mod holding;
 mod idle;
 mod keeping;
+pub mod lease;
 pub mod log;
 mod log_links;
 pub mod memory;
@@ -66,6 +69,7 @@ mod recovery;
 mod replay;
 pub mod route;
 mod sampling;
+pub mod saved_volume;
 pub mod server_log;
 mod shipping;
 pub mod socket;
@@ -117,6 +121,8 @@ pub async fn run(
     metrics_address: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Result<(), InstanceError> {
+    lease::prepare(&instance)
+        .map_err(|error| InstanceError::Fatal(format!("create the file of the read lease: {error}")))?;
     let status = Rc::new(RefCell::new(InstanceStatus {
         name: instance.name.clone(),
         process_pid: std::process::id(),
@@ -177,6 +183,7 @@ async fn reigns<D: Database>(
             true => process.keep(stop.clone()).await,
             false => process.run_writer_epoch(promoted.take(), stop.clone()).await,
         };
+        process.status.borrow_mut().holds_lease = None;
         let may_step_down = process.stage.get() == Stage::Available && !matches!(ended, Ended::QuorumLost(_));
         let (why, is_refused) = match ended {
             Ended::Stopped => return Ok(()),

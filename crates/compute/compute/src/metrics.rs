@@ -14,6 +14,12 @@ telemetry::metrics! {
     pub(crate) LAG_SECONDS: Sampled = Sampled::seconds("instance_reader_lag_seconds", &[]);
     /// Whether a reader receives the writer's WAL (1) or not (0).
     pub(crate) HEARS_WRITER: Sampled = Sampled::gauge("instance_reader_hears_writer", &[]);
+    /// Whether a writer on several hosts holds the read lease (1) or not (0). Without it, statements wait.
+    pub(crate) HOLDS_LEASE: Sampled = Sampled::gauge("instance_read_lease_held", &[]);
+    /// Time that a new writer waited after volume recovery for its predecessor's read lease to end.
+    pub(crate) LEASE_WAIT_SECONDS: Histogram<16> = Histogram::seconds("instance_read_lease_wait_seconds");
+    /// Absolute difference between this host's clock and the volume's time, which is the median of the zones' clocks.
+    pub(crate) CLOCK_SKEW_SECONDS: Sampled = Sampled::seconds("instance_clock_skew_seconds", &[]);
     /// The current writer epoch.
     pub(crate) EPOCH: Sampled = Sampled::gauge("instance_epoch", &[]);
     /// Writer epochs started. Each one performs volume recovery and starts the database server.

@@ -304,6 +304,7 @@ impl PageSource {
                     return Ok(pages);
                 }
                 Err(Failure::Fenced(epoch)) if self.replay.is_some() => {
+                    self.groups.forget_woken_without_writer();
                     format!("the writer of epoch {epoch} is not heard yet")
                 }
                 Err(Failure::Fenced(promised)) => return Err(ReadPagesError::Fenced { promised }),
@@ -381,11 +382,15 @@ impl PageSource {
     /// A copy that waits for a backup says so soon. It is asked again until it has the pages.
     async fn ask(&self, copy: Rc<ReadCopy>, attempt: &ReadAttempt<'_>) -> Result<Vec<SentPage>, Failure> {
         let count = attempt.count;
+        let wanted = Position::new(self.epoch.get(), attempt.read_point);
+        let at = self
+            .groups
+            .read_point_on(copy.group, copy.segment, wanted, attempt.needed);
         let request = Request::ReadPages {
             segment: copy.segment,
-            epoch: self.epoch.get(),
-            read_point: attempt.read_point,
-            needed: Position::new(self.epoch.get(), attempt.needed),
+            epoch: at.epoch,
+            read_point: at.lsn,
+            needed: Position::new(at.epoch, attempt.needed),
             first: attempt.first,
             count,
         };

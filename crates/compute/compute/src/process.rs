@@ -20,6 +20,7 @@ use crate::feed::Feed;
 use crate::fleet::FleetWatch;
 use crate::gc_horizon::GcHorizon;
 use crate::holding::Holding;
+use crate::lease::Lease;
 use crate::log::LogReader;
 use crate::metadata::Metadata;
 use crate::metrics::OPEN_SECONDS;
@@ -110,13 +111,17 @@ impl<'a, D: Database> Process<'a, D> {
         let mut copies = Copies::connect(&descriptor.members(), &instance.caller);
         let metadata = Metadata::new(control, epoch, taken.revision);
         let limit = Duration::from_millis(instance.limits.opening_ms_max);
+        let lease = Lease::request(instance, epoch, &descriptor)?;
         let opened = recovery::recover(epoch, descriptor, &metadata, &mut copies, watch, limit, status).await?;
+        status.borrow_mut().activity = "acquiring the read lease".to_owned();
+        lease.acquire(&opened.descriptor, limit).await?;
+        status.borrow_mut().activity = "reading the state at the end of the log".to_owned();
         self.stage.set(Stage::Recovered);
         OPEN_SECONDS.observe_duration(began.elapsed());
         tracing::info!(%epoch, end = %opened.branch, took = ?began.elapsed(), "volume.opened");
         let identities = Identities::from_seed(random_bytes()?);
         let holder = Holder::new(epoch, opened.descriptor.clone(), Pace::default(), identities);
-        Ok((opened, copies, Holding::new(holder, watch.clone(), metadata)))
+        Ok((opened, copies, Holding::new(holder, watch.clone(), metadata, lease)))
     }
 
     /// A reader of group 0 and the catalog, both as of the end of the log.

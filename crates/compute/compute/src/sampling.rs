@@ -5,6 +5,7 @@ use telemetry::metrics::Scrape;
 use crate::config::Limits;
 use crate::metrics;
 use crate::status::{InstanceState, InstanceStatus, Quorum, Role, SharedStatus};
+use crate::system::clock_offset_us;
 
 /// How the instance is just now.
 pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrape) {
@@ -24,6 +25,7 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         cache,
         lag_ms,
         hears_writer,
+        holds_lease,
         ..
     } = &*status.borrow();
     scrape.set(&metrics::AVAILABLE, &[], u64::from(*state == InstanceState::Available));
@@ -34,6 +36,9 @@ pub(crate) fn look_up(limits: &Limits, status: &SharedStatus, scrape: &mut Scrap
         lag_ms.map(|lag| lag.saturating_mul(1_000_000)),
     );
     scrape.set_known(&metrics::HEARS_WRITER, &[], hears_writer.map(u64::from));
+    scrape.set_known(&metrics::HOLDS_LEASE, &[], holds_lease.map(u64::from));
+    let skew_us = clock_offset_us().unsigned_abs();
+    scrape.set(&metrics::CLOCK_SKEW_SECONDS, &[], skew_us.saturating_mul(1000));
     for (kind, quorum) in [("write", &quorum.write), ("read", &quorum.read)] {
         // A reader does not know.
         let holds = (*role != Some(Role::Reader)).then_some(u64::from(*quorum == Quorum::Ok));

@@ -4,6 +4,9 @@
 //! - It always listens, however far behind its server is: a page read may wait for what the writer says next.
 //! - It follows a writer only if that one's history has all log that was called durable before.
 
+mod without_writer;
+mod writer_clock;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -21,10 +24,11 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use units::{GroupId, Lsn, Position, SegmentKind};
 use volume::VolumeDescriptor;
-use wire_format::feed::{Directive, FEED_VERSION, FedFlush, FeedEvent, FeedRequest, InstanceStanding, StartingPoint};
+use wire_format::feed::{Directive, FEED_VERSION, FedFlush, FeedEvent, FeedRequest, InstanceStanding};
 use wire_format::frame::{FRAME_BYTES_MAX, encode_fed};
 
 use crate::config::Instance;
+use crate::database::ReaderOrigin;
 use crate::feed::{HEARTBEAT, KEPT_BYTES_MAX};
 use crate::groups::Groups;
 use crate::log::{LogReader, Stretch};
@@ -33,9 +37,15 @@ use crate::read_links::ReadLinks;
 use crate::replay::Replay;
 use crate::socket::hear;
 use crate::state::StateReader;
+use crate::system::{set_clock_offset_us, wall_clock_us};
+use writer_clock::WriterClock;
 
 /// A writer that is silent for so long may have been replaced.
 const SILENCE_MAX: Duration = HEARTBEAT.saturating_mul(8);
+/// On several hosts no socket closes when the writer is lost. A reader that has missed a heartbeat asks this often who writes.
+const SUCCESSOR_POLL: Duration = Duration::from_millis(50);
+/// How long a reader waits for the metadata store before it relies on what it knows.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to reach the writer, at first: the next one may be this instance.
 const CALL_PAUSE_MIN: Duration = Duration::from_millis(3);
 /// How long a question to a group may take before it is asked anew, perhaps of other copies and in another epoch.
@@ -67,7 +77,11 @@ pub(crate) struct Subscription<'a> {
     pub(crate) source: Rc<PageSource>,
     groups: Rc<Groups>,
     view: RefCell<Option<Rc<View>>>,
-    start: RefCell<Option<StartingPoint>>,
+    start: RefCell<Option<ReaderOrigin>>,
+    /// The current connection to a writer has described the volume.
+    is_fed: Cell<bool>,
+    /// The view comes from the descriptor that was saved on this host.
+    has_saved_descriptor: Cell<bool>,
     flushes: RefCell<VecDeque<FedFlush>>,
     flushes_bytes: Cell<usize>,
     pub(crate) durable: Cell<Position>,
@@ -103,6 +117,8 @@ impl Subscription<'_> {
             groups,
             view: RefCell::default(),
             start: RefCell::default(),
+            is_fed: Cell::new(false),
+            has_saved_descriptor: Cell::new(false),
             flushes: RefCell::default(),
             flushes_bytes: Cell::new(0),
             durable: Cell::new(Position::ZERO),
@@ -119,27 +135,37 @@ impl Subscription<'_> {
     /// Listens to whichever instance is the writer, for ever. While the control process is away, its last answer stands.
     pub(crate) async fn run(&self, writer_named: &mut Signal) -> Infallible {
         loop {
+            self.is_fed.set(false);
             tokio::select! {
                 never = self.follow_writers() => match never {},
+                never = self.wake_groups_without_writer() => match never {},
+                // This ends a connection that still waits for a starting point.
+                () = self.start_without_writer() => {}
                 Some(()) = writer_named.recv() => {}
             }
         }
     }
 
     async fn follow_writers(&self) -> Infallible {
-        let (control, mut writer) = (&self.instance.control, None);
+        let mut writer = None;
         loop {
-            match control.writer().await {
+            match self.named_writer().await {
                 Ok(named) => writer = named,
-                Err(error) => tracing::debug!(%error, "feed.find"),
+                Err(error) => {
+                    tracing::debug!(%error, "feed.find");
+                    // Only the metadata store can make this instance the writer.
+                    let saved = || self.instance.saved_volume.load().ok().map(|(writer, _)| writer);
+                    writer = writer.or_else(|| saved().filter(|saved| *saved != self.instance.name));
+                }
             }
-            if writer.as_ref().is_some_and(|writer| writer.name == self.instance.name) {
+            if writer.as_ref() == Some(&self.instance.name) {
                 self.named.notify_one();
             }
             if let Some(writer) = &writer
-                && let Err(error) = self.listen_to(&writer.name).await
+                && let Err(error) = self.listen_to(writer).await
             {
-                let why = format!("{}: {error}", writer.name);
+                self.is_fed.set(false);
+                let why = format!("{writer}: {error}");
                 if self.silence.replace(Some(why.clone())).as_ref() != Some(&why) {
                     tracing::info!(%why, "feed.end");
                 }
@@ -149,6 +175,33 @@ impl Subscription<'_> {
                 }
             }
             sleep((self.heard_at.get().elapsed() / 32).clamp(CALL_PAUSE_MIN, HEARTBEAT)).await;
+        }
+    }
+
+    async fn named_writer(&self) -> io::Result<Option<String>> {
+        let named = timeout(STORE_TIMEOUT, self.instance.control.writer()).await?;
+        Ok(named.map_err(io::Error::other)?.map(|writer| writer.name))
+    }
+
+    /// Returns when this writer is silent and another one has been named.
+    async fn successor_of(&self, writer: &str) -> io::Error {
+        loop {
+            sleep(
+                (2 * HEARTBEAT)
+                    .saturating_sub(self.heard_at.get().elapsed())
+                    .max(SUCCESSOR_POLL),
+            )
+            .await;
+            if 2 * HEARTBEAT <= self.heard_at.get().elapsed()
+                && self.instance.hosts.exists()
+                && let Ok(Some(named)) = self.named_writer().await
+                && named != writer
+            {
+                return io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    format!("it is silent, and {named} is the writer now"),
+                );
+            }
         }
     }
 
@@ -168,7 +221,8 @@ impl Subscription<'_> {
         let (events, requests) = stream.split();
         tokio::select! {
             ended = self.ask(requests) => ended,
-            ended = self.take_events(events, writer == self.instance.name) => ended,
+            ended = self.take_events(events, writer) => ended,
+            replaced = self.successor_of(writer) => Err(replaced),
         }
     }
 
@@ -203,7 +257,8 @@ impl Subscription<'_> {
         }
     }
 
-    async fn take_events(&self, mut events: ReadHalf<'_>, is_own: bool) -> io::Result<()> {
+    async fn take_events(&self, mut events: ReadHalf<'_>, writer: &str) -> io::Result<()> {
+        let (is_own, mut clock) = (writer == self.instance.name, WriterClock::default());
         let (mut buffer, mut epoch) = (BytesMut::new(), None);
         loop {
             match (
@@ -214,16 +269,19 @@ impl Subscription<'_> {
                 (FeedEvent::Descriptor(text), _) => {
                     self.describe(VolumeDescriptor::parse(&text).map_err(io::Error::other)?)?;
                     epoch = Some(self.source.epoch.get());
+                    self.is_fed.set(true);
+                    self.has_saved_descriptor.set(false);
+                    self.groups.forget_woken_without_writer();
+                    self.instance.saved_volume.save(writer, &text);
                 }
                 (_, None) => return Err(io::Error::other("a feed begins with the volume's descriptor")),
-                (FeedEvent::Start(point), _) => {
-                    self.replay.advance(point.at);
-                    self.start.replace(Some(point));
-                    self.news.notify_one();
-                }
+                (FeedEvent::Start(point), _) => self.begin_at(ReaderOrigin::Writer(point)),
                 // The feed of this very process keeps the topology itself.
                 (FeedEvent::Topology(_), _) if is_own => {}
                 (FeedEvent::Topology(participants), _) => {
+                    if let Some(writer) = participants.first().filter(|_| self.instance.hosts.exists()) {
+                        set_clock_offset_us(clock.offset_us(writer.heard_at_us, wall_clock_us()));
+                    }
                     *self.instance.topology.participants.borrow_mut() = participants
                 }
                 (FeedEvent::Directive(Directive::Reload), _) => self.reloading.notify_one(),
@@ -238,7 +296,10 @@ impl Subscription<'_> {
                 }
                 (FeedEvent::Drained, _) => return Err(io::Error::other("an answer to another question")),
                 (FeedEvent::Group { group, durable }, _) => self.groups.advanced(group, durable),
-                (FeedEvent::Flush(flush), _) => {
+                (FeedEvent::Flush(flush), Some(epoch)) => {
+                    // The connection may end before the writer's next report.
+                    let end = flush.records.last().map_or(flush.after, |(end, _)| *end);
+                    self.durable.update(|known| known.max(Position::new(epoch, end)));
                     self.flushes_bytes.update(|bytes| bytes + bytes_of(&flush));
                     self.flushes.borrow_mut().push_back(flush);
                     while self
@@ -297,8 +358,14 @@ impl Subscription<'_> {
         Ok(())
     }
 
-    /// Waits for the writer to say where this reader begins. What follows here may be called only after it.
-    pub(crate) async fn starting_point(&self) -> StartingPoint {
+    fn begin_at(&self, origin: ReaderOrigin) {
+        self.replay.advance(origin.at());
+        self.start.replace(Some(origin));
+        self.news.notify_one();
+    }
+
+    /// Waits until it is known where this reader begins. What follows here may be called only after it.
+    pub(crate) async fn starting_point(&self) -> ReaderOrigin {
         loop {
             if let Some(point) = self.start.take() {
                 return point;

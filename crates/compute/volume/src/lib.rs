@@ -10,6 +10,7 @@
 //! - Nothing of a volume recovery counts before its compare-and-swap of the descriptor has succeeded.
 
 pub mod abandoned;
+pub mod clock;
 pub mod creation;
 pub mod descriptor;
 pub mod fleet;
@@ -18,10 +19,12 @@ pub mod fork;
 pub mod growth;
 pub mod holder;
 pub mod holds;
+pub mod lease;
 pub mod membership;
 mod nodes;
 pub mod outright;
 pub mod placement;
+pub mod read_quorum;
 pub mod rebalancing;
 mod recovered;
 mod recovery;

@@ -228,6 +228,7 @@ pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: units::Zone) ->
 /// Deletes what a daemon that is no more has left: its folder below `parent`, and its settings.
 pub fn remove_daemon(layout: &Layout, parent: &str, name: &str) -> Result<()> {
     remove_folder(&layout.directory().join(parent).join(name))?;
+    remove_file(&compute::lease::path(&layout.directory().join("run"), name))?;
     remove_file(&layout.config_file(name))
 }
 

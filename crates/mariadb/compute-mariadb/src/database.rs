@@ -15,7 +15,7 @@ use compute::pages::PageSource;
 use compute::socket::listen;
 use compute::system::now_us;
 use compute::task::Task;
-use compute::{Ended, broken};
+use compute::{Ended, broken, lease};
 use innodb_log::LogFile;
 use mariadb_messages::maintenance::FIRST_REQUEST;
 use mariadb_messages::{DATA, Setup, socket};
@@ -111,6 +111,10 @@ impl MariaDb {
             .current_dir(&config.directory)
             .env("LD_PRELOAD", LIBRARY)
             .env(Setup::VARIABLE, setup.encode())
+            .env(
+                lease::VARIABLE,
+                lease::path(&config.directory.join("run"), &config.name),
+            )
             .env("TMPDIR", &temporary);
         for (name, _) in supervision::ALLOCATOR {
             command.env_remove(name);

@@ -140,6 +140,11 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
         FIRST_CLIENT.call_once(before_first_client);
     }
     let Some(waiting) = locked(&WAITING).take_if(|waiting| Some(waiting.bell) == peer) else {
+        if let Some(Err(errno)) = peer.map(|_| Handle::DirectClient.note(accepted)) {
+            // SAFETY: nobody else has the connection yet.
+            unsafe { calls::close(accepted) };
+            return told(Err(errno), -1);
+        }
         return accepted;
     };
     TAKEN.notify_one();

@@ -170,7 +170,7 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
         // Its length is durable before any log that follows.
         Some((_, Handle::Tablespace(_))) => {}
         Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
-        Some((_, Handle::Client(..))) | None => return call(),
+        Some((_, Handle::Client(..) | Handle::DirectClient)) | None => return call(),
     }
     0
 }

@@ -24,6 +24,8 @@ pub(crate) enum Handle {
     Read,
     /// A client of the endpoint, with the connection that it came by.
     Client(c_int, Login),
+    /// A client of the instance's own port.
+    DirectClient,
 }
 
 /// How far a client's login is.
@@ -61,6 +63,7 @@ impl Handle {
             Handle::Written => (3, 0),
             Handle::Read => (4, 0),
             Handle::Client(line, login) => (5 + login as u64, line.cast_unsigned()),
+            Handle::DirectClient => (9, 0),
         };
         slot(handle)
             .ok_or(Errno::MFILE)?
@@ -78,6 +81,7 @@ impl Handle {
             6 => Some(Handle::Client(word as c_int, Login::Pending)),
             7 => Some(Handle::Client(word as c_int, Login::GreetingBeforeTls)),
             8 => Some(Handle::Client(word as c_int, Login::PendingInTls)),
+            9 => Some(Handle::DirectClient),
             _ => None,
         }
     }

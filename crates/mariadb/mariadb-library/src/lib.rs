@@ -8,6 +8,7 @@
 //! | `contents`, `handles` | calls that take an open file, and which file that is |
 //! | `log`, `pages` | InnoDB's log goes to the instance; its pages come from there, and go nowhere |
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
+//! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
@@ -28,6 +29,7 @@ mod names;
 mod pages;
 mod paths;
 mod protected_settings;
+mod read_lease;
 mod symbols;
 
 use mariadb_messages::Setup;
@@ -49,6 +51,9 @@ extern "C" fn begin() {
         std::env::remove_var(Setup::VARIABLE);
     }
     protected_settings::install();
+    if let Err(error) = read_lease::install() {
+        calls::end(format_args!("the read lease cannot be mapped: {error}"));
+    }
     // An instance that has died before this takes no connection.
     let begun = set_parent_process_death_signal(Some(Signal::KILL)).map_err(std::io::Error::from);
     if let Err(error) = begun.and_then(|()| instance::connect(setup)) {

@@ -15,6 +15,7 @@ use rustix::io::{Errno, Result};
 
 use crate::calls::{self, told};
 use crate::handles::{Handle, Login};
+use crate::read_lease;
 use crate::symbols::find;
 
 /// `ER_SECURE_TRANSPORT_REQUIRED`.
@@ -47,12 +48,14 @@ unsafe extern "C" fn send(socket: c_int, bytes: *const c_void, count: usize, fla
 }
 
 /// MariaDB is about to write to this descriptor. If that is its answer to a successful remote login, the endpoint is told.
+/// Any other output to a client waits for the read lease.
 pub(crate) fn before_output(handle: c_int) -> Result<()> {
     match Handle::of(handle) {
         Some(Handle::Client(line, Login::Pending | Login::PendingInTls)) if session_has_account() => {
             notify(line, &[0]);
             Handle::Client(line, Login::Done).note(handle)
         }
+        Some(Handle::Client(..) | Handle::DirectClient) => read_lease::wait(handle),
         _ => Ok(()),
     }
 }

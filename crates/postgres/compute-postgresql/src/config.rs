@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use compute::config::{Instance, Limits, Readers, StorageAddress};
+use compute::config::{HostsFile, Instance, Limits, Readers, StorageAddress};
+use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
 use node_link::{Addresses, Caller, Credentials, Secret};
 use serde::de::IgnoredAny;
@@ -91,6 +92,9 @@ pub struct InstanceConfig {
     /// Which instances are readers. Not a setting.
     #[serde(skip)]
     pub readers: Readers,
+    /// The file that lists the hosts. Not a setting.
+    #[serde(skip)]
+    pub hosts: HostsFile,
     /// The page cache's memory, if the agent keeps it: then it outlives this process, too. Not a setting.
     #[serde(skip)]
     pub cache_memory: Option<PathBuf>,
@@ -140,6 +144,8 @@ impl InstanceConfig {
             stripe_bytes: self.stripe_bytes,
             limits: self.limits.clone(),
             readers: self.readers.clone(),
+            hosts: self.hosts.clone(),
+            saved_volume: SavedVolume::in_directory(&self.instance_directory()),
             topology: Topology::new(&self.name).into(),
         })
     }

@@ -13,7 +13,7 @@ use compute::status::InstanceStatus;
 use compute::system::random_bytes;
 use compute::task::Task;
 use compute::topology::Topology;
-use compute::{Ended, broken};
+use compute::{Ended, broken, lease};
 use pg_wal::{Marks, Parameters, WAL_PAGE_BYTES};
 use units::{Lsn, VolumeId};
 
@@ -101,6 +101,10 @@ impl Launch<'_> {
             followed: self.followed,
         };
         let mut command = settings::command(&config, &facts);
+        command.env(
+            lease::VARIABLE,
+            lease::path(&config.directory.join("run"), &config.name),
+        );
         command.args(
             self.raised_limits
                 .iter()

@@ -36,6 +36,7 @@ use crate::launched::{KILL_LIMIT, Launch, Launched};
 use crate::server::Running;
 use crate::settings::FEED_PORT;
 use crate::standby_feed::StandbyFeed;
+use crate::starting_point::PresumedAborted;
 use crate::{data_directory, inheritance, postgresql, starting_point, state};
 
 /// How long it may take to say goodbye to its clients. It has nothing else to do before it ends.
@@ -81,6 +82,7 @@ pub(crate) struct HotStandby {
     is_reload_due: Cell<bool>,
     chain: RefCell<Chain>,
     awaited: Cell<Lsn>,
+    presumed_aborted: Cell<PresumedAborted>,
     /// Until the first record is given.
     seam: Cell<Option<Seam>>,
     feed: Rc<StandbyFeed>,
@@ -95,7 +97,7 @@ impl HotStandby {
         user_preload_libraries: &str,
     ) -> Result<HotStandby, Ended> {
         let unfit = |error: &dyn Display| broken("the state at the starting point", error);
-        let state = starting_point::decode(start.point).map_err(|error| unfit(&error))?;
+        let state = starting_point::state_of(start.point, start.catalog).map_err(|error| unfit(&error))?;
         let marks = Marks::decode(&state.marks).map_err(|error| unfit(&error))?;
         let inputs = state::bootstrap_inputs(start.reader, start.catalog, marks, now_us() / 1_000_000).await;
         let inputs = inputs.map_err(|error| unfit(&error))?;
@@ -148,6 +150,7 @@ impl HotStandby {
             is_reload_due: Cell::new(false),
             chain: RefCell::new(Chain::behind(facts, bootstrap.last.start, marks.end)),
             awaited: Cell::new(Lsn::ZERO),
+            presumed_aborted: Cell::new(PresumedAborted::at(start.point, &marks)),
             seam: Cell::new(Some(Seam {
                 in_volume: marks.last_record,
                 in_bootstrap: bootstrap.last.start,
@@ -203,6 +206,10 @@ impl Standby for HotStandby {
         for (end, record) in records {
             let unreadable = |error: &dyn Display| broken(&format!("the record that ends at {end}"), error);
             let decoded = DecodedRecord::decode(record).map_err(|error| unreadable(&error))?;
+            let presumed = self.presumed_aborted.get().after(decoded.header.transaction);
+            let refuted =
+                || Ended::Broken("it started without a writer, and a transaction of that time continues".to_owned());
+            self.presumed_aborted.set(presumed.ok_or_else(refuted)?);
             changes.clear();
             pg_wal::state_changes(&decoded, &mut changes).map_err(|error| unreadable(&error))?;
             if let [StateChange::ParametersChanged(parameters)] = &changes[..] {

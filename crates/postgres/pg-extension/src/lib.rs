@@ -33,7 +33,7 @@ use configuration::{auto_settings, protected_settings, reserved_name, settings, 
 use memory::huge_pages;
 use replica::{promotion, replay};
 use server::{errors, parent_death, self_check};
-use session::{builtin_hba, client_address, handover, pooling};
+use session::{builtin_hba, client_address, handover, pooling, read_lease};
 use sql::{cluster_functions, initial_privileges, physical_backups, relation_bytes, subscriptions};
 use storage::{file_numbers, final_pages, overlay, storage_manager, tablespaces};
 
@@ -64,6 +64,7 @@ pub extern "C-unwind" fn _PG_init() {
     let table = self_check::find_storage_manager();
     overlay::create_spill_file();
     huge_pages::install();
+    read_lease::install();
     install_hooks();
     storage_manager::install(table);
     relation_bytes::install();

@@ -12,5 +12,6 @@ pub mod endpoint;
 pub mod handover;
 pub mod introduction;
 pub mod pooling;
+pub mod read_lease;
 pub mod send_guard;
 pub mod shipper_login;

@@ -26,7 +26,7 @@ const AREAS: &[Area] = &[
         "postgresql",
         "compute-postgresql page-cache pg-datadir pg-extension replication-protocol suites",
     ),
-    Area::new("readers", "compute"),
+    Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-wal recorded"),
     Area::new("sessions", "file-passing pg-session proxy"),
     Area::new("simulation", "sim specification"),

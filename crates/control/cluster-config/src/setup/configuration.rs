@@ -94,6 +94,7 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(Role::Instance),
         readers: layout.readers(),
+        hosts: compute::config::HostsFile(layout.hosts_file()),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),
         ..settings

@@ -5,7 +5,7 @@ use std::ffi::c_int;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, QueryDesc};
 
-use crate::session::{drain, pooling};
+use crate::session::{drain, pooling, read_lease};
 
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
 
@@ -30,6 +30,7 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
         guarded(|| {
             pooling::before_execution();
             drain::hold_if_late();
+            read_lease::wait();
         });
         PREVIOUS.unwrap_or(standard_ExecutorStart)(query, flags);
     }

@@ -10,7 +10,7 @@ use crate::configuration::{auto_settings, protected_settings};
 use crate::server::c_string::text;
 use crate::server::errors;
 use crate::session::pooling::connected::{self, ExclusiveUse};
-use crate::session::{commit_guard, drain};
+use crate::session::{commit_guard, drain, read_lease};
 use crate::storage::{databases, range_maps, tablespaces};
 
 /// Raises the error that says what does not work yet, and what does.
@@ -87,6 +87,7 @@ pub unsafe fn prepare(
     context: pg_sys::ProcessUtilityContext::Type,
 ) -> Prepared {
     drain::hold_if_late();
+    read_lease::wait();
     let (mut planned, mut read_only) = (planned, read_only);
     let (mut afterwards, mut needs_quorum) = (Afterwards::Nothing, false);
     // SAFETY: see above; each cast below follows the node's tag.

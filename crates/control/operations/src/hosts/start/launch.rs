@@ -26,6 +26,8 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a daemon may keep failing. A process that is just exiting may still hold its port.
 const FAILING_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a start waits for the writer while a reader already serves without one.
+const READ_ONLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The writer's attempts that a start waits for. The writer itself continues to try.
 const ATTEMPTS_MAX: u32 = 5;
 /// The lines of a log that an error quotes.
@@ -82,6 +84,7 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
     let home = context.home;
     let mut deadline = Instant::now() + ACTIVITY_TIMEOUT;
     let (mut reported, mut failing_since, mut attempts) = (String::new(), None, 0);
+    let mut read_only_since = None;
     while !is_interrupted() {
         // A failover may name another writer meanwhile.
         let cluster = Cluster::load(home)?;
@@ -97,6 +100,10 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
                     activity.clone_into(&mut reported);
                     deadline = Instant::now() + ACTIVITY_TIMEOUT;
                     systemd::extend_timeout(context, ACTIVITY_TIMEOUT);
+                }
+                if !status.changes.is_empty() {
+                    // The writer is rebuilding lost segments.
+                    read_only_since = None;
                 }
                 if let Some(failure) = &status.failure {
                     return Err(Error::from_text(ErrorCode::InvalidConfiguration, failure).into());
@@ -115,13 +122,27 @@ pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() 
         } else if UnixStream::connect(home.control_socket()).is_ok() {
             return Ok(true);
         }
-        check_daemons(home, awaited, &mut failing_since)?;
+        if !serves_reads_only(home, &cluster) {
+            read_only_since = None;
+            check_daemons(home, awaited, &mut failing_since)?;
+        } else if READ_ONLY_TIMEOUT < read_only_since.get_or_insert_with(Instant::now).elapsed() {
+            context.note("the cluster is read-only: only the reader endpoint answers until a writer can start; `borealis status` shows what is missing");
+            return Ok(true);
+        }
         if deadline < Instant::now() || ATTEMPTS_MAX < attempts {
             return Err(with_log(home, awaited, ErrorCode::Timeout, "the cluster does not answer").into());
         }
         std::thread::sleep(POLL);
     }
     Ok(false)
+}
+
+/// Whether a reader has started without a writer, which it does if there is no write quorum or no metadata store.
+fn serves_reads_only(home: &Layout, cluster: &Cluster) -> bool {
+    let mut statuses = cluster
+        .readers()
+        .flat_map(|reader| probe::instance_status_blocking(home, &reader.name));
+    statuses.any(|status| status.state == InstanceState::Available && status.hears_writer == Some(false))
 }
 
 /// Sets the first cluster's retention period, if the start has named one.

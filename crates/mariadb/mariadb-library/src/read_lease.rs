@@ -1,0 +1,56 @@
+//! MariaDB sends to a client only while the writer holds the read lease (`docs/internals/protocol.md`).
+//!
+//! Without the lease another writer may have acknowledged commits that this server does not have. The answer waits until the lease
+//! is renewed, either side shuts the connection down, or the instance process ends the server.
+
+use std::ffi::c_int;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::sync::OnceLock;
+
+use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
+use rustix::io::{Errno, Result};
+
+use crate::calls;
+
+static DEADLINE: OnceLock<&Deadline> = OnceLock::new();
+
+/// Maps the deadline, before MariaDB starts.
+pub(crate) fn install() -> io::Result<()> {
+    let file = File::open(std::env::var_os(VARIABLE).ok_or(io::ErrorKind::NotFound)?)?;
+    let bytes = size_of::<Deadline>();
+    // SAFETY: the mapping is new, page-aligned and never removed. The instance process never truncates the file, and any bytes
+    // are a valid deadline.
+    let deadline = unsafe {
+        match calls::mmap64(
+            std::ptr::null_mut(),
+            bytes,
+            libc::PROT_READ,
+            libc::MAP_SHARED,
+            file.as_raw_fd(),
+            0,
+        ) {
+            libc::MAP_FAILED => return Err(io::Error::last_os_error()),
+            mapped => &*mapped.cast::<Deadline>(),
+        }
+    };
+    DEADLINE.get_or_init(|| deadline);
+    Ok(())
+}
+
+/// Precedes all output to a client.
+pub(crate) fn wait(socket: c_int) -> Result<()> {
+    while DEADLINE.get().is_some_and(|deadline| !deadline.is_ahead()) {
+        let mut watched = libc::pollfd {
+            fd: socket,
+            events: libc::POLLRDHUP,
+            revents: 0,
+        };
+        // SAFETY: the pointer is to one entry, which outlives the call.
+        if 0 < unsafe { libc::poll(&raw mut watched, 1, POLL_INTERVAL.as_millis() as c_int) } {
+            return Err(Errno::PIPE);
+        }
+    }
+    Ok(())
+}

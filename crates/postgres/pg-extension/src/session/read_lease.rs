@@ -1,0 +1,66 @@
+//! A client's statement begins only while the writer holds the read lease (`docs/internals/protocol.md`).
+//!
+//! Without the lease another writer may have acknowledged commits that this server does not have. The statement waits until the
+//! lease is renewed, the client cancels it, or the instance process ends the server.
+
+use std::ffi::{OsStr, c_int};
+use std::fs::File;
+use std::os::fd::AsRawFd;
+use std::sync::OnceLock;
+
+use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
+use pgrx::pg_sys;
+
+use crate::server::{errors, process};
+
+/// `pg_stat_activity` calls this wait event `Extension`.
+const WAITS_FOR_LEASE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB7;
+
+static DEADLINE: OnceLock<&Deadline> = OnceLock::new();
+
+/// Maps the deadline, if an instance process has started this server. Runs in the postmaster.
+pub fn install() {
+    if let Some(path) = std::env::var_os(VARIABLE) {
+        let fail = |error| errors::die(format!("cannot map the read lease {}: {error}", path.display()), "");
+        DEADLINE.get_or_init(|| map(&path).unwrap_or_else(fail));
+    }
+}
+
+fn map(path: &OsStr) -> std::io::Result<&'static Deadline> {
+    let (file, bytes) = (File::open(path)?, size_of::<Deadline>());
+    // SAFETY: the mapping is new, page-aligned and never removed. The instance process never truncates the file, and any bytes
+    // are a valid deadline.
+    unsafe {
+        match libc::mmap(
+            std::ptr::null_mut(),
+            bytes,
+            libc::PROT_READ,
+            libc::MAP_SHARED,
+            file.as_raw_fd(),
+            0,
+        ) {
+            libc::MAP_FAILED => Err(std::io::Error::last_os_error()),
+            mapped => Ok(&*mapped.cast()),
+        }
+    }
+}
+
+/// Precedes every statement.
+#[inline]
+pub fn wait() {
+    let Some(deadline) = DEADLINE.get() else { return };
+    while !deadline.is_ahead() && process::backend_type() == pg_sys::BackendType::B_BACKEND {
+        let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
+        // SAFETY: the latch belongs to this process.
+        unsafe {
+            pg_sys::WaitLatch(
+                pg_sys::MyLatch,
+                events as c_int,
+                POLL_INTERVAL.as_millis() as i64,
+                WAITS_FOR_LEASE,
+            );
+            pg_sys::ResetLatch(pg_sys::MyLatch);
+        }
+        pg_sys::check_for_interrupts!();
+    }
+}
