@@ -438,5 +438,5 @@ pub enum Response {
     /// One entry for each voting segment of group 0 on the node.
     LeaseStatus(Vec<LeaseStatus>),
     /// The members that the epoch holder last installed.
-    Members(Vec<SegmentId>),
+    Members(Vec<Member>),
 }

@@ -158,8 +158,8 @@ impl Segment {
     }
 
     /// The segments of its group, itself among them.
-    pub fn members(&self) -> Vec<SegmentId> {
-        self.state.members.iter().map(|member| member.segment).collect()
+    pub fn members(&self) -> Vec<Member> {
+        self.state.members.clone()
     }
 
     /// What it promised.

@@ -171,7 +171,7 @@ async fn standings(links: &mut ReadLinks, group: &GroupDescriptor, is_saved: boo
         let listed: BTreeSet<SegmentId> = group.membership().segments();
         let peers = ask_all(links, group, |segment| Request::ListMembers { segment }).await;
         answers.retain(|segment, _| match peers.get(segment) {
-            Some(Response::Members(peers)) => peers.iter().all(|peer| listed.contains(peer)),
+            Some(Response::Members(peers)) => peers.iter().all(|peer| listed.contains(&peer.segment)),
             _ => false,
         });
     }
