@@ -11,6 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Monitor", &["status", "logs", "events", "jobs"]),
     ("Instances and storage", &["reader", "failover", "storage"]),
+    ("Hosts", &["host", "join"]),
     (
         "Clusters and recovery",
         &[

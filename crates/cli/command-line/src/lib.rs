@@ -49,6 +49,14 @@ struct Arguments {
 enum Command {
     /// Create the cluster if it does not exist, start it, and print its endpoints.
     Up(Box<command::up::UpArguments>),
+    /// Add this machine to the hosts of an existing cluster, and start it.
+    Join(Box<command::join::JoinArguments>),
+    /// Invite, list, drain or remove hosts.
+    #[command(after_help = command::host::HELP)]
+    Host {
+        #[command(subcommand)]
+        what: command::host::HostCommand,
+    },
     /// Stop all daemons, and keep the data.
     #[command(after_help = command::down::HELP)]
     Down,
@@ -226,6 +234,8 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
     let session = Session::new(backend.service(&directory), directory, arguments.options);
     match arguments.command {
         Command::Up(arguments) => command::up::run(&session, *arguments),
+        Command::Join(arguments) => command::join::run(&session, *arguments),
+        Command::Host { what } => command::host::run(&session, what),
         Command::Down => command::down::run(&session),
         Command::Config { what } => command::config::run(&session, what),
         Command::Status { check } => command::status::run(&session, check),

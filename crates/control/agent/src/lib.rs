@@ -15,6 +15,7 @@ mod etcd;
 mod failover;
 mod first_start;
 mod jobs;
+mod membership;
 pub mod metrics;
 mod password;
 mod peers;
@@ -314,6 +315,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(silence::run(agent.clone()));
     tokio::task::spawn_local(placement::run(agent.clone()));
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
+    tokio::task::spawn_local(membership::run(layout.clone()));
     tokio::task::spawn_local(collection::run(agent.clone()));
     tokio::task::spawn_local(etcd::follow(agent.clone()));
     tokio::task::spawn_local(abandoned::run(agent.clone()));

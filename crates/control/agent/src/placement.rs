@@ -112,8 +112,13 @@ impl Agent {
     }
 
     /// Why a host's engine or collation libraries cannot continue the work of the writer's host, if so.
-    pub(crate) fn incompatibility(&self, _host: &str) -> Option<String> {
-        None //SOFTWARE
+    pub(crate) fn incompatibility(&self, host: &str) -> Option<String> {
+        let members = &self.hosts.as_ref()?.members;
+        let of_writer = &members.get(hosts::name_of(&self.cluster.writer()?.host))?.software;
+        members
+            .get(host)?
+            .software
+            .incompatibility(of_writer, self.cluster.engine)
     }
 
     /// The `host` field of a new instance: the wanted host, or the planner's choice. A single host leaves it empty.

@@ -55,7 +55,7 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         }
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
-        AgentRequest::StorageAdd { zone } => json(storage::add(agent, zone.as_deref())?),
+        AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
         AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),
         AgentRequest::Restore { way } => json(backup::keep_source(agent, *way).await?),

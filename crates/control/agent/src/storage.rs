@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use cluster_config::daemon::Kind;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::StorageEntry;
 use cluster_config::probe::{descriptor, kept_volumes};
 use cluster_config::setup;
@@ -12,10 +13,12 @@ use units::Zone;
 use super::planning::explain;
 use super::requests::{Shared, stop};
 
-/// Starts one more storage node, in this zone or in the one that the planner chooses.
-pub(super) fn add(agent: &Shared, zone: Option<&str>) -> Result<StorageEntry> {
+/// Starts one more storage node, in this zone or in the one that the planner chooses. One of several hosts has its own zone.
+pub(super) fn add(agent: &Shared, zone: Option<&str>, disk: Option<&str>) -> Result<StorageEntry> {
     let mut agent = agent.borrow_mut();
-    let zone = match zone {
+    let hosts = Hosts::load(&agent.layout)?;
+    let own = hosts.as_ref().and_then(|hosts| hosts.members.get(&hosts.own));
+    let zone = match own.map(|host| host.zone.as_str()).or(zone) {
         Some(zone) => parse_zone(zone, ErrorCode::InvalidArgument)?,
         None => {
             let nodes = agent.cluster.storage.iter();
@@ -24,7 +27,7 @@ pub(super) fn add(agent: &Shared, zone: Option<&str>) -> Result<StorageEntry> {
         }
     };
     let layout = agent.layout.clone();
-    let entry = agent.change(|cluster| setup::add_storage(&layout, cluster, zone))?;
+    let entry = agent.change(|cluster| setup::add_storage(&layout, cluster, zone, disk))?;
     agent.add(Kind::Storage, &entry.name);
     Ok(entry)
 }
@@ -58,13 +61,21 @@ pub(super) async fn remove(agent: &Shared, name: &str) -> Result<()> {
         return Err(explain(refusal).into());
     }
     stop(agent, name).await?;
+    let entry = agent
+        .borrow()
+        .cluster
+        .storage
+        .iter()
+        .find(|node| node.name == name)
+        .cloned();
+    let parent = entry.and_then(|entry| entry.disk);
     agent.borrow_mut().change(|cluster| {
         cluster.storage.retain(|node| node.name != name);
         cluster.stopped.retain(|stopped| stopped != name);
         Ok(())
     })?;
     agent.borrow_mut().components.retain(|component| component.name != name);
-    setup::remove_daemon(&layout, "storage", name)?;
+    setup::remove_daemon(&layout, parent.as_deref().unwrap_or("storage"), name)?;
     let forgotten = control.forget_storage(name.to_owned()).await;
     forgotten.with_context(|| format!("remove {name} from the metadata store"))
 }

@@ -50,7 +50,7 @@ pub enum AgentRequest {
     /// Makes this reader, the best one, or else a new instance the writer: [`FailedOver`].
     Failover { to: Option<String> },
     /// Adds a storage node: its `StorageEntry`.
-    StorageAdd { zone: Option<String> },
+    StorageAdd { zone: Option<String>, disk: Option<String> },
     /// Removes a storage node that has no segments: `()`.
     StorageRemove { name: String },
     /// Adds a reader, on this host or on the one that the planner chooses: its name.

@@ -6,7 +6,7 @@ use control_api::fail;
 use rustix::process::Signal;
 use units::EngineId;
 
-use crate::network::Network;
+use crate::network::{Network, bracketed};
 
 /// A feature that not every engine has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,8 +43,10 @@ pub struct Facts {
     pub protocol: proxy::Protocol,
     /// A URL is the first of these, a password, a host and the second.
     url: [&'static str; 2],
-    /// Ends the URL of an endpoint that requires TLS.
+    /// The option in the URL of an endpoint that requires TLS.
     verified_tls: &'static str,
+    /// The options with which a client soon gives up on a silent host.
+    timeouts: &'static [&'static str],
     /// What a clone must not do a second time.
     pub jobs: &'static str,
     /// What has a server read its rules for clients anew, if those are a file.
@@ -62,7 +64,13 @@ static POSTGRESQL: Facts = Facts {
     usual_port: 5433,
     protocol: proxy::Protocol::Postgresql,
     url: ["postgres://postgres", "/postgres"],
-    verified_tls: "?sslmode=verify-full",
+    verified_tls: "sslmode=verify-full",
+    timeouts: &[
+        "connect_timeout=2",
+        "keepalives_idle=5",
+        "keepalives_interval=1",
+        "tcp_user_timeout=10000",
+    ],
     jobs: "subscriptions and pg_cron",
     reload_signal: Some(Signal::HUP),
     shuts_down_for_failover: false,
@@ -76,7 +84,9 @@ static MARIADB: Facts = Facts {
     usual_port: 3307,
     protocol: proxy::Protocol::Mysql,
     url: ["mysql://admin", "/"],
-    verified_tls: "?ssl-mode=VERIFY_IDENTITY",
+    verified_tls: "ssl-mode=VERIFY_IDENTITY",
+    // Its drivers have no options in common.
+    timeouts: &[],
     jobs: "replication and the event scheduler",
     reload_signal: None,
     shuts_down_for_failover: true,
@@ -129,8 +139,8 @@ pub trait EngineFacts {
     /// Fails with a hint if the engine lacks the feature.
     fn require(self, feature: Feature) -> Result<()>;
 
-    /// The URL of an endpoint, for the account that every new cluster has.
-    fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String>;
+    /// The URL of an endpoint, for the account that every new cluster has. `hosts` has the addresses of those that serve it, if there are several.
+    fn url(self, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String>;
 }
 
 impl EngineFacts for EngineName {
@@ -149,18 +159,22 @@ impl EngineFacts for EngineName {
         }
     }
 
-    fn url(self, password: Option<&str>, network: &Network, port: u16) -> Result<String> {
+    fn url(self, password: Option<&str>, network: &Network, hosts: &[String], port: u16) -> Result<String> {
         let Facts {
             url: [start, end],
             verified_tls,
+            timeouts,
             ..
         } = self.facts();
         let password = password.map_or_else(String::new, |password| format!(":{}", percent_encoded(password)));
-        let options = if network.enforces_tls() { verified_tls } else { "" };
-        Ok(format!(
-            "{start}{password}@{}:{port}{end}{options}",
-            network.url_host()?
-        ))
+        let mut options = Vec::from_iter(network.enforces_tls().then_some(*verified_tls));
+        options.extend(timeouts.iter().filter(|_| !hosts.is_empty()));
+        let addresses = match hosts.is_empty() || network.endpoint_name.is_some() {
+            true => format!("{}:{port}", network.url_host()?),
+            false => Vec::from_iter(hosts.iter().map(|host| format!("{}:{port}", bracketed(host)))).join(","),
+        };
+        let mark = if options.is_empty() { "" } else { "?" };
+        Ok(format!("{start}{password}@{addresses}{end}{mark}{}", options.join("&")))
     }
 }
 
@@ -178,8 +192,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_url_names_all_hosts_unless_they_share_a_name() {
+        let (hosts, mut network) = (["db", "2001:db8::1"].map(str::to_owned), Network::default());
+        let url = |network: &Network| EngineName::Postgresql.url(None, network, &hosts, 1).unwrap();
+        assert!(url(&network).starts_with("postgres://postgres@db:1,[2001:db8::1]:1/postgres?connect_timeout=2&"));
+        network.endpoint_name = Some("all".to_owned());
+        assert!(url(&network).starts_with("postgres://postgres@all:1/postgres?connect_timeout=2&"));
+    }
+
+    #[test]
     fn a_url_escapes_its_password() {
-        let url = EngineName::Mariadb.url(Some("a@b/%ü"), &Network::default(), 1);
+        let url = EngineName::Mariadb.url(Some("a@b/%ü"), &Network::default(), &[], 1);
         assert_eq!(url.unwrap(), "mysql://admin:a%40b%2F%25%C3%BC@127.0.0.1:1/");
     }
 }

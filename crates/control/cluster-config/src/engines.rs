@@ -37,6 +37,14 @@ pub struct Libraries {
     pub mariadb: &'static [u8],
 }
 
+/// The endpoint of another host, for a client on a host that has none.
+pub struct RemoteEndpoint {
+    /// That host's name or address.
+    pub address: String,
+    /// The certificate authority that verifies the server.
+    pub authority: String,
+}
+
 /// The behaviour of one database engine.
 pub trait Engine: Sync {
     /// Refuses to begin without programs that Borealis knows.
@@ -91,7 +99,7 @@ pub trait Engine: Sync {
     fn answers(&self, port: u16) -> Result<bool>;
 
     /// How to run its client on this port, as the administrator.
-    fn client(&self, port: u16, password: &str) -> ClientCommand;
+    fn client(&self, remote: Option<&RemoteEndpoint>, port: u16, password: &str) -> ClientCommand;
 
     /// A hint for a user whose client has exited with this code, if it could not connect.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>>;

@@ -14,17 +14,21 @@ use metadata_store::{Entry, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Layout, write_atomically};
+use crate::network::{Network, bracketed};
 use crate::records;
+use crate::software::Software;
 
 /// The port on which a host's gateway listens by default.
 pub const DEFAULT_PORT: u16 = 5480;
+/// The zone of a host that has named none.
+pub const DEFAULT_ZONE: &str = "a";
 /// The host that has invited the first other one. A storage node or an instance that names no host runs there.
 pub const FIRST_HOST: &str = "host-1";
 /// The prefix of the hosts' keys in the metadata store. The host's name follows.
 pub const MEMBERS: &str = "hosts/members/";
 
 /// One host's record. Unknown fields are ignored, because adjacent releases run side by side during an upgrade.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Host {
     /// `a`, `b` or `c`.
     pub zone: String,
@@ -37,6 +41,12 @@ pub struct Host {
     /// Its segments and instances are being moved to other hosts, and it gets no new ones.
     #[serde(default)]
     pub is_draining: bool,
+    /// All names under which clients reach its endpoints.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// The versions of its engines and collation libraries.
+    #[serde(default)]
+    pub software: Software,
 }
 
 /// The content of `DIR/hosts.json`.
@@ -58,6 +68,23 @@ pub fn is_local(hosts: Option<&Hosts>, host: &Option<String>) -> bool {
     hosts.is_none_or(|hosts| hosts.own == name_of(host))
 }
 
+/// The host of a storage node or an instance, if there are several.
+pub fn host_of(hosts: Option<&Hosts>, host: &Option<String>) -> Option<String> {
+    hosts.map(|_| name_of(host).to_owned())
+}
+
+/// Where a daemon is reached from here: on its own port, or through its host's gateway.
+pub fn address_of(hosts: Option<&Hosts>, host: &Option<String>, port: u16) -> String {
+    match hosts.filter(|_| !is_local(hosts, host)) {
+        None => format!("127.0.0.1:{port}"),
+        Some(hosts) => hosts
+            .members
+            .get(name_of(host))
+            .map(Host::gateway_address)
+            .unwrap_or_default(),
+    }
+}
+
 /// The hosts according to the metadata store.
 pub fn read_members(store: &dyn Store) -> Result<BTreeMap<String, Host>> {
     decode_members(&records::read(store, MEMBERS)?)
@@ -73,6 +100,30 @@ pub(crate) fn decode_members(entries: &[Entry]) -> Result<BTreeMap<String, Host>
 /// The local socket through which the gateway connects to a service of another host, such as `agent` or `control`.
 pub fn remote_socket(layout: &Layout, host: &str, service: &str) -> PathBuf {
     layout.directory().join("run").join(format!("{host}.{service}"))
+}
+
+impl Host {
+    /// The record of this host, which has these settings and roles.
+    pub fn local(network: &Network, roles: BTreeSet<HostRole>) -> Result<Host> {
+        Ok(Host {
+            zone: network.zone.as_deref().unwrap_or(DEFAULT_ZONE).to_owned(),
+            address: network.address()?,
+            port: network.gateway_port.unwrap_or(DEFAULT_PORT),
+            roles,
+            names: network
+                .names()?
+                .into_iter()
+                .chain(network.endpoint_name.clone())
+                .collect(),
+            software: Software::installed(&Layout::postgresql_bin())?,
+            ..Host::default()
+        })
+    }
+
+    /// The address and port of its gateway.
+    pub fn gateway_address(&self) -> String {
+        format!("{}:{}", bracketed(&self.address), self.port)
+    }
 }
 
 impl Hosts {
@@ -95,6 +146,11 @@ impl Hosts {
     /// Whether this host has the role. A host that was removed has none.
     pub fn has_role(&self, role: HostRole) -> bool {
         self.members.get(&self.own).is_some_and(|own| own.roles.contains(&role))
+    }
+
+    /// Whether this host runs the clusters' proxies.
+    pub fn runs_proxies(&self) -> bool {
+        self.has_role(HostRole::Endpoint) || self.has_role(HostRole::Compute)
     }
 
     /// All hosts but this one.

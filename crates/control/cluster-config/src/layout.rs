@@ -6,7 +6,6 @@ mod cluster;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result};
 use compute::config::Readers;
 use control_api::{fail, require};
@@ -211,19 +210,6 @@ impl Layout {
         let path = self.secret_file("password");
         let password = std::fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
         Ok(password.trim().to_owned())
-    }
-
-    /// URL of an endpoint, password included. For people; a command line is readable by everybody on the machine.
-    pub fn url(&self, port: u16) -> Result<String> {
-        self.url_with(Some(&self.password()?), port)
-    }
-
-    /// The same with this password, or without one. An instance's own port listens on loopback only.
-    pub fn url_with(&self, password: Option<&str>, port: u16) -> Result<String> {
-        let cluster = Cluster::load(self)?;
-        let is_direct = cluster.instances.iter().any(|one| one.port == port && !one.retired);
-        let network = if is_direct { Network::default() } else { self.network()? };
-        cluster.engine.url(password, &network, port)
     }
 
     /// The remote access settings, which all clusters of the directory share.

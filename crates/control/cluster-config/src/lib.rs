@@ -26,4 +26,6 @@ pub mod records;
 pub mod settings_bundle;
 pub mod setup;
 pub mod shared_files;
+pub mod software;
+mod urls;
 pub mod validation;

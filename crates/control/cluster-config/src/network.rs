@@ -27,6 +27,15 @@ pub struct Network {
     pub allow: Vec<IpNet>,
     /// Whether clients beyond loopback must use TLS.
     pub require_tls: bool,
+    /// The one name under which clients reach the endpoints of all hosts, such as that of a load balancer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint_name: Option<String>,
+    /// The availability zone of this host, if one was named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
+    /// The port of this host's gateway, if one was named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway_port: Option<u16>,
 }
 
 impl Default for Network {
@@ -36,6 +45,9 @@ impl Default for Network {
             advertise: Vec::new(),
             allow: Vec::new(),
             require_tls: true,
+            endpoint_name: None,
+            zone: None,
+            gateway_port: None,
         }
     }
 }
@@ -91,11 +103,15 @@ impl Network {
 
     /// The host part of an endpoint's URL.
     pub fn url_host(&self) -> Result<String> {
-        Ok(match self.names()?.into_iter().next() {
-            Some(name) if name.parse::<Ipv6Addr>().is_ok() => format!("[{name}]"),
-            Some(name) => name,
-            None => Ipv4Addr::LOCALHOST.to_string(),
-        })
+        Ok(bracketed(
+            &self.endpoint_name.clone().map_or_else(|| self.address(), Ok)?,
+        ))
+    }
+
+    /// The preferred name of this host.
+    pub fn address(&self) -> Result<String> {
+        let first = self.names()?.into_iter().next();
+        Ok(first.unwrap_or_else(|| Ipv4Addr::LOCALHOST.to_string()))
     }
 
     /// The settings as results show them.
@@ -106,6 +122,14 @@ impl Network {
             allow: self.allow.iter().map(IpNet::to_string).collect(),
             require_tls: self.require_tls,
         }
+    }
+}
+
+/// A host name or address as it is written before a port.
+pub fn bracketed(name: &str) -> String {
+    match name.parse::<Ipv6Addr>() {
+        Ok(_) => format!("[{name}]"),
+        Err(_) => name.to_owned(),
     }
 }
 

@@ -4,6 +4,7 @@ pub mod additional;
 pub mod arrival;
 pub mod certificates;
 pub mod configuration;
+pub mod joining;
 pub mod ports;
 
 use std::collections::BTreeMap;
@@ -48,7 +49,8 @@ pub fn random_password() -> Result<String> {
     random_hex(12)
 }
 
-fn random_hex(bytes: usize) -> Result<String> {
+/// This many random bytes, as hexadecimal digits.
+pub fn random_hex(bytes: usize) -> Result<String> {
     let mut random = vec![0; bytes];
     getrandom::fill(&mut random).map_err(|error| anyhow::anyhow!("random bytes: {error}"))?;
     Ok(random.iter().map(|byte| format!("{byte:02x}")).collect())
@@ -195,7 +197,7 @@ fn configure_storage(layout: &Layout, entry: &StorageEntry) -> Result<()> {
     let settings = serde_json::json!({
         "name": entry.name,
         "zone": entry.zone,
-        "directory": format!("storage/{}", entry.name),
+        "directory": Path::new(entry.disk.as_deref().unwrap_or("storage")).join(&entry.name),
     });
     // Read back, so that defaults stand in the file for an operator who wants to change them.
     let settings: StorageConfig = serde_json::from_value(settings)?;
@@ -210,16 +212,28 @@ pub fn configure_control(layout: &Layout, change: impl FnOnce(&mut ControlConfig
 }
 
 /// Adds a storage node in this zone. The cluster has to be stored after that.
-pub fn add_storage(layout: &Layout, cluster: &mut Cluster, zone: units::Zone) -> Result<StorageEntry> {
+pub fn add_storage(
+    layout: &Layout,
+    cluster: &mut Cluster,
+    zone: units::Zone,
+    disk: Option<&str>,
+) -> Result<StorageEntry> {
     let number = |node: &StorageEntry| node.name.strip_prefix("storage-")?.parse::<u32>().ok();
     let last = cluster.storage.iter().filter_map(number).max().unwrap_or(0);
     let entry = StorageEntry {
         name: format!("storage-{}", last + 1),
         zone: zone.to_string(),
         port: ports::next(cluster)?,
-        host: None,
-        disk: None,
+        host: crate::hosts::Hosts::load(layout)?.map(|hosts| hosts.own),
+        disk: disk.map(|disk| Path::new(disk).components().as_path().display().to_string()),
     };
+    if let Some(disk) = disk.map(Path::new) {
+        let is_writable = disk.is_dir() && rustix::fs::access(disk, rustix::fs::Access::WRITE_OK).is_ok();
+        control_api::require!(is_writable, InvalidArgument, "{} is no writable directory", disk.display();
+            "create it, and give it to the user that runs the daemons");
+        let folder = disk.join(&entry.name);
+        control_api::require!(!folder.exists(), AlreadyExists, "{} exists", folder.display(); "name another directory");
+    }
     configure_storage(layout, &entry)?;
     cluster.storage.push(entry.clone());
     Ok(entry)
@@ -382,7 +396,7 @@ mod tests {
     fn a_storage_node_gets_the_next_number_and_leaves_nothing_behind() {
         let layout = layout("added");
         let mut cluster = create(&layout, 5433, None, &[], NewVolume::default(), None).expect("an empty directory");
-        let mut add = || add_storage(&layout, &mut cluster, units::Zone::B).expect("a free port");
+        let mut add = || add_storage(&layout, &mut cluster, units::Zone::B, None).expect("a free port");
         assert_eq!((add().name.as_str(), add().zone.as_str()), ("storage-7", "b"));
         assert_eq!([add().name, add().name], ["storage-9", "storage-10"]);
         assert!(layout.config_file("storage-10").exists());

@@ -7,6 +7,7 @@ use crate::clusters::ClusterRequest;
 use crate::error::Error;
 use crate::hosts::HostRequest;
 use crate::instances::InstanceRequest;
+use crate::membership::MembershipRequest;
 use crate::notice::Observer;
 use crate::operation::{Effect, Operation};
 use crate::status::StatusRequest;
@@ -48,6 +49,8 @@ areas! {
     Backup(BackupRequest),
     /// An operation on a host's directory and its configuration.
     Host(HostRequest),
+    /// An operation on the set of hosts.
+    Membership(MembershipRequest),
     /// A query for the status of a cluster.
     Status(StatusRequest),
 }

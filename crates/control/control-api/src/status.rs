@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
+use crate::membership::ListedHost;
 pub use daemons::{Agent, Cache, Control, Instance, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, SegmentKinds, SegmentMove, Volume};
 
@@ -35,6 +36,17 @@ pub struct GetHealth;
 pub struct Status {
     /// The summary.
     pub health: Health,
+    /// Which failures the cluster survives; null while the placement of its segments is unknown.
+    pub fault_tolerance: Option<FaultTolerance>,
+    /// The hosts, once a host was invited.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<ListedHost>,
+    /// The hosts that have a vote in the metadata store, and whether each can cast it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata_hosts: BTreeMap<String, bool>,
+    /// A sentence for each settings file of any host that differs from the published one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings_differences: Vec<String>,
     /// The cluster's permanent identifier.
     pub id: Option<String>,
     /// The cluster's tags.
@@ -81,13 +93,46 @@ pub struct Health {
     pub state: HealthState,
     /// Why the cluster is not healthy, the most serious reason first.
     pub reasons: Vec<String>,
+    /// With several hosts: their number, and which failures the cluster survives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub summary: Option<String>,
 }
 
 impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let colon = if self.reasons.is_empty() { "" } else { ": " };
-        write!(f, "{}{colon}{}", crate::word(&self.state), self.reasons.join("; "))
+        let parts = [self.reasons.as_slice(), self.summary.as_slice()].concat();
+        let colon = if parts.is_empty() { "" } else { ": " };
+        write!(f, "{}{colon}{}", crate::word(&self.state), parts.join("; "))
     }
+}
+
+/// The failures that a cluster survives, in addition to those that have happened.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FaultTolerance {
+    /// The same in words.
+    pub summary: String,
+    /// After these, commits resume without an operator. Only [`Loss::Host`] and [`Loss::Zone`] are assessed.
+    pub service: Vec<Loss>,
+    /// After these, no commit is lost.
+    pub data: Vec<Loss>,
+    /// Segments are moving, or are about to.
+    pub moving: bool,
+}
+
+/// A kind of failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Loss {
+    /// Any one disk.
+    Disk,
+    /// Any three disks.
+    ThreeDisks,
+    /// Any one host.
+    Host,
+    /// Any one zone.
+    Zone,
+    /// Any one zone together with any other host.
+    ZoneAndHost,
 }
 
 /// The health of a cluster in one word.

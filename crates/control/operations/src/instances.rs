@@ -15,7 +15,7 @@ use control_api::instances::InstanceRequest;
 use serde_json::Value;
 
 use crate::context::Context;
-pub(crate) use waiting::wait_for_readers;
+pub(crate) use waiting::{wait_for, wait_for_readers};
 
 pub(crate) fn dispatch(context: &Context<'_>, request: InstanceRequest) -> Result<Value> {
     match request {

@@ -7,6 +7,7 @@ mod clusters;
 mod context;
 mod hosts;
 mod instances;
+pub mod membership;
 mod requests;
 mod status;
 mod storage;
@@ -58,6 +59,7 @@ impl Service for Operations {
             Request::Storage(request) => storage::dispatch(&context, request),
             Request::Backup(request) => backups::dispatch(&context, request),
             Request::Host(request) => hosts::dispatch(&context, request),
+            Request::Membership(request) => membership::dispatch(&context, request),
             Request::Status(request) => status::dispatch(&context, request),
         })?)
     }

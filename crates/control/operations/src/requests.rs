@@ -48,10 +48,13 @@ pub(crate) fn carry_out(
     }
     let encoded = serde_json::to_value(&request)?;
     let is_of_host = matches!(request, Request::Host(_));
+    let is_stop = matches!(request, Request::Host(HostRequest::StopHost(_)));
     let apply = || {
         let result = dispatch(request)?;
         // A job records its own events.
+        // One of several hosts does not reach the store after it has stopped.
         if effect == Effect::Change
+            && !(is_stop && cluster_config::hosts::Hosts::load(context.home)?.is_some())
             && let Err(error) = record_change(context, operation, &encoded, is_of_host)
         {
             let error = control_api::Error::from(error).message;

@@ -7,12 +7,18 @@ mod instances;
 mod storage;
 mod survey;
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask_host};
 use cluster_config::daemon;
-use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout};
+use cluster_config::desired::settings;
+use cluster_config::hosts::Hosts;
+use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry};
 use cluster_config::probe::{self, ProbeError};
 use compute::status::InstanceStatus;
 use control_api::instances::State;
+use control_api::membership::ListedHost;
 use control_api::status::{
     Agent, Control, Endpoints, GetHealth, GetStatus, Health, Proxy, Quorum, Quorums, Role, SegmentKinds, SegmentMove,
     Status, StatusRequest, Volume,
@@ -23,7 +29,12 @@ use serde_json::Value;
 use volume::VolumeDescriptor;
 
 use crate::context::{Context, Query, block_on};
+use crate::membership::listing;
+use crate::membership::survival::{self, Voters};
 use survey::Survey;
+
+/// How long a metadata store that spans hosts may take. Without a majority it does not answer.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) fn dispatch(context: &Context<'_>, request: StatusRequest) -> Result<Value> {
     match request {
@@ -45,6 +56,17 @@ impl Query for GetStatus {
             {
                 instances::add_pending_restarts(&survey.layout, &mut status.instances).await?;
             }
+            if let Some(cluster) = &survey.cluster
+                && survey.hosts.is_some()
+                && status.control.state == State::Available
+            {
+                status.settings_differences = settings::differences(&survey.layout, cluster).unwrap_or_else(|error| {
+                    vec![format!(
+                        "the settings cannot be compared: {}",
+                        Error::from(error).message
+                    )]
+                });
+            }
             Ok(status)
         })
     }
@@ -64,8 +86,28 @@ fn survey(context: &Context<'_>) -> Result<Survey> {
         Err(error) if error.code == ErrorCode::NotFound => (context.home.clone(), None),
         Err(error) => return Err(error.into()),
     };
+    let (hosts, mut observed) = (Hosts::load(&layout)?, daemon::observe(&layout)?);
+    if let Some(hosts) = hosts.as_ref().filter(|_| observed.agent_error.is_some()) {
+        // This host's agent would have listed the daemons of the others.
+        for name in block_on(listing::reachable(context.home, hosts))? {
+            let theirs: Vec<daemon::Listed> = ask_host(&layout, &name, AgentRequest::List).unwrap_or_default();
+            let nodes = host.storage.iter().map(|node| &node.name);
+            let names = Vec::from_iter(
+                nodes.chain(
+                    cluster
+                        .iter()
+                        .flat_map(|cluster| &cluster.instances)
+                        .map(|one| &one.name),
+                ),
+            );
+            observed
+                .daemons
+                .extend(theirs.into_iter().filter(|daemon| names.contains(&&daemon.name)));
+        }
+    }
     Ok(Survey {
-        observed: daemon::observe(&layout)?,
+        observed,
+        hosts,
         layout,
         host,
         cluster,
@@ -74,14 +116,16 @@ fn survey(context: &Context<'_>) -> Result<Survey> {
 
 async fn collect(survey: &Survey) -> Result<Status> {
     let (layout, cluster) = (&survey.layout, survey.cluster.as_ref());
-    let (mut instances, writer) = instances::collect(survey).await;
+    let (instances, answer, hosts, clusters) = tokio::join!(
+        instances::collect(survey),
+        descriptor(survey),
+        hosts(survey),
+        crate::clusters::listed(layout)
+    );
+    let ((mut instances, writer), (hosts, voters)) = (instances?, hosts?);
     let durable = writer
         .as_ref()
         .and_then(|writer| writer.durable_lsn.as_ref()?.parse().ok());
-    let answer = match cluster {
-        Some(_) => probe::descriptor(&layout.control()).await,
-        None => layout.control().storage().await.map(|_| None).map_err(Into::into),
-    };
     let control = control(survey, answer.as_ref().err());
     let descriptor = answer.ok().flatten();
     let nodes = storage::collect(survey, descriptor.as_ref(), durable).await?;
@@ -92,23 +136,30 @@ async fn collect(survey: &Survey) -> Result<Status> {
             }
         }
     }
+    let has_proxy = survey.hosts.iter().all(Hosts::runs_proxies);
     let status = Status {
         health: Health::default(),
+        fault_tolerance: nodes
+            .tolerance
+            .map(|storage| survival::assess(storage, &hosts, &voters)),
+        hosts,
+        metadata_hosts: voters,
+        settings_differences: Vec::new(),
         id: cluster.map(|cluster| cluster.identity.id.clone()),
         tags: cluster.map(|cluster| cluster.identity.tags.clone()).unwrap_or_default(),
         volume: cluster.map(|cluster| volume(cluster, descriptor.as_ref(), nodes.quorums, writer)),
         storage: nodes.storage,
         instances,
-        endpoints: cluster.map(|cluster| endpoints(layout, cluster)).transpose()?,
+        endpoints: cluster.map(|cluster| endpoints(survey, cluster)).transpose()?,
         network: layout.network()?.describe(),
         control,
-        proxy: cluster.map(|cluster| proxy(survey, cluster)),
+        proxy: cluster.filter(|_| has_proxy).map(|cluster| proxy(survey, cluster)),
         agent: Agent {
             running: survey.observed.agent_error.is_none(),
             probe_error: survey.observed.agent_fault().map(|error| error.message.clone()),
             metrics: survey.host.metrics.get("agent").cloned(),
         },
-        clusters: crate::clusters::listed(layout).await.context("list the clusters")?,
+        clusters: clusters.context("list the clusters")?,
         backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
         unfetched: nodes.unfetched,
     };
@@ -116,6 +167,32 @@ async fn collect(survey: &Survey) -> Result<Status> {
         health: health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped)),
         ..status
     })
+}
+
+async fn descriptor(survey: &Survey) -> Result<Option<VolumeDescriptor>> {
+    let control = survey.layout.control();
+    let answer = async {
+        match survey.cluster {
+            Some(_) => probe::descriptor(&control).await,
+            None => Ok(control.storage().await.map(|_| None)?),
+        }
+    };
+    match survey.hosts {
+        Some(_) => tokio::time::timeout(STORE_TIMEOUT, answer)
+            .await
+            .ok()
+            .context("the metadata store has timed out")?,
+        None => answer.await,
+    }
+}
+
+async fn hosts(survey: &Survey) -> Result<(Vec<ListedHost>, Voters)> {
+    let (home, Some(hosts)) = (survey.layout.home(), &survey.hosts) else {
+        return Ok(Default::default());
+    };
+    let (listed, voters) = tokio::join!(listing::list(&home, hosts), listing::voters(&home));
+    // The state of the control process says why the store does not answer.
+    Ok((listed?, voters.unwrap_or_default()))
 }
 
 fn volume(
@@ -164,10 +241,14 @@ fn volume_of_writer(writer: InstanceStatus) -> Volume {
     }
 }
 
-fn endpoints(layout: &Layout, cluster: &Cluster) -> Result<Endpoints> {
+fn endpoints(survey: &Survey, cluster: &Cluster) -> Result<Endpoints> {
+    let layout = &survey.layout;
     let custom = |entry: &EndpointEntry| Ok((entry.name.clone(), layout.url(entry.port)?));
     let direct = |entry: &InstanceEntry| Ok((entry.name.clone(), layout.url(entry.port)?));
-    let serving = cluster.instances.iter().filter(|instance| !instance.retired);
+    let serving = cluster
+        .instances
+        .iter()
+        .filter(|instance| !instance.retired && survey.is_local(&instance.host));
     Ok(Endpoints {
         cluster: layout.url(cluster.port)?,
         reader: cluster.reader_port.map(|port| layout.url(port)).transpose()?,

@@ -10,6 +10,7 @@ use control_api::storage::StorageRequest;
 use serde_json::Value;
 
 use crate::context::Context;
+pub(crate) use nodes::{intact_segments, segments};
 pub(crate) use retention::set_retention;
 
 pub(crate) fn dispatch(context: &Context<'_>, request: StorageRequest) -> Result<Value> {

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::SystemTime;
 
 /// The server.
-pub(crate) const SERVER: &str = "/usr/sbin/mariadbd";
+pub const SERVER: &str = "/usr/sbin/mariadbd";
 /// The client.
 pub const CLIENT: &str = "/usr/bin/mariadb";
 /// It reads settings files as the server does.

@@ -11,6 +11,8 @@ pub mod daemon;
 pub mod down;
 pub mod endpoint;
 pub mod events;
+pub mod host;
+pub mod join;
 pub mod log;
 pub mod logs;
 pub mod password;

@@ -42,6 +42,9 @@ pub enum ReaderCommand {
         /// The promotion tier, from 0 to 15. Readers of lower tiers are promoted first [default: 1]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..=i64::from(TIER_MAX)))]
         tier: Option<u8>,
+        /// Its host [default: one in the zone with the fewest instances]
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
     },
     /// Remove a reader, and close its sessions.
     Remove {
@@ -54,7 +57,7 @@ pub enum ReaderCommand {
 pub fn run(session: &Session, command: ReaderCommand) -> Result<ExitCode> {
     match command {
         ReaderCommand::List => session.run(ListReaders, |readers| print!("{}", table(readers))),
-        ReaderCommand::Add { tier } => session.run(AddReader { tier }, |added| {
+        ReaderCommand::Add { tier, host } => session.run(AddReader { tier, host }, |added| {
             println!("{} follows the writer", added.reader.name);
             println!("reader endpoint:  {}", added.reader_endpoint);
         }),
@@ -77,10 +80,11 @@ fn table(readers: &[Reader]) -> String {
             word(&reader.promotion_tier),
             word(&reader.lag_ms),
             reader.address.clone(),
+            reader.host.clone().unwrap_or_default(),
         ]
     };
     output::table(
-        ["reader", "state", "tier", "lag ms", "address"],
+        ["reader", "state", "tier", "lag ms", "address", ""],
         readers.iter().map(row),
     )
 }

@@ -12,7 +12,7 @@ use crate::session::Session;
 
 /// The help of `status`.
 pub const HELP: &str = "\
-On a terminal the first line is the cluster's health: healthy, degraded (commits succeed, but something needs attention),
+On a terminal, or with several hosts, the first line is the cluster's health: healthy, degraded (commits succeed, but something needs attention),
 unavailable (new clients cannot commit) or stopped. Settings that wait for `borealis restart` are listed below the instances.
 
 A daemon's state is starting, available, catching-up (a storage node that was unavailable), paused, stopped, failed (it keeps
@@ -32,8 +32,8 @@ pub fn run(session: &Session, is_check: bool) -> Result<ExitCode> {
         return session.run_with_code(GetHealth, |health| println!("{health}"), exit_code);
     }
     session.run(GetStatus, |status| {
-        // Scripts rely on the first line of the table.
-        if std::io::stdout().is_terminal() {
+        // Scripts rely on the first line of a single host's table.
+        if std::io::stdout().is_terminal() || !status.hosts.is_empty() {
             println!("{}", status.health);
         }
         print!("{}", table::of(status));

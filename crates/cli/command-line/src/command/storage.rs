@@ -76,6 +76,12 @@ pub enum StorageCommand {
         /// Its zone [default: the zone with the fewest nodes]
         #[arg(long, value_parser = ZONES)]
         zone: Option<String>,
+        /// Its host [default: this one, or one in the zone]
+        #[arg(long, value_name = "NAME")]
+        host: Option<String>,
+        /// The absolute path of a directory on that host for its files [default: in the data directory]
+        #[arg(long, value_name = "PATH")]
+        disk: Option<String>,
     },
     /// Rebuild the segments that a node has or has lost.
     #[command(after_help = REPLACE_HELP)]
@@ -126,7 +132,7 @@ pub enum StorageCommand {
 pub fn run(session: &Session, command: StorageCommand) -> Result<ExitCode> {
     match command {
         StorageCommand::List => session.run(ListStorageNodes, |list| print!("{}", table(list))),
-        StorageCommand::Add { zone } => session.run(AddStorageNode { zone }, |node| {
+        StorageCommand::Add { zone, host, disk } => session.run(AddStorageNode { zone, host, disk }, |node| {
             println!("{} is being started in zone {} as a spare", node.name, node.zone);
         }),
         StorageCommand::Replace { name, no_wait } => {
@@ -205,7 +211,9 @@ fn row(node: &ListedNode) -> [String; 9] {
         word(&node.held_bytes.map(|bytes| bytes >> 20)),
         word(&node.sync_us.map(|us| format!("{:.1}", us as f64 / 1000.0))),
         disk,
-        heartbeat,
+        [node.host.as_slice(), node.disk.as_slice(), &[heartbeat]]
+            .concat()
+            .join("  "),
     ]
 }
 

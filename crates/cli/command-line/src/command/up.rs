@@ -8,6 +8,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result};
 use control_api::hosts::{HostStart, PrepareAccount, RunningHost, StartHost};
+use control_api::membership::TOKEN_VARIABLE;
 
 use super::down;
 use crate::session::Session;
@@ -17,7 +18,11 @@ pub use arguments::UpArguments;
 pub fn run(session: &Session, arguments: UpArguments) -> Result<ExitCode> {
     // The metadata store, which records the keys, may not exist or be usable before the start.
     session.refuse_idempotency_key("up")?;
-    let request = arguments.into_request()?;
+    start(session, arguments.into_request()?)
+}
+
+/// Starts the host, and prints its endpoints.
+pub(super) fn start(session: &Session, request: StartHost) -> Result<ExitCode> {
     if rustix::process::geteuid().is_root() && !session.is_dry_run {
         become_service_account(session, &request)?;
     }
@@ -40,12 +45,18 @@ fn become_service_account(session: &Session, start: &StartHost) -> Result<()> {
         // This process has consumed standard input.
         command.stdin(private_file::create(link)?);
     }
+    if let Some(token) = start.join.as_ref().and_then(|join| join.token.as_deref()) {
+        command.env(TOKEN_VARIABLE, token);
+    }
     // The new program replaces this process, so that signals reach it even as the first process of a container.
     let error = command.envs(account.environment).current_dir("/").exec();
     Err(error).with_context(|| format!("start {}", account.launcher.display()))
 }
 
 fn print(host: &RunningHost) {
+    if let Some(name) = &host.host {
+        println!("{name} is running");
+    }
     if let Some(url) = &host.cluster_endpoint {
         println!("cluster endpoint: {url}");
     }

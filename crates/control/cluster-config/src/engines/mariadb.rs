@@ -149,13 +149,21 @@ impl Engine for MariaDb {
         Ok(server.read_exact(&mut [0]).is_ok())
     }
 
-    fn client(&self, port: u16, password: &str) -> ClientCommand {
+    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, password: &str) -> ClientCommand {
         let password = quoted(password);
+        let server = match remote {
+            Some(remote) => format!(
+                "host = {}\nssl-verify-server-cert\nssl-ca = {}",
+                remote.address,
+                quoted(&remote.authority)
+            ),
+            None => "host = 127.0.0.1".to_owned(),
+        };
         ClientCommand {
             program: programs::CLIENT.into(),
             environment: BTreeMap::new(),
             default_environment: BTreeMap::new(),
-            credentials: format!("[client]\nhost = 127.0.0.1\nport = {port}\nuser = {ACCOUNT}\npassword = {password}"),
+            credentials: format!("[client]\n{server}\nport = {port}\nuser = {ACCOUNT}\npassword = {password}"),
             credentials_path: CredentialsPath::Option("--defaults-file".to_owned()),
         }
     }

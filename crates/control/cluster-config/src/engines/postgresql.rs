@@ -118,10 +118,15 @@ impl Engine for PostgreSql {
         Ok(greeting::answers(port))
     }
 
-    fn client(&self, port: u16, password: &str) -> ClientCommand {
+    fn client(&self, remote: Option<&super::RemoteEndpoint>, port: u16, password: &str) -> ClientCommand {
         let password = password.replace('\\', "\\\\").replace(':', "\\:");
+        let host = remote.map_or("127.0.0.1", |remote| &remote.address);
+        let mut defaults = vec![("PGUSER", USUAL_NAME), ("PGDATABASE", USUAL_NAME)];
+        if let Some(remote) = remote {
+            defaults.extend([("PGSSLMODE", "verify-full"), ("PGSSLROOTCERT", &remote.authority)]);
+        }
         let environment = [
-            ("PGHOST", Some("127.0.0.1".to_owned())),
+            ("PGHOST", Some(host.to_owned())),
             ("PGPORT", Some(port.to_string())),
             ("PGSERVICE", None),
             ("PGHOSTADDR", None),
@@ -130,11 +135,12 @@ impl Engine for PostgreSql {
         ClientCommand {
             program: Layout::postgresql_bin().join("psql"),
             environment: environment.map(|(name, value)| (name.to_owned(), value)).into(),
-            default_environment: ["PGUSER", "PGDATABASE"]
-                .map(|name| (name.to_owned(), USUAL_NAME.to_owned()))
-                .into(),
+            default_environment: defaults
+                .into_iter()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
             // With this line, psql sends the password to no other host and for no other role.
-            credentials: format!("127.0.0.1:*:*:{USUAL_NAME}:{password}"),
+            credentials: format!("{}:*:*:{USUAL_NAME}:{password}", host.replace(':', "\\:")),
             credentials_path: CredentialsPath::Variable("PGPASSFILE".to_owned()),
         }
     }

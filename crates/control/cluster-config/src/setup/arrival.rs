@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail};
 use supervision::Process;
 
 use super::{FOLDERS, additional, configuration, make_folder, ports, random_hex, write_secret};
+use crate::hosts::{self, Hosts};
 use crate::layout::{Cluster, FORMAT_VERSION, Layout};
 use crate::place::{Place, copied_while_running, mark, shared, unmark};
 
@@ -43,7 +44,12 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
     }
     configuration::forget_directory(layout)?;
     let arrival = Arrival::of(cluster.place, &place);
+    let hosts = Hosts::load(layout)?;
     if !is_trusted {
+        if let (Some(Hosts { own, .. }), Arrival::Copied) = (&hosts, arrival) {
+            control_api::fail!(InvalidState, "{} is a copy of the directory of {own}, and a host must not run twice", directory.display();
+                "join with an empty directory; or, if the original was stopped before it was copied and never starts again: `borealis up --trust-copy`");
+        }
         if !copied_while_running(&folders_of_data(layout, cluster)?)?.is_empty() {
             bail!(torn(directory));
         }
@@ -57,7 +63,10 @@ pub fn take_over(layout: &Layout, cluster: &mut Cluster, is_trusted: bool) -> Re
         // Pid files, sockets, and who the writer was.
         clear(&directory.join("run"))?;
         restore_rights(layout)?;
-        write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
+        // All hosts share the secret.
+        if hosts.is_none() {
+            write_secret(&layout.cluster_secret_file(), &random_hex(32)?)?;
+        }
     }
     for (layout, further) in layout.clusters()?.into_iter().skip(1) {
         take_further_over(&layout, further, arrival)?;
@@ -148,7 +157,12 @@ fn folders_of_data(layout: &Layout, cluster: &Cluster) -> Result<Vec<PathBuf>> {
     let control = layout.metadata_file().parent().map(Path::to_owned);
     let mut folders = vec![layout.directory().to_owned()];
     folders.extend(control);
-    for node in &cluster.storage {
+    let hosts = Hosts::load(layout)?;
+    for node in cluster
+        .storage
+        .iter()
+        .filter(|node| hosts::is_local(hosts.as_ref(), &node.host))
+    {
         folders.push(configuration::of_storage(layout, cluster, &node.name)?.directory);
     }
     Ok(folders)

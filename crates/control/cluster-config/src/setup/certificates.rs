@@ -1,5 +1,6 @@
 //! The cluster's own certificate authority, and the certificate that PostgreSQL shows where nobody names another.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -13,9 +14,18 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
 use super::{make_folder, random_hex, write_secret};
+use crate::hosts::Hosts;
+use crate::network::Network;
 
-const AUTHORITY_FILE: &str = "ca.crt";
+/// The certificate of the authority, which clients trust.
+pub const AUTHORITY_FILE: &str = "ca.crt";
 const AUTHORITY_KEY_FILE: &str = "ca.key";
+const FILES: [&str; 4] = [
+    AUTHORITY_FILE,
+    AUTHORITY_KEY_FILE,
+    CERTIFICATE_FILE,
+    CERTIFICATE_KEY_FILE,
+];
 /// The common name of the authority begins with this.
 const AUTHORITY_PREFIX: &str = "Borealis CA ";
 /// Every server certificate has these names.
@@ -35,6 +45,42 @@ pub fn provide(directory: &Path) -> Result<Option<PathBuf>> {
             .with_context(|| format!("make {}", folder.display()))?;
     }
     Ok(Some(folder.join(AUTHORITY_FILE)).filter(|path| path.exists()))
+}
+
+/// The certificates and keys by their file names, for a host that joins. Clients then trust every host with the same authority.
+pub fn export(directory: &Path) -> Result<BTreeMap<String, String>> {
+    let mut files = BTreeMap::new();
+    for name in FILES {
+        let path = directory.join(CERTIFICATES_FOLDER).join(name);
+        if path.try_exists()? {
+            let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+            files.insert(name.to_owned(), text);
+        }
+    }
+    Ok(files)
+}
+
+/// Writes what [`export`] has returned on another host.
+pub fn import(directory: &Path, files: &BTreeMap<String, String>) -> Result<()> {
+    let folder = directory.join(CERTIFICATES_FOLDER);
+    make_folder(&folder)?;
+    let mut known = files.iter().filter(|(name, _)| FILES.contains(&name.as_str()));
+    known.try_for_each(|(name, text)| write_secret(&folder.join(name), text.trim_end()))
+}
+
+/// The names that the server's certificate needs. A client of any host's endpoint sees the certificate of the instance's host.
+pub fn required_names(network: &Network, hosts: Option<&Hosts>) -> Result<Vec<String>> {
+    let mut names = network.names()?;
+    let others = hosts
+        .iter()
+        .flat_map(|hosts| hosts.others())
+        .flat_map(|(_, host)| &host.names);
+    for name in network.endpoint_name.iter().chain(others) {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    Ok(names)
 }
 
 /// Reissues the server's certificate if it lacks one of these names. The authority and the key stay, so clients need no new file.

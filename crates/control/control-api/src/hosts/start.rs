@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Setting;
 use crate::clusters::RestoreSource;
 use crate::engine::EngineName;
+use crate::membership::JoinOptions;
 
 /// Each daemon takes two ports, and a new writer takes new ones.
 pub const PORTS_COUNT_MIN: u16 = 32;
@@ -15,7 +16,7 @@ pub const PORTS_COUNT_MIN: u16 = 32;
 /// Creates the directory and its first cluster if they do not exist, and starts all daemons.
 ///
 /// What is not given keeps its stored value. The engine's settings are also read from the caller's environment.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct StartHost {
     /// The engine of the first cluster.
     pub engine: Option<EngineName>,
@@ -27,6 +28,14 @@ pub struct StartHost {
     pub readers: Option<usize>,
     /// Settings to store.
     pub settings: Vec<Setting>,
+    /// The availability zone of this host.
+    pub zone: Option<String>,
+    /// The port on which other hosts reach this one.
+    pub gateway_port: Option<u16>,
+    /// The one name under which clients reach the endpoints of all hosts, or `none`.
+    pub endpoint_name: Option<String>,
+    /// A new directory joins existing hosts, and gets their clusters instead of a new one.
+    pub join: Option<JoinOptions>,
     /// What only a new cluster uses.
     pub creation: CreationOptions,
     /// The backup from which the first cluster is restored.
@@ -40,7 +49,7 @@ pub struct StartHost {
 }
 
 /// The options that are fixed when a cluster is created.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct CreationOptions {
     /// Additional arguments for initdb.
     pub initdb_arguments: Vec<String>,
@@ -84,6 +93,9 @@ pub enum HostStart {
 pub struct RunningHost {
     /// The data directory.
     pub directory: PathBuf,
+    /// The name of this host, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// The URL of the cluster endpoint of `main`, unless that cluster was removed.
     pub cluster_endpoint: Option<String>,
     /// The URL of its reader endpoint, if it has one.

@@ -18,6 +18,9 @@ pub struct ListReaders;
 pub struct Reader {
     /// Its name.
     pub name: String,
+    /// Its host, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// Its permanent identifier.
     pub id: String,
     /// Its tags.
@@ -37,6 +40,8 @@ pub struct Reader {
 pub struct AddReader {
     /// Its promotion tier, up to [`TIER_MAX`]; 1 by default.
     pub tier: Option<u8>,
+    /// Its host; by default one in the zone with the fewest instances.
+    pub host: Option<String>,
 }
 
 /// The result of [`AddReader`].

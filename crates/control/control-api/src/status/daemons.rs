@@ -11,6 +11,9 @@ use crate::instances::State;
 pub struct Storage {
     /// Its name.
     pub name: String,
+    /// Its host, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// Its zone.
     pub zone: String,
     /// Its process.
@@ -83,6 +86,9 @@ pub struct Scrub {
 pub struct Instance {
     /// Its name, which it keeps in any role.
     pub name: String,
+    /// Its host, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
     /// Its permanent identifier.
     pub id: String,
     /// Its tags.

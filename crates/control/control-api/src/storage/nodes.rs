@@ -28,6 +28,12 @@ pub struct StorageList {
 pub struct ListedNode {
     /// Its name.
     pub name: String,
+    /// Its host, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<String>,
+    /// The directory that `--disk` has named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<String>,
     /// Its zone.
     pub zone: String,
     /// Where it listens.
@@ -95,6 +101,10 @@ pub struct StorageNode {
 pub struct AddStorageNode {
     /// Its zone; by default the one with the fewest nodes.
     pub zone: Option<String>,
+    /// Its host; by default this one, or one in the zone.
+    pub host: Option<String>,
+    /// The absolute path of a directory on that host, in which the node keeps its files.
+    pub disk: Option<String>,
 }
 
 /// Rebuilds the segments that a node has or has lost. The work continues if the caller ends.

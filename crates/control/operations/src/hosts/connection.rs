@@ -4,13 +4,18 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
 use cluster_config::engine_name::{EngineFacts, Feature};
-use cluster_config::engines;
+use cluster_config::engines::{self, RemoteEndpoint};
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::setup::certificates::AUTHORITY_FILE;
+use compute_postgresql::config::CERTIFICATES_FOLDER;
 use control_api::hosts::{ClientCommand, ConnectionString, DiagnoseClient, GetClientCommand, GetConnectionString};
+use control_api::membership::HostRole;
 use control_api::{fail, require};
 use supervision::{Listener, Process};
 
-use crate::context::{Context, Query};
+use crate::context::{Context, Query, block_on};
+use crate::membership::listing;
 
 impl Query for GetConnectionString {
     fn run(self, context: &Context<'_>) -> Result<ConnectionString> {
@@ -44,17 +49,46 @@ impl Query for GetClientCommand {
         if self.requires_psql {
             cluster.engine.require(Feature::Psql)?;
         }
-        refuse_unknown_listener(&layout, cluster.port)?;
-        Ok(engines::of(cluster.engine).client(cluster.port, &layout.password()?))
+        let remote = remote_endpoint(context.home)?;
+        if remote.is_none() {
+            refuse_unknown_listener(&layout, cluster.port)?;
+        }
+        Ok(engines::of(cluster.engine).client(remote.as_ref(), cluster.port, &layout.password()?))
     }
 }
 
 impl Query for DiagnoseClient {
     fn run(self, context: &Context<'_>) -> Result<Option<String>> {
         let cluster = Cluster::load(&context.layout()?)?;
+        if Hosts::load(context.home)?.is_some_and(|hosts| !hosts.runs_proxies()) {
+            return Ok(None);
+        }
         let hint = engines::of(cluster.engine).client_hint(cluster.port, self.exit_code)?;
         Ok(hint.map(str::to_owned))
     }
+}
+
+/// An endpoint on a host that answers, if this host has none.
+fn remote_endpoint(home: &Layout) -> Result<Option<RemoteEndpoint>> {
+    let Some(hosts) = Hosts::load(home)?.filter(|hosts| !hosts.runs_proxies()) else {
+        return Ok(None);
+    };
+    let reachable = block_on(listing::reachable(home, &hosts))?;
+    let Some((_, host)) = hosts
+        .others()
+        .find(|(name, host)| reachable.contains(*name) && host.roles.contains(&HostRole::Endpoint))
+    else {
+        fail!(Unavailable, "no host with an endpoint answers"; "`borealis host list` shows the hosts");
+    };
+    Ok(Some(RemoteEndpoint {
+        address: host.address.clone(),
+        authority: home
+            .directory()
+            .join(CERTIFICATES_FOLDER)
+            .join(AUTHORITY_FILE)
+            .display()
+            .to_string(),
+    }))
 }
 
 /// Fails if a process other than the proxy has the port, because it could ask the client for the password.

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 
 use anyhow::{Context as _, Result};
+use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{daemon, validation};
 use control_api::hosts::{FindLog, LogFile};
@@ -23,6 +24,20 @@ impl Query for FindLog {
             "writer" => validation::writer(&cluster)?.name.clone(),
             _ => self.name,
         };
+        let nodes = cluster.storage.iter().map(|node| (&node.name, &node.host));
+        let instances = cluster.instances.iter().map(|one| (&one.name, &one.host));
+        let backup = cluster
+            .writer()
+            .filter(|_| name == backup_service::NAME)
+            .map(|writer| (&name, &writer.host));
+        if let Some((_, host)) = nodes
+            .chain(instances)
+            .chain(backup)
+            .find(|(daemon, _)| **daemon == name)
+        {
+            require!(hosts::is_local(Hosts::load(&layout)?.as_ref(), host), NotFound,
+                "the log of {name} is on {}", hosts::name_of(host); "run this command there");
+        }
         let path = layout.log_file(&name);
         let exists = !name.contains('/') && path.try_exists().with_context(|| format!("read {}", path.display()))?;
         require!(exists, NotFound, "{name} has no log ({})", path.display();

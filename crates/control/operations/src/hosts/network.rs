@@ -6,12 +6,16 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Context as _, Result};
+use cluster_config::desired::settings;
 use cluster_config::engines;
 use cluster_config::files::remove_file;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Layout, write_atomically};
 use cluster_config::network::{FILE, Network, PENDING_FILE};
 use cluster_config::setup::certificates;
-use control_api::hosts::Setting;
+use control_api::hosts::{Setting, StartHost};
+use control_api::membership::HostRole;
+use control_api::storage::ZONES;
 use control_api::{error, fail, require};
 use ipnet::IpNet;
 use rustls_pki_types::DnsName;
@@ -28,6 +32,28 @@ pub(super) fn with_setting(mut network: Network, setting: &Setting) -> Result<Ne
         Setting::RequireTls(is_required) => network.require_tls = *is_required,
         _ => {}
     }
+    Ok(network)
+}
+
+/// The settings with the options of a start that concern other hosts.
+pub(super) fn with_host_options(mut network: Network, request: &StartHost) -> Result<Network> {
+    require!(
+        request.zone.as_deref().is_none_or(|zone| ZONES.contains(&zone)),
+        InvalidArgument,
+        "the zones are a, b and c"
+    );
+    require!(
+        request.gateway_port != Some(0),
+        InvalidArgument,
+        "--gateway-port: from 1 to 65535"
+    );
+    network.zone = request.zone.clone().or(network.zone);
+    network.gateway_port = request.gateway_port.or(network.gateway_port);
+    network.endpoint_name = match request.endpoint_name.as_deref() {
+        None => network.endpoint_name,
+        Some("none") => None,
+        Some(name) => Some(advertised_name(name).context("--endpoint-name")?),
+    };
     Ok(network)
 }
 
@@ -52,14 +78,19 @@ pub(super) fn store_pending(home: &Layout, network: &Network) -> Result<()> {
 
 /// Puts the settings into effect: in every cluster's access rules, in the certificate, and in their file. Each start repeats all steps.
 pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
-    let directory = context.home.directory();
+    let (directory, hosts) = (context.home.directory(), Hosts::load(context.home)?);
     for (layout, cluster) in context.home.clusters()?.iter().filter(|(_, cluster)| cluster.exists()) {
+        if let Some(hosts) = &hosts
+            && !(hosts.has_role(HostRole::Compute) && settings::is_complete(layout, cluster)?)
+        {
+            continue;
+        }
         if let Some(warning) = engines::of(cluster.engine).prepare_remote_access(layout, network)? {
             context.warn(warning);
         }
     }
     let authority = certificates::provide(directory)?;
-    for name in certificates::cover(directory, &network.names()?)? {
+    for name in certificates::cover(directory, &certificates::required_names(network, hosts.as_ref())?)? {
         context.warn(format!(
             "tls/server.crt does not name {name}, and Borealis cannot reissue it; clients may reject it"
         ));

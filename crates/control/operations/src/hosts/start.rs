@@ -6,7 +6,9 @@ mod directory;
 mod environment;
 mod foreground;
 mod installation;
+mod joining;
 mod launch;
+mod member;
 mod owner;
 mod signals;
 mod systemd;
@@ -15,6 +17,7 @@ use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::files::remove_file;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, POSTGRESQL_BIN};
 use cluster_config::network::{Network, PENDING_FILE};
 use cluster_config::{desired, engines, setup};
@@ -44,7 +47,9 @@ impl Change for PrepareAccount {
             .restore
             .map(|source| first_restore::resolved_access(context, &source));
         let access = access.transpose()?;
-        let mut account = account::prepare(context.home)?;
+        let joining = self.start.join.filter(|_| !context.home.cluster_file().exists());
+        joining.iter().try_for_each(joining::check_disks)?;
+        let mut account = account::prepare(context.home, &joining.map(|join| join.disks).unwrap_or_default())?;
         account
             .environment
             .extend(access.map(|(name, value)| (name.to_owned(), value)));
@@ -73,6 +78,13 @@ impl Change for StartHost {
             )));
         }
         if !home.cluster_file().exists() {
+            if let Some(join) = &self.join {
+                joining::check_new(home, join, &network)?;
+                return Ok(Plan::new(format!(
+                    "join the hosts of {} with {directory}",
+                    join.address
+                )));
+            }
             let (port, _) = directory::check_new(home, self, engine, &network)?;
             let title = engine.facts().title;
             return Ok(Plan::new(format!(
@@ -93,6 +105,9 @@ impl Change for StartHost {
             return join_start(context, &self, &checked).map(HostStart::Running);
         }
         checks::require_unprivileged()?;
+        if self.join.is_some() || Hosts::load(home)?.is_some() {
+            return start_member(context, &self, checked.network);
+        }
         let restoring = self
             .restore
             .as_ref()
@@ -146,6 +161,30 @@ impl Change for StartHost {
     }
 }
 
+/// Starts one of several hosts, after joining the others if its directory is new. The agent gets the clusters from the store.
+fn start_member(context: &Context<'_>, request: &StartHost, mut network: Network) -> Result<HostStart> {
+    let home = context.home;
+    let cluster = match request.join.as_ref().filter(|_| !home.cluster_file().exists()) {
+        Some(join) => joining::create(context, join, &mut network, request.ports.map(directory::stored_ports))?,
+        None => directory::resume(context, request, &network)?,
+    };
+    if cluster.exists() && desired::settings::is_complete(home, &cluster)? {
+        environment::keep(home, engines::of(cluster.engine).environment()?)?;
+    }
+    if Some(cluster.readers().count()) < request.readers {
+        context.note("--readers does not apply with several hosts; `borealis reader add` adds one");
+    }
+    configure(context, request, &cluster, &network)?;
+    installation::install(home, context.libraries)?;
+    if request.foreground {
+        return foreground::run(context, retention_seconds(request)).map(HostStart::Stopped);
+    }
+    launch::start_agent(home)?;
+    launch::wait_until_ready(context, || false)?;
+    launch::apply_retention(context, retention_seconds(request))?;
+    wait_for_endpoints(context).map(HostStart::Running)
+}
+
 fn retention_seconds(request: &StartHost) -> Option<u64> {
     request.settings.iter().rev().find_map(|setting| match setting {
         Setting::Retention(seconds) => Some(*seconds),
@@ -156,6 +195,10 @@ fn retention_seconds(request: &StartHost) -> Option<u64> {
 /// Waits for a start that an earlier call has begun. Only the engine's settings from the environment can still change.
 fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> Result<RunningHost> {
     let home = context.home;
+    if Hosts::load(home)?.is_some() {
+        launch::wait_until_ready(context, || false)?;
+        return wait_for_endpoints(context);
+    }
     context.step("an earlier `up` has begun to start the cluster: waiting for it");
     if !request.settings.is_empty() || request.port.is_some() || request.ports.is_some() || request.readers.is_some() {
         context.note("that start keeps its own options; `borealis config set` changes a setting afterwards");
@@ -201,6 +244,9 @@ fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, netw
 /// Waits for the readers and the additional clusters, after the writer of `main` answers.
 fn wait_for_endpoints(context: &Context<'_>) -> Result<RunningHost> {
     let (home, cluster) = (context.home, Cluster::load(context.home)?);
+    if let Some(hosts) = Hosts::load(home)? {
+        return member::describe(home, hosts);
+    }
     let mut host = RunningHost {
         directory: home.directory().to_owned(),
         ..RunningHost::default()

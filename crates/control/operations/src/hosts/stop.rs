@@ -4,10 +4,13 @@ use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::agent_protocol::{AgentRequest, FailedOver, ask};
 use cluster_config::daemon::Kind;
-use cluster_config::layout::{Cluster, Layout};
+use cluster_config::hosts::{self, Hosts};
+use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
+use cluster_config::probe;
 use cluster_config::setup::arrival::mark_at_rest;
+use compute::status::{InstanceState, Role};
 use control_api::hosts::{HostStopped, StopHost};
 use control_api::{Plan, require, word};
 use rustix::process::Signal;
@@ -35,6 +38,7 @@ impl Change for StopHost {
 
     fn apply(self, context: &Context<'_>) -> Result<HostStopped> {
         require_whole_host(context)?;
+        hand_over_writers(context);
         stop_all(context.home)
     }
 }
@@ -50,6 +54,51 @@ pub(super) fn require_whole_host(context: &Context<'_>) -> Result<()> {
     require!(context.layout()?.is_home(), InvalidArgument, "this command applies to all clusters of the directory";
         "`borealis cluster start {name}` and `borealis cluster stop {name}` apply to one");
     Ok(())
+}
+
+/// Promotes a reader on another host for each writer on this one, if there is such a reader. The stop goes on after a failure.
+pub(super) fn hand_over_writers(context: &Context<'_>) {
+    let hand_over = || {
+        let Some(hosts) = processes::find(context.home, "agent").map_or(Ok(None), |_| Hosts::load(context.home))?
+        else {
+            return anyhow::Ok(());
+        };
+        for (layout, cluster) in context.home.clusters()? {
+            match hand_over_writer(&layout, &cluster, &hosts) {
+                Ok(Some(writer)) => context.step(format!("{writer} is the writer of {} now", layout.name())),
+                Ok(None) => {}
+                Err(error) => context.warn(format!(
+                    "the writer of {} was not handed over: {error:#}",
+                    layout.name()
+                )),
+            }
+        }
+        Ok(())
+    };
+    if let Err(error) = hand_over() {
+        context.warn(format!("the writers were not handed over: {error:#}"));
+    }
+}
+
+fn hand_over_writer(layout: &Layout, cluster: &Cluster, hosts: &Hosts) -> Result<Option<String>> {
+    let is_local = |instance: &InstanceEntry| hosts::is_local(Some(hosts), &instance.host);
+    if !cluster.serves() || !cluster.writer().is_some_and(is_local) {
+        return Ok(None);
+    }
+    let mut readers: Vec<&InstanceEntry> = cluster.readers().filter(|reader| !is_local(reader)).collect();
+    readers.sort_by_key(|reader| reader.tier.unwrap_or(USUAL_TIER));
+    let is_available = |reader: &&InstanceEntry| {
+        probe::instance_status_blocking(layout, &reader.name)
+            .is_ok_and(|status| status.state == InstanceState::Available)
+    };
+    let Some(reader) = readers.into_iter().find(is_available) else {
+        return Ok(None);
+    };
+    let to = Some(reader.name.clone());
+    let FailedOver { writer, .. } = ask(layout, AgentRequest::Failover { to })?;
+    // The new writer may need this host's storage nodes and metadata store to start.
+    crate::instances::wait_for(layout, &writer, Role::Writer)?;
+    Ok(Some(writer))
 }
 
 /// Stops the agent and all daemons.

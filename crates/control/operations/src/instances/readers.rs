@@ -3,11 +3,13 @@
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::hosts::{self, FIRST_HOST, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use cluster_config::{daemon, probe, validation};
 use compute::status::InstanceState;
 use control_api::instances::{AddReader, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, State};
-use control_api::{Plan, error};
+use control_api::membership::HostRole;
+use control_api::{Plan, error, require};
 
 use super::waiting::wait_for_readers;
 use crate::context::{Change, Context, Query};
@@ -20,7 +22,7 @@ impl Query for ListReaders {
             let listed = daemons.iter().find(|daemon| daemon.name == entry.name);
             describe(&layout, entry, listed.filter(|_| !cluster.is_stopped))
         };
-        Ok(cluster.readers().map(describe).collect())
+        cluster.readers().map(describe).collect()
     }
 }
 
@@ -28,6 +30,7 @@ impl Change for AddReader {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let (layout, cluster) = cluster_with_readers(context)?;
         validation::check_new_reader(&cluster, self.tier)?;
+        self.host.iter().try_for_each(|name| check_host(&layout, name))?;
         daemon::list(&layout)?;
         let tier = self.tier.unwrap_or(USUAL_TIER);
         Ok(Plan::new(format!("add a reader in promotion tier {tier}")))
@@ -36,11 +39,12 @@ impl Change for AddReader {
     fn apply(self, context: &Context<'_>) -> Result<ReaderAdded> {
         let (layout, cluster) = cluster_with_readers(context)?;
         validation::check_new_reader(&cluster, self.tier)?;
+        self.host.iter().try_for_each(|name| check_host(&layout, name))?;
         let name: String = agent_protocol::ask(
             &layout,
             AgentRequest::ReaderAdd {
                 tier: self.tier,
-                host: None,
+                host: self.host,
             },
         )?;
         wait_for_readers(&layout, [name.as_str()])?;
@@ -50,7 +54,7 @@ impl Change for AddReader {
         let entry = entry.ok_or_else(|| error!(NotFound, "{name} was removed meanwhile"))?;
         let port = cluster.reader_port.context("the cluster has no reader endpoint")?;
         Ok(ReaderAdded {
-            reader: describe(&layout, entry, daemons.iter().find(|daemon| daemon.name == name)),
+            reader: describe(&layout, entry, daemons.iter().find(|daemon| daemon.name == name))?,
             reader_endpoint: layout.url(port)?,
         })
     }
@@ -81,6 +85,20 @@ impl Change for RemoveReader {
     }
 }
 
+fn check_host(layout: &Layout, name: &str) -> Result<()> {
+    let takes_instances = match Hosts::load(layout)? {
+        None => (name == FIRST_HOST).then_some(true),
+        Some(hosts) => hosts
+            .members
+            .get(name)
+            .map(|host| host.roles.contains(&HostRole::Compute) && !host.is_draining),
+    };
+    let hint = "`borealis host list` shows the hosts";
+    require!(takes_instances.is_some(), NotFound, "there is no host {name:?}"; "{hint}");
+    require!(takes_instances == Some(true), InvalidState, "{name} lacks the role compute, or is draining"; "{hint}");
+    Ok(())
+}
+
 fn cluster_with_readers(context: &Context<'_>) -> Result<(Layout, Cluster)> {
     let layout = context.layout()?;
     let cluster = Cluster::load(&layout)?;
@@ -88,20 +106,22 @@ fn cluster_with_readers(context: &Context<'_>) -> Result<(Layout, Cluster)> {
     Ok((layout, cluster))
 }
 
-fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::Listed>) -> Reader {
+fn describe(layout: &Layout, entry: &InstanceEntry, listed: Option<&daemon::Listed>) -> Result<Reader> {
+    let hosts = Hosts::load(layout)?;
     let running = listed.filter(|daemon| daemon.can_answer());
     let status = running.and_then(|_| probe::instance_status_blocking(layout, &entry.name).ok());
     let reported = status.as_ref().map(|status| match status.state {
         InstanceState::Starting => State::Starting,
         InstanceState::Available | InstanceState::Stopped => State::Available,
     });
-    Reader {
+    Ok(Reader {
+        host: hosts::host_of(hosts.as_ref(), &entry.host),
         name: entry.name.clone(),
         id: entry.identity.id.clone(),
         tags: entry.identity.tags.clone(),
         state: daemon::state(listed, reported),
         promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
-        address: format!("127.0.0.1:{}", entry.port),
+        address: hosts::address_of(hosts.as_ref(), &entry.host, entry.port),
         lag_ms: status.and_then(|status| status.lag_ms),
-    }
+    })
 }

@@ -27,7 +27,7 @@ pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Ite
 }
 
 /// Waits until an instance is available in this role.
-pub(super) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
+pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
     let began = Instant::now();
     loop {
         let answer = instance_status_blocking(layout, name);

@@ -1,10 +1,14 @@
 //! Sums up a cluster's status in one word, with the reasons.
 
+use std::collections::BTreeSet;
+
 use control_api::backups::Backup;
 use control_api::instances::State;
 use control_api::status::{Health, HealthState, Instance, Quorum, Role, Status, Storage};
 use control_api::word;
 use daemons::members::LAG_MS_MAX;
+
+use crate::membership::survival;
 
 /// `is_stopped` says that `cluster stop` has stopped the cluster. A pending restart does not affect its health.
 pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
@@ -23,12 +27,17 @@ pub(super) fn assess(status: &Status, is_stopped: bool) -> Health {
     } else {
         (HealthState::Healthy, Vec::new())
     };
-    Health { state, reasons }
+    let summary = survival::summary(&status.hosts, status.fault_tolerance.as_ref());
+    Health {
+        state,
+        reasons,
+        summary,
+    }
 }
 
 /// Why a new client of the cluster endpoint cannot commit.
 fn outages(status: &Status) -> Vec<String> {
-    let (Some(volume), Some(proxy)) = (&status.volume, &status.proxy) else {
+    let Some(volume) = &status.volume else {
         return Vec::new();
     };
     let writer = match status
@@ -40,26 +49,37 @@ fn outages(status: &Status) -> Vec<String> {
         None => Some("no instance is the writer".to_owned()),
     };
     let quorum = (volume.quorum.write == Quorum::Lost).then(|| "the volume has no write quorum".to_owned());
-    [quorum, writer, state_problem("the proxy", proxy.state, None)]
-        .into_iter()
-        .flatten()
-        .collect()
+    let proxy = status
+        .proxy
+        .as_ref()
+        .and_then(|proxy| state_problem("the proxy", proxy.state, None));
+    [quorum, writer, proxy].into_iter().flatten().collect()
 }
 
 /// What reduces redundancy or needs attention, while commits may still succeed.
 fn impairments(status: &Status) -> Vec<String> {
-    let (mut reasons, volume) = (Vec::new(), status.volume.as_ref());
+    let (mut reasons, volume) = (host_problems(status), status.volume.as_ref());
+    // One reason stands for all daemons of a host that is unreachable or was removed.
+    let is_present = |name: &Option<String>| {
+        name.iter().all(|name| {
+            status
+                .hosts
+                .iter()
+                .any(|host| host.name == *name && (host.reachable || host.local))
+        })
+    };
     let is_missing = |node: &Storage| volume.is_some_and(|volume| volume.quorum.missing.contains(&node.name));
     reasons.extend(
         status
             .storage
             .iter()
+            .filter(|node| is_present(&node.host))
             .filter_map(|node| storage_problem(node, is_missing(node))),
     );
     let readers = status
         .instances
         .iter()
-        .filter(|instance| instance.role == Some(Role::Reader));
+        .filter(|instance| instance.role == Some(Role::Reader) && is_present(&instance.host));
     reasons.extend(readers.filter_map(|reader| instance_problem(&reader.name, reader)));
     let control = &status.control;
     reasons.extend(state_problem(
@@ -79,6 +99,30 @@ fn impairments(status: &Status) -> Vec<String> {
     if status.unfetched.as_ref().is_some_and(|rest| rest.error.is_some()) {
         reasons.push("restored data cannot be fetched from the backup".to_owned());
     }
+    reasons
+}
+
+fn host_problems(status: &Status) -> Vec<String> {
+    let mut reasons = Vec::new();
+    for host in &status.hosts {
+        if !host.reachable && !host.local {
+            reasons.push(format!("{} is unreachable", host.name));
+        } else if status.metadata_hosts.get(&host.name) == Some(&false) {
+            reasons.push(format!("the metadata store on {} is not available", host.name));
+        }
+    }
+    let is_removed = |name: &&String| status.hosts.iter().all(|host| host.name != **name);
+    let removed = BTreeSet::from_iter(
+        status
+            .storage
+            .iter()
+            .filter_map(|node| node.host.as_ref().filter(is_removed)),
+    );
+    reasons.extend(
+        removed
+            .iter()
+            .map(|name| format!("the segments of the removed {name} are not rebuilt yet")),
+    );
     reasons
 }
 
@@ -255,6 +299,22 @@ mod tests {
                 status.storage[0].probe_error = Some("the request timed out".to_owned());
             },
             "degraded: storage-1 does not answer (the request timed out)",
+        );
+    }
+
+    #[test]
+    fn one_reason_stands_for_the_daemons_of_a_lost_host() {
+        let lose = |status: &mut Status| {
+            (status.storage[0].host, status.storage[0].state) = (Some("host-2".to_owned()), State::Unresponsive);
+        };
+        check(lose, "degraded: the segments of the removed host-2 are not rebuilt yet");
+        check(
+            |status| {
+                lose(status);
+                status.hosts.push(Default::default());
+                status.hosts[0].name = "host-2".to_owned();
+            },
+            "degraded: host-2 is unreachable",
         );
     }
 

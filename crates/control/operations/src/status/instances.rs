@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_config::daemon::{self, Listed};
 use cluster_config::layout::{Layout, USUAL_TIER};
-use cluster_config::{maintenance, probe};
+use cluster_config::{hosts, maintenance, probe};
 use compute::status::{self, InstanceState, InstanceStatus};
 use control_api::instances::State;
 use control_api::status::{Cache, Instance, Role};
@@ -17,17 +17,29 @@ use super::survey::Survey;
 const PENDING_RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The instances, and the writer's whole answer.
-pub(super) async fn collect(survey: &Survey) -> (Vec<Instance>, Option<InstanceStatus>) {
+pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<InstanceStatus>)> {
     let (mut instances, mut of_writer) = (Vec::new(), None);
     let Some(cluster) = &survey.cluster else {
-        return (instances, of_writer);
+        return Ok((instances, of_writer));
     };
+    // All at once, so that their timeouts do not add up.
+    let mut probes = Vec::new();
     for entry in &cluster.instances {
-        let listed = survey.daemon(&entry.name);
-        let (answer, probe_error) = match listed {
+        let (layout, name) = (survey.layout.clone(), entry.name.clone());
+        let probe = match survey.daemon(&name) {
             None if entry.retired => continue,
-            Some(listed) if is_frozen(listed) => (None, None),
-            _ => match probe::instance_status(&survey.layout, &entry.name).await {
+            Some(listed) if listed.paused || (survey.is_local(&entry.host) && is_frozen(listed)) => None,
+            _ => Some(tokio::spawn(
+                async move { probe::instance_status(&layout, &name).await },
+            )),
+        };
+        probes.push((entry, probe));
+    }
+    for (entry, probe) in probes {
+        let listed = survey.daemon(&entry.name);
+        let (answer, probe_error) = match probe {
+            None => (None, None),
+            Some(probe) => match probe.await? {
                 Ok(status) => (Some(status), None),
                 Err(error) => (None, error.fault()),
             },
@@ -58,14 +70,15 @@ pub(super) async fn collect(survey: &Survey) -> (Vec<Instance>, Option<InstanceS
                 reported.as_ref().map(|reported| reported.state),
             ),
             probe_error,
-            address: format!("127.0.0.1:{}", entry.port),
+            host: hosts::host_of(survey.hosts.as_ref(), &entry.host),
+            address: hosts::address_of(survey.hosts.as_ref(), &entry.host, entry.port),
             metrics: cluster.metrics.get(&entry.name).cloned(),
             promotion_tier: entry.tier.unwrap_or(USUAL_TIER),
             activity: why_unresponsive.or_else(|| reported.as_ref()?.activity.clone()),
             ..reported.unwrap_or_default()
         });
     }
-    (instances, of_writer)
+    Ok((instances, of_writer))
 }
 
 /// Asks all available instances at once. The answer of one that fails or is slow stays null.
@@ -90,11 +103,10 @@ pub(super) async fn add_pending_restarts(layout: &Layout, instances: &mut [Insta
 
 /// Whether the instance process itself is frozen. It still answers if only its server is.
 fn is_frozen(listed: &Listed) -> bool {
-    listed.paused
-        || listed
-            .pid
-            .and_then(Process::of)
-            .is_some_and(|process| process.is_stopped())
+    listed
+        .pid
+        .and_then(Process::of)
+        .is_some_and(|process| process.is_stopped())
 }
 
 fn describe(answer: InstanceStatus) -> Instance {

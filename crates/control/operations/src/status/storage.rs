@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use cluster_config::daemon::{self, Listed};
 use cluster_config::probe::{self, ProbeError};
+use cluster_config::{hosts, locations};
 use control_api::backups::Unfetched;
 use control_api::instances::State;
 use control_api::status::{Quorum, Quorums, Scrub, Storage};
 use units::{Lsn, SegmentId, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;
+use volume::tolerance::{self, Tolerance};
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
@@ -22,6 +24,7 @@ const LAG_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct Nodes {
     pub storage: Vec<Storage>,
     pub quorums: Quorums,
+    pub tolerance: Option<Tolerance>,
     pub unfetched: Option<Unfetched>,
 }
 
@@ -58,16 +61,35 @@ pub(super) async fn collect(
             pid: survey.pid(&node.name),
             state: daemon::state(survey.daemon(&node.name), reported.as_ref().map(|node| node.state)),
             probe_error,
-            address: node.address(),
+            host: hosts::host_of(survey.hosts.as_ref(), &node.host),
+            address: hosts::address_of(survey.hosts.as_ref(), &node.host, node.port),
             metrics: survey.host.metrics.get(&node.name).cloned(),
             ..reported.unwrap_or_default()
         });
     }
     Ok(Nodes {
+        tolerance: descriptor.map(|descriptor| assess(survey, descriptor, &storage, &voting)),
         storage,
         quorums: quorums(descriptor, &voting, missing),
         unfetched,
     })
+}
+
+fn assess(
+    survey: &Survey,
+    descriptor: &VolumeDescriptor,
+    storage: &[Storage],
+    voting: &BTreeSet<SegmentId>,
+) -> Tolerance {
+    let mut nodes = locations::storage_nodes(&survey.host, survey.hosts.as_ref());
+    for node in &mut nodes {
+        node.is_alive = storage
+            .iter()
+            .any(|probed| probed.name == node.name && probed.segments.is_some());
+    }
+    let listed = descriptor.listed().map(|member| member.segment);
+    let lost = listed.filter(|segment| !voting.contains(segment)).collect();
+    tolerance::assess(std::slice::from_ref(descriptor), &nodes, &lost)
 }
 
 /// Probes all nodes at once, so that their timeouts do not add up.

@@ -1,6 +1,7 @@
 //! What the directory and the agent know, before any other daemon is probed.
 
 use cluster_config::daemon::{Listed, Observed};
+use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 
 pub(super) struct Survey {
@@ -11,9 +12,15 @@ pub(super) struct Survey {
     /// `None` if `main` was removed and no other cluster is named.
     pub cluster: Option<Cluster>,
     pub observed: Observed,
+    /// `None` on a single host.
+    pub hosts: Option<Hosts>,
 }
 
 impl Survey {
+    pub fn is_local(&self, host: &Option<String>) -> bool {
+        hosts::is_local(self.hosts.as_ref(), host)
+    }
+
     pub fn daemon(&self, name: &str) -> Option<&Listed> {
         self.observed.daemons.iter().find(|daemon| daemon.name == name)
     }

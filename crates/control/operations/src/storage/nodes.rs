@@ -1,16 +1,22 @@
 //! Lists, adds and removes storage nodes.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::hosts::{FIRST_HOST, Hosts, address_of, host_of};
 use cluster_config::layout::{Cluster, Layout, StorageEntry};
 use cluster_config::{daemon, probe};
 use control_api::instances::State;
+use control_api::membership::HostRole;
 use control_api::storage::{
     AddStorageNode, DesiredState, ListStorageNodes, ListedNode, Rebalancing, RemoveStorageNode, StorageList,
     StorageNode, ZONES,
 };
-use control_api::{Plan, error, require};
+use control_api::{Plan, error, fail, require};
 use metadata_store::message::{DesiredNodeState, Roster};
+use units::SegmentId;
+use wire_format::Request;
 
 use crate::context::{Change, Context, Query, block_on};
 
@@ -19,6 +25,7 @@ impl Query for ListStorageNodes {
         let (host, home) = (context.host()?, context.home);
         let (roster, volumes) = block_on(async { Ok((roster(home).await?, probe::kept_volumes(home).await?)) })?;
         let daemons = daemon::observe(home)?.daemons;
+        let hosts = Hosts::load(home)?;
         let describe = |entry: &StorageEntry| {
             let known = roster.nodes.iter().find(|node| node.name == entry.name);
             let listed = daemons.iter().find(|daemon| daemon.name == entry.name);
@@ -26,7 +33,9 @@ impl Query for ListStorageNodes {
             ListedNode {
                 name: entry.name.clone(),
                 zone: entry.zone.clone(),
-                address: entry.address(),
+                host: host_of(hosts.as_ref(), &entry.host),
+                disk: entry.disk.clone(),
+                address: address_of(hosts.as_ref(), &entry.host, entry.port),
                 state: daemon::state(listed, alive.then_some(State::Available)),
                 alive,
                 silent_ms: known.map(|node| node.silent_ms),
@@ -66,12 +75,32 @@ impl Change for AddStorageNode {
             None => "the zone with the fewest nodes".to_owned(),
         };
         daemon::list(context.home)?;
-        Ok(Plan::new(format!("add a storage node in {place}")))
+        require!(
+            self.disk.as_ref().is_none_or(|disk| disk.starts_with('/')),
+            InvalidArgument,
+            "--disk: expected an absolute path"
+        );
+        Ok(Plan::new(match host_for(context.home, self)? {
+            Some(host) => format!("add a storage node on {host}"),
+            None => format!("add a storage node in {place}"),
+        }))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<StorageNode> {
         self.plan(context)?;
-        let entry = agent_protocol::ask(context.home, AgentRequest::StorageAdd { zone: self.zone })?;
+        let host = host_for(context.home, &self)?;
+        let request = AgentRequest::StorageAdd {
+            zone: self.zone,
+            disk: self.disk,
+        };
+        let entry = match host {
+            Some(host) => {
+                let entry = agent_protocol::ask_host(context.home, &host, request)?;
+                agent_protocol::ask::<()>(context.home, AgentRequest::Refresh)?;
+                entry
+            }
+            None => agent_protocol::ask(context.home, request)?,
+        };
         Ok(describe(&entry))
     }
 }
@@ -94,6 +123,42 @@ impl Change for RemoveStorageNode {
         agent_protocol::ask::<()>(context.home, AgentRequest::StorageRemove { name: self.name })?;
         Ok(node)
     }
+}
+
+/// The host of a new node, if there are several. This host is preferred.
+fn host_for(home: &Layout, request: &AddStorageNode) -> Result<Option<String>> {
+    let Some(hosts) = Hosts::load(home)? else {
+        require!(request.host.as_deref().is_none_or(|name| name == FIRST_HOST), NotFound, "this is the only host"; "leave out --host");
+        return Ok(None);
+    };
+    let candidates = hosts.members.iter().filter(|(name, host)| {
+        let is_wanted =
+            request.host.iter().all(|wanted| wanted == *name) && request.zone.iter().all(|zone| *zone == host.zone);
+        is_wanted && host.roles.contains(&HostRole::Storage) && !host.is_draining
+    });
+    match candidates.min_by_key(|(name, _)| **name != hosts.own) {
+        Some((name, _)) => Ok(Some(name.clone())),
+        None => fail!(NotFound, "no host with this name and zone takes storage nodes";
+            "`borealis host list` shows the hosts; it must have the role storage, and must not be draining"),
+    }
+}
+
+/// The segments that count towards their quorums now. All nodes are asked at once.
+pub(crate) async fn intact_segments(home: &Layout, top: &Cluster) -> Result<BTreeSet<SegmentId>> {
+    let (caller, mut intact) = (probe::caller(home)?, BTreeSet::new());
+    let probes = Vec::from_iter(top.storage.iter().map(|node| {
+        let (caller, name) = (caller.clone(), node.name.clone());
+        tokio::spawn(async move { probe::ask_node(&caller, &name, &Request::Status).await })
+    }));
+    for probe in probes {
+        let status = probe.await?.ok().filter(|status| status.stopped.is_none());
+        let held = status.into_iter().flat_map(|status| status.segments);
+        intact.extend(
+            held.filter(|segment| segment.vouches && !segment.copying)
+                .map(|segment| segment.segment),
+        );
+    }
+    Ok(intact)
 }
 
 /// The host's storage node of this name.
@@ -123,7 +188,7 @@ pub(super) fn control_unavailable() -> control_api::Error {
 }
 
 /// A number of segments, with its noun.
-pub(super) fn segments(count: usize) -> String {
+pub(crate) fn segments(count: usize) -> String {
     match count {
         1 => "1 segment".to_owned(),
         _ => format!("{count} segments"),

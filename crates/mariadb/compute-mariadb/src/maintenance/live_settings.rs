@@ -88,6 +88,10 @@ impl LiveSettings {
             }
             self.refused.insert(name);
         }
+        // As in PostgreSQL, a reload reads the certificate again, and keeps the old one after a failure.
+        if let Err(error) = self.session.run(&["FLUSH NO_WRITE_TO_BINLOG SSL"]) {
+            tracing::warn!(%error, "certificate.reload");
+        }
         fs::write(
             self.folder.join(APPLIED_OPTIONS),
             applied.into_values().collect::<String>(),

@@ -7,18 +7,28 @@ use control_api::status::{
 };
 use control_api::word;
 
-use crate::command::backup;
+use crate::command::{backup, host};
 
 pub(super) fn of(status: &Status) -> String {
     let mut out = match &status.volume {
         Some(volume) => of_cluster(status, volume),
         None => "there is no cluster main; --cluster selects another one\n".to_owned() + &clusters(status),
     };
+    if !status.hosts.is_empty() && !status.is_down() {
+        out += &format!("\n{}", host::table(&status.hosts));
+    }
+    if !status.metadata_hosts.is_empty() {
+        out += &format!(
+            "metadata store on: {}\n",
+            Vec::from_iter(status.metadata_hosts.keys().cloned()).join(", ")
+        );
+    }
     out += &storage_nodes(&status.storage);
     if let Some(volume) = &status.volume {
         out += &instances(&status.instances, volume);
     }
     out.extend(probe_errors(status));
+    out.extend(status.settings_differences.iter().map(|line| format!("{line}\n")));
     out.extend(status.endpoints.iter().map(endpoints));
     out.extend(status.network.summary().map(|line| line + "\n"));
     out
@@ -44,6 +54,13 @@ fn of_cluster(status: &Status, volume: &Volume) -> String {
         out += &clusters(status);
     }
     out += &format!("backup: {}", backup::lines(status.backup.as_ref()));
+    if let Some(tolerance) = status
+        .fault_tolerance
+        .as_ref()
+        .filter(|_| status.health.summary.is_none())
+    {
+        out += &format!("fault tolerance: {}\n", tolerance.summary);
+    }
     out.extend(status.unfetched.iter().map(restore));
     out.extend(volume.changes.iter().flatten().map(segment_move));
     out
@@ -166,9 +183,14 @@ fn progress(done_bytes: u64, total_bytes: u64) -> String {
 }
 
 fn instances(instances: &[Instance], volume: &Volume) -> String {
+    let place = if instances.iter().any(|one| one.host.is_some()) {
+        "host"
+    } else {
+        "address"
+    };
     let mut out = format!(
         "\n{:<12} {:<8} {:<12} {:>8}  {:<21} {}\n",
-        "instance", "role", "state", "pid", "address", "activity"
+        "instance", "role", "state", "pid", place, "activity"
     );
     for instance in instances {
         // A writer whose commits wait is not shown as available.
@@ -185,7 +207,7 @@ fn instances(instances: &[Instance], volume: &Volume) -> String {
             instance.name,
             word(&instance.role),
             word(&instance.process_pid),
-            instance.address,
+            instance.host.as_ref().unwrap_or(&instance.address),
             activity.or(lag).unwrap_or_default(),
         );
         out.extend(instance.failure.iter().map(|failure| format!("error: {failure}\n")));

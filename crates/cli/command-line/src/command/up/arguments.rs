@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use control_api::engine::EngineName;
 use control_api::hosts::{CreationOptions, PortRange, Setting, StartHost};
+use control_api::storage::ZONES;
 
 use super::restoring::RestoringArguments;
 use crate::command::values::{self, Timeout};
@@ -83,6 +84,15 @@ struct NetworkArguments {
     /// Require TLS of remote clients [default: on]
     #[arg(long, value_name = "on|off", value_parser = values::on_or_off)]
     require_tls: Option<bool>,
+    /// One name for the endpoints of all hosts, such as that of a load balancer [default: none]
+    #[arg(long, value_name = "NAME")]
+    endpoint_name: Option<String>,
+    /// The availability zone of this host, for when other hosts join [default: a]
+    #[arg(long, value_parser = ZONES)]
+    zone: Option<String>,
+    /// The port on which other hosts reach this one [default: 5480]
+    #[arg(long, value_name = "PORT")]
+    gateway_port: Option<u16>,
 }
 
 #[derive(Args)]
@@ -137,6 +147,10 @@ impl UpArguments {
             ports: self.ports,
             readers: self.readers,
             settings: settings.into_iter().flatten().collect(),
+            zone: network.zone,
+            gateway_port: network.gateway_port,
+            endpoint_name: network.endpoint_name,
+            join: None,
             creation: CreationOptions {
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,

@@ -1,7 +1,7 @@
 //! The account that a cluster runs as when root starts it.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
@@ -18,7 +18,7 @@ pub(super) const USER: &str = "postgres";
 const SETPRIV: &str = "/usr/bin/setpriv";
 
 /// Root only prepares: the directory and the programs belong to `postgres`, who does the rest.
-pub(super) fn prepare(layout: &Layout) -> Result<ServiceAccount> {
+pub(super) fn prepare(layout: &Layout, empty_disks: &[PathBuf]) -> Result<ServiceAccount> {
     let (user, group) = account(USER)?;
     let directory = layout.directory();
     let own = |path: &Path| {
@@ -36,6 +36,11 @@ pub(super) fn prepare(layout: &Layout) -> Result<ServiceAccount> {
     require!(!is_foreign || std::fs::read_dir(directory)?.next().is_none(), PermissionDenied,
         "{} belongs to another user and is not empty", directory.display(); "name an empty directory with --dir");
     own(directory)?;
+    for disk in empty_disks {
+        std::fs::create_dir_all(disk).with_context(|| format!("make {}", disk.display()))?;
+        std::os::unix::fs::lchown(disk, Some(user), Some(group))
+            .with_context(|| format!("chown {}", disk.display()))?;
+    }
     let program = std::env::current_exe().context("the program's own path")?;
     let installed = installation::program(layout);
     if !installation::has_program(layout, &program, user) {

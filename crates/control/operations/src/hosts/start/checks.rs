@@ -4,15 +4,17 @@ use std::io::ErrorKind;
 
 use anyhow::Result;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::Network;
 use cluster_config::{engines, probe};
 use compute::config::READERS_MAX;
 use compute::status::InstanceState;
 use control_api::hosts::{PORTS_COUNT_MIN, PortRange, Scope, StartHost};
+use control_api::membership::HostRole;
 use control_api::{error, fail, require};
 
-use super::installation;
+use super::{installation, joining};
 use crate::clusters::first_restore;
 use crate::context::Context;
 use crate::hosts::{config, network, processes, stop};
@@ -38,18 +40,22 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
         exists => exists.unwrap_or(false),
     };
     let cluster = (exists && !is_restore).then(|| Cluster::load(home)).transpose()?;
+    let hosts = if exists { Hosts::load(home)? } else { None };
+    check_membership(home, request, cluster.as_ref(), hosts.as_ref())?;
+    // The member that admits a new host compares the versions of its engines.
+    let runs_instances = hosts.map_or(request.join.is_none(), |hosts| hosts.has_role(HostRole::Compute));
     let is_main_removed = cluster.as_ref().is_some_and(|cluster| !cluster.exists());
     let engine = engine(request, cluster.map(|cluster| cluster.engine))?;
     let network = wanted_network(home, request, exists)?;
     if first_restore::make_way(home, is_restore)? && !context.is_dry_run {
         stop::stop_all(home)?;
     }
-    if !is_restore && !is_main_removed {
+    if !is_restore && !is_main_removed && runs_instances {
         engines::of(engine).check_programs()?;
     }
     let agent = processes::find(home, "agent").filter(|_| !(is_restore && context.is_dry_run));
     if let Some(agent) = agent {
-        require!(!request.foreground && is_starting(home), InvalidState,
+        require!(!request.foreground && (request.join.is_some() || is_starting(home)), InvalidState,
             "the cluster in {} is running already (agent's pid {})", home.directory().display(), agent.pid();
             "`borealis status` shows it, `borealis config set` changes its settings, and `borealis down` stops it");
     }
@@ -108,6 +114,47 @@ pub(super) fn note_cluster_options(context: &Context<'_>, request: &StartHost) {
     }
 }
 
+/// Refuses what cannot change once the directory is one of several hosts.
+fn check_membership(
+    home: &Layout,
+    request: &StartHost,
+    cluster: Option<&Cluster>,
+    hosts: Option<&Hosts>,
+) -> Result<()> {
+    let Some(cluster) = cluster else {
+        let is_joining = home.directory().is_dir() && cluster_config::setup::joining::earlier_attempt(home)?.is_some();
+        require!(request.join.is_some() || !is_joining, InvalidState, "a join was interrupted in {}", home.directory().display();
+            "repeat `borealis join`, or delete the directory");
+        return Ok(());
+    };
+    request
+        .join
+        .iter()
+        .try_for_each(|join| joining::check_existing(home, join))?;
+    let Some(Hosts { own, members, .. }) = hosts else {
+        return Ok(());
+    };
+    let Some(host) = members.get(own) else {
+        fail!(InvalidState, "{own} was removed"; "delete {}, and join again", home.directory().display());
+    };
+    let changes = [
+        ("--zone", request.zone.as_ref().is_some_and(|zone| *zone != host.zone)),
+        (
+            "--gateway-port",
+            request.gateway_port.is_some_and(|port| port != host.port),
+        ),
+        (
+            "--roles",
+            request.join.as_ref().is_some_and(|join| join.roles != host.roles),
+        ),
+        ("--port", request.port.is_some_and(|port| port != cluster.port)),
+    ];
+    if let Some((option, _)) = changes.iter().find(|(_, is_changed)| *is_changed) {
+        fail!(InvalidArgument, "{option} cannot be changed, because other hosts rely on it"; "`borealis up` starts {own} as it is");
+    }
+    Ok(())
+}
+
 /// The remote access settings of this start. Running daemons would keep the old ones, so a change needs a stopped directory.
 fn wanted_network(home: &Layout, request: &StartHost, exists: bool) -> Result<Network> {
     let is_running = exists && !processes::running_on_host(home)?.is_empty();
@@ -120,8 +167,11 @@ fn wanted_network(home: &Layout, request: &StartHost, exists: bool) -> Result<Ne
         .settings
         .iter()
         .try_fold(stored.clone(), network::with_setting)?;
+    let wanted = network::with_host_options(wanted, request)?;
     require!(!is_running || wanted == stored, InvalidState, "remote access cannot be changed while the cluster runs";
         "run `borealis down`, then this command again");
+    require!(!exists || wanted.is_remote() || Hosts::load(home)?.is_none(), InvalidArgument,
+        "the other hosts could not reach this one"; "--listen takes an address of this host other than loopback");
     network::check_addresses(&wanted)?;
     Ok(wanted)
 }

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use cluster_config::daemon;
 use cluster_config::engine_name::{EngineFacts, EngineName};
 use cluster_config::files::remove_file;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, Ports};
 use cluster_config::network::Network;
 use cluster_config::setup::arrival::{self, Arrival};
@@ -82,7 +83,8 @@ pub(super) fn resume(context: &Context<'_>, request: &StartHost, network: &Netwo
         "daemons of an earlier release still run without their agent"; "`borealis down` stops them");
     let arrival = arrival::take_over(home, &mut cluster, request.trust_copy)?;
     cluster.ports = request.ports.map(stored_ports).or(cluster.ports);
-    if cluster.exists() {
+    // Several hosts serve the endpoints on the same ports.
+    if cluster.exists() && Hosts::load(home)?.is_none() {
         assign_endpoint_ports(context, &mut cluster, request.port, network, arrival == Arrival::Copied)?;
     }
     let replaced = ports::replace_taken(&mut cluster, |name| running.iter().any(|(daemon, _)| daemon == name))?;
@@ -142,7 +144,7 @@ fn check_port(network: &Network, port: u16) -> Result<()> {
     }
 }
 
-fn stored_ports(PortRange { first, last }: PortRange) -> Ports {
+pub(super) fn stored_ports(PortRange { first, last }: PortRange) -> Ports {
     Ports { first, last }
 }
 

@@ -9,7 +9,7 @@ use control_api::hosts::HostStopped;
 use super::launch::{self, POLL};
 use super::{signals, systemd};
 use crate::context::Context;
-use crate::hosts::stop::stop_all;
+use crate::hosts::stop::{hand_over_writers, stop_all};
 
 /// Starts everything, and restarts the agent if it dies. Returns when SIGTERM or SIGINT, at any point, or another caller has stopped
 /// everything again.
@@ -43,6 +43,7 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
             }
         }
     }
+    hand_over_writers(context);
     let stopped = stop_all(home);
     agent.wait()?;
     stopped

@@ -8,14 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::daemon::{self, Listed};
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::{engines, probe, validation};
 use compute::status::InstanceState;
+use control_api::membership::TOKEN_VARIABLE;
 use control_api::storage::describe_retention;
 use control_api::{Error, ErrorCode, require};
 use supervision::Process;
 
-use super::{installation, systemd};
+use super::{installation, member, systemd};
 use crate::context::Context;
 use crate::hosts::processes;
 use crate::stores::SECRET_VARIABLES;
@@ -47,6 +49,7 @@ pub(super) fn start_agent(home: &Layout) -> Result<Child> {
         .arg(home.directory())
         .current_dir(home.directory())
         .env_remove(systemd::SOCKET)
+        .env_remove(TOKEN_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(errors)
@@ -82,6 +85,9 @@ pub(super) fn retry_failed_writer(home: &Layout) -> Result<()> {
 /// Reports the writer's activities until the cluster endpoint answers. Returns `false` if the wait was interrupted.
 pub(super) fn wait_until_ready(context: &Context<'_>, is_interrupted: impl Fn() -> bool) -> Result<bool> {
     let home = context.home;
+    if Hosts::load(home)?.is_some() {
+        return member::wait_until_ready(context, is_interrupted);
+    }
     let mut deadline = Instant::now() + ACTIVITY_TIMEOUT;
     let (mut reported, mut failing_since, mut attempts) = (String::new(), None, 0);
     let mut read_only_since = None;
@@ -150,8 +156,14 @@ pub(super) fn apply_retention(context: &Context<'_>, seconds: Option<u64>) -> Re
     if let Some(seconds) = seconds
         && Cluster::load(context.home)?.exists()
     {
-        crate::storage::set_retention(context.home, seconds)?;
-        context.step(describe_retention(seconds));
+        match crate::storage::set_retention(context.home, seconds) {
+            Ok(()) => context.step(describe_retention(seconds)),
+            // The other hosts may still be down.
+            Err(error) if Hosts::load(context.home)?.is_some() => {
+                context.warn(format!("--retention was not applied: {error:#}"))
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(())
 }

@@ -1,0 +1,29 @@
+//! Operations on the set of hosts, and the work that agents do for them.
+
+mod admission;
+mod departure;
+mod invitation;
+pub(crate) mod listing;
+pub(crate) mod protocol;
+mod record;
+pub(crate) mod survival;
+pub(crate) mod token;
+pub mod upkeep;
+
+use anyhow::Result;
+use control_api::membership::MembershipRequest;
+use serde_json::Value;
+
+use crate::context::Context;
+pub use admission::answer_join;
+
+pub(crate) fn dispatch(context: &Context<'_>, request: MembershipRequest) -> Result<Value> {
+    match request {
+        MembershipRequest::InviteHost(request) => context.change(*request),
+        MembershipRequest::RevokeTokens(request) => context.change(*request),
+        MembershipRequest::ListHosts(request) => context.query(*request),
+        MembershipRequest::DrainHost(request) => context.change(*request),
+        MembershipRequest::KeepHost(request) => context.change(*request),
+        MembershipRequest::RemoveHost(request) => context.change(*request),
+    }
+}

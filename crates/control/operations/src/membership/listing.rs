@@ -1,0 +1,106 @@
+//! Lists the hosts from this host's files, so that the list needs no metadata store.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use cluster_config::agent_protocol::AgentRequest;
+use cluster_config::hosts::{self, FIRST_HOST, Host, Hosts};
+use cluster_config::layout::{Cluster, Layout};
+use control_api::membership::{HostRole, ListHosts, ListedHost};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+
+use super::survival::Voters;
+use crate::context::{Context, Query, block_on};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Query for ListHosts {
+    fn run(self, context: &Context<'_>) -> Result<Vec<ListedHost>> {
+        context.host()?;
+        let hosts = match Hosts::load(context.home)? {
+            Some(hosts) => hosts,
+            None => Hosts {
+                own: FIRST_HOST.to_owned(),
+                members: [(
+                    FIRST_HOST.to_owned(),
+                    Host::local(&context.home.network()?, HostRole::ALL.into())?,
+                )]
+                .into(),
+            },
+        };
+        block_on(list(context.home, &hosts))
+    }
+}
+
+/// The members, in the order in which they have joined.
+pub(crate) async fn list(home: &Layout, hosts: &Hosts) -> Result<Vec<ListedHost>> {
+    let (reachable, clusters) = (reachable(home, hosts).await?, home.clusters()?);
+    let describe = |(name, host): (&String, &Host)| ListedHost {
+        name: name.clone(),
+        zone: host.zone.clone(),
+        address: host.gateway_address(),
+        roles: host.roles.clone(),
+        reachable: reachable.contains(name),
+        draining: host.is_draining,
+        local: *name == hosts.own,
+        storage: nodes_on(&clusters[0].1, name),
+        instances: instances_on(&clusters, name),
+    };
+    let mut listed: Vec<ListedHost> = hosts.members.iter().map(describe).collect();
+    listed.sort_by_key(|host| host.name.len());
+    Ok(listed)
+}
+
+/// The members whose agents answer. All are asked at once.
+pub(crate) async fn reachable(home: &Layout, hosts: &Hosts) -> Result<BTreeSet<String>> {
+    let (mut probes, mut reachable) = (Vec::new(), BTreeSet::new());
+    for name in hosts.members.keys() {
+        let socket = match *name == hosts.own {
+            true => home.agent_socket(),
+            false => hosts::remote_socket(home, name, "agent"),
+        };
+        let request = serde_json::to_string(&AgentRequest::List)? + "\n";
+        let exchange = async move {
+            let mut stream = UnixStream::connect(socket).await?;
+            stream.write_all(request.as_bytes()).await?;
+            stream.read_u8().await
+        };
+        probes.push((name, tokio::spawn(tokio::time::timeout(ANSWER_TIMEOUT, exchange))));
+    }
+    for (name, probe) in probes {
+        if matches!(probe.await?, Ok(Ok(_))) {
+            reachable.insert(name.clone());
+        }
+    }
+    Ok(reachable)
+}
+
+/// The hosts that have a vote in the metadata store.
+pub(crate) async fn voters(home: &Layout) -> Result<Voters> {
+    let home = home.clone();
+    let status = tokio::task::spawn_blocking(move || cluster_config::metadata::describe(&home)).await??;
+    let voters = status.members.into_iter().filter(|member| member.is_voter);
+    Ok(voters.map(|member| (member.host, member.is_reachable)).collect())
+}
+
+fn nodes_on(top: &Cluster, host: &str) -> Vec<String> {
+    let nodes = top.storage.iter().filter(|node| hosts::name_of(&node.host) == host);
+    nodes.map(|node| node.name.clone()).collect()
+}
+
+pub(super) fn instances_on(clusters: &[(Layout, Cluster)], host: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for (layout, cluster) in clusters {
+        let on_host = cluster
+            .instances
+            .iter()
+            .filter(|one| !one.retired && hosts::name_of(&one.host) == host);
+        names.extend(on_host.map(|instance| match layout.is_home() {
+            true => instance.name.clone(),
+            false => format!("{}/{}", layout.name(), instance.name),
+        }));
+    }
+    names
+}

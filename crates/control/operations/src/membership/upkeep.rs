@@ -1,0 +1,157 @@
+//! What an agent keeps in agreement with the set of hosts. Every function blocks, and can be repeated on any host.
+
+use anyhow::Result;
+use cluster_config::agent_protocol::{self, AgentRequest};
+use cluster_config::hosts::{self, Host, Hosts};
+use cluster_config::layout::{Cluster, Layout, StorageEntry};
+use cluster_config::setup::certificates;
+use cluster_config::{desired, maintenance, probe};
+use compute::status::InstanceState;
+use metadata_store::message::DesiredNodeState;
+
+use super::admission::NODES_PER_ZONE;
+use super::record;
+use crate::context::block_on;
+
+/// Publishes this host's names and software versions, if they have changed.
+pub fn publish_record(home: &Layout, hosts: &Hosts) -> Result<()> {
+    let Some(stored) = hosts.members.get(&hosts.own) else {
+        return Ok(());
+    };
+    let Host {
+        address,
+        names,
+        software,
+        ..
+    } = Host::local(&home.network()?, stored.roles.clone())?;
+    if (&address, &names, &software) == (&stored.address, &stored.names, &stored.software) {
+        return Ok(());
+    }
+    record::update(&home.store()?, &hosts.own, |host| {
+        (host.address, host.names, host.software) = (address.clone(), names.clone(), software.clone());
+    })
+}
+
+/// Adds the names of all hosts to the servers' certificate. Returns whether it has changed.
+pub fn update_certificate(home: &Layout, hosts: &Hosts) -> Result<bool> {
+    let (directory, names) = (
+        home.directory(),
+        certificates::required_names(&home.network()?, Some(hosts))?,
+    );
+    let before = certificates::export(directory)?;
+    for name in certificates::cover(directory, &names)? {
+        tracing::warn!(
+            name,
+            "certificate.cover: tls/server.crt lacks the name, and Borealis cannot reissue it"
+        );
+    }
+    Ok(before != certificates::export(directory)?)
+}
+
+/// Makes this host's servers read their certificate again. Returns `false` while one is starting, perhaps with the old one.
+pub fn reload_servers(home: &Layout, hosts: &Hosts, reloaded: &mut Vec<String>) -> Result<bool> {
+    let mut is_complete = true;
+    for (layout, cluster) in home.clusters()? {
+        for instance in cluster
+            .instances
+            .iter()
+            .filter(|one| !one.retired && hosts::is_local(Some(hosts), &one.host))
+        {
+            match probe::instance_status_blocking(&layout, &instance.name).map(|status| status.state) {
+                _ if reloaded.contains(&instance.identity.id) => {}
+                Ok(InstanceState::Available) => {
+                    block_on(maintenance::ask::<()>(
+                        &layout,
+                        &instance.name,
+                        maintenance::Request::Reload,
+                    ))?;
+                    reloaded.push(instance.identity.id.clone());
+                }
+                Ok(InstanceState::Stopped) | Err(probe::ProbeError::NotRunning) => {}
+                Ok(InstanceState::Starting) | Err(_) => is_complete = false,
+            }
+        }
+    }
+    Ok(is_complete)
+}
+
+/// Removes the empty nodes with which this host has stood in for a zone that has nodes of its own by now.
+pub fn remove_stand_ins(home: &Layout, hosts: &Hosts) -> Result<()> {
+    let nodes = Cluster::load(home)?.storage;
+    let is_in_its_zone = |node: &StorageEntry| {
+        hosts
+            .members
+            .get(hosts::name_of(&node.host))
+            .is_some_and(|host| host.zone == node.zone)
+    };
+    let is_superseded = |node: &&StorageEntry| {
+        let successors = nodes
+            .iter()
+            .filter(|other| other.zone == node.zone && is_in_its_zone(other));
+        hosts::is_local(Some(hosts), &node.host) && !is_in_its_zone(node) && NODES_PER_ZONE <= successors.count()
+    };
+    let superseded: Vec<&StorageEntry> = nodes.iter().filter(is_superseded).collect();
+    if superseded.is_empty() || !hosts.members.contains_key(&hosts.own) {
+        return Ok(());
+    }
+    let volumes = block_on(probe::kept_volumes(home))?;
+    for node in superseded
+        .iter()
+        .filter(|node| probe::copies_count(&volumes, &node.name) == 0)
+    {
+        agent_protocol::ask::<()>(
+            home,
+            AgentRequest::StorageRemove {
+                name: node.name.clone(),
+            },
+        )?;
+        tracing::info!(name = node.name, "storage.remove: its zone has a host now");
+    }
+    Ok(())
+}
+
+/// Drains the nodes of removed hosts, and forgets each one once no volume names it.
+pub fn forget_removed_nodes(home: &Layout, hosts: &Hosts) -> Result<()> {
+    let file = Cluster::load(home)?;
+    if file
+        .storage
+        .iter()
+        .all(|node| hosts.members.contains_key(hosts::name_of(&node.host)))
+    {
+        return Ok(());
+    }
+    // The files may be outdated. The nodes are read first, because the store has a host before it has its nodes.
+    let store = home.store()?;
+    let mut nodes =
+        desired::read(&store, &file.identity.id)?.map_or(Vec::new(), |desired| desired.merged_into(file).storage);
+    let members = hosts::read_members(&store)?;
+    nodes.retain(|node| !members.contains_key(hosts::name_of(&node.host)));
+    let names = Vec::from_iter(nodes.iter().map(|node| node.name.clone()));
+    block_on(set_desired_states(home, &names, DesiredNodeState::Drain))?;
+    let volumes = block_on(probe::kept_volumes(home))?;
+    for node in nodes
+        .iter()
+        .filter(|node| probe::copies_count(&volumes, &node.name) == 0)
+    {
+        block_on(async { Ok(home.control().forget_storage(node.name.clone()).await?) })?;
+        desired::update(home, |cluster| {
+            cluster
+                .storage
+                .retain(|other| (&other.name, &other.host) != (&node.name, &node.host));
+            Ok(())
+        })?;
+        tracing::info!(name = node.name, "storage.remove: its host was removed");
+    }
+    Ok(())
+}
+
+/// A node that has never registered has no segments and no desired state.
+pub(super) async fn set_desired_states(home: &Layout, names: &[String], state: DesiredNodeState) -> Result<()> {
+    let control = home.control();
+    for node in control.storage().await?.nodes {
+        if names.contains(&node.name) && node.wish != state {
+            control.wish(node.name, state.clone()).await?;
+        }
+    }
+    Ok(())
+}
