@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::daemon::{self, Kind};
-use cluster_config::files::remove_folder;
+use cluster_config::files::{remove_file, remove_folder};
 use cluster_config::layout::{Cluster, InstanceEntry, Stage};
 use cluster_config::setup::{self, ports};
 use control_api::membership::HostRole;
 use rustix::process::Signal;
 
-use super::Agent;
 use super::component::Component;
+use super::{Agent, lease};
 
 /// How long a daemon that is no longer assigned may take to exit before it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,6 +129,11 @@ impl Agent {
             self.cluster.metrics.remove(&exited.name);
             self.store();
             if exited.kind == Kind::Instance {
+                lease::release(&self.layout, &exited.name);
+                remove_file(&compute::lease::path(
+                    &self.layout.directory().join("run"),
+                    &exited.name,
+                ))?;
                 remove_folder(&self.layout.directory().join("instances").join(&exited.name))?;
             }
         }

@@ -16,6 +16,7 @@ mod failover;
 mod first_start;
 mod jobs;
 mod membership;
+mod lease;
 pub mod metrics;
 mod password;
 mod peers;
@@ -214,6 +215,9 @@ impl Agent {
         let (now, mut observed) = (self.began.elapsed(), Observed::new());
         for component in &mut self.components {
             let state = component.look(now);
+            if state == ProcessState::Died && component.kind == Kind::Instance && self.hosts.is_some() {
+                lease::release(&self.layout, &component.name);
+            }
             if state == ProcessState::Died
                 && component.stopped
                 && component.kind == Kind::Storage
