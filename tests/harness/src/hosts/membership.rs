@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use super::clients::{Account, PORT};
+use super::clients::{Account, Connection, PORT};
 use super::host::Host;
 use super::lan::locked;
 use crate::SOON;
@@ -111,6 +111,11 @@ impl Host {
             .account()?
             .connect((self.address(), port).into(), SOON)?
             .sql(statements)
+    }
+
+    /// Opens a session at this host's cluster endpoint. MariaDB's client gives up a statement after `timeout`.
+    pub fn connect(&self, timeout: std::time::Duration) -> Result<Connection> {
+        self.lan.account()?.connect((self.address(), PORT).into(), timeout)
     }
 }
 
