@@ -8,6 +8,7 @@ mod renewal;
 mod state;
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -54,11 +55,16 @@ struct Renewer {
 
 /// Creates the file that the instance's servers map. They need no lease until an epoch has acquired one.
 pub(crate) fn prepare(instance: &Instance) -> std::io::Result<()> {
-    open(instance)?.write_unlimited()
+    let path = path_of(instance);
+    // Surviving processes of an earlier server keep the old file, and with it their own deadline.
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
+        _ => LeaseFile::open(&path)?.write_unlimited(),
+    }
 }
 
-fn open(instance: &Instance) -> std::io::Result<LeaseFile> {
-    LeaseFile::open(&instance.status_socket.with_extension("lease"))
+fn path_of(instance: &Instance) -> PathBuf {
+    path(&instance.status_socket.with_file_name(""), &instance.name)
 }
 
 fn lead_group(descriptor: &VolumeDescriptor) -> (Membership, Vec<Member>) {
@@ -80,7 +86,7 @@ impl Lease {
                 phase: Phase::Acquiring,
                 holder: LeaseHolder::new(membership),
                 clock: VolumeClock::default(),
-                file: open(instance).map_err(|error| broken("the read lease", &error))?,
+                file: LeaseFile::open(&path_of(instance)).map_err(|error| broken("the read lease", &error))?,
                 published: None,
                 main_thread_seen_at: now(),
                 replaced_by: None,

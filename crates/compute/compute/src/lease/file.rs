@@ -43,7 +43,7 @@ pub fn revoke(run_directory: &Path, instance: &str) -> io::Result<Option<Request
 pub(crate) struct LeaseFile(File);
 
 impl LeaseFile {
-    /// The file is never truncated or replaced, because a server may have mapped it.
+    /// The file is never truncated, because a server may have mapped it.
     pub(crate) fn open(path: &Path) -> io::Result<LeaseFile> {
         File::options()
             .write(true)
