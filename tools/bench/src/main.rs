@@ -11,6 +11,7 @@
 mod clients;
 mod cpu;
 mod failovers;
+mod hosts;
 mod latency;
 mod machine;
 mod mariadb;
@@ -84,6 +85,8 @@ enum Command {
     Readers(readers::Sizes),
     /// How long writes stand still when a reader takes over, beside the restart of a single writer.
     Failovers(failovers::Sizes),
+    /// Three hosts beside Patroni: commit latency, forwarding, TLS and the loss of a host. It needs root.
+    Hosts(hosts::Sizes),
     /// More clients than backends, beside PgBouncer.
     Clients(clients::Sizes),
     /// What a retention window and a backup cost, and how long clones, backtracks and restores take.
@@ -104,6 +107,7 @@ fn main() -> Result<()> {
         Some(Command::Repair(sizes)) => return repair::run(sizes),
         Some(Command::Readers(sizes)) => return readers::run(sizes),
         Some(Command::Failovers(sizes)) => return failovers::run(sizes),
+        Some(Command::Hosts(sizes)) => return hosts::run(sizes),
         Some(Command::Clients(sizes)) => return clients::run(sizes),
         Some(Command::Time(sizes)) => return time::run(sizes),
         Some(Command::Mariadb(sizes)) => return mariadb::run(sizes),

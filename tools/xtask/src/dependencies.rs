@@ -149,6 +149,25 @@ const BENCH: &[Need] = &[Need {
     package: "sysbench",
 }];
 
+/// What `bench hosts` needs in addition.
+const HOSTS_BENCH: &[Need] = &[
+    Need {
+        what: "Patroni",
+        files: &["/usr/bin/patroni"],
+        package: "patroni",
+    },
+    Need {
+        what: "Patroni's client for etcd",
+        files: &["/usr/lib/python3/dist-packages/etcd"],
+        package: "python3-etcd",
+    },
+    Need {
+        what: "curl, which moves etcd's leader",
+        files: &["/usr/bin/curl"],
+        package: "curl",
+    },
+];
+
 /// What `drivers` needs beside.
 const DRIVERS: &[Need] = &[
     Need {
@@ -241,6 +260,11 @@ pub fn install_mariadb() -> Result<()> {
 /// What the program needs on several hosts in namespaces.
 pub fn install_for_hosts() -> Result<()> {
     install_all(&[PROGRAM, HOSTS])
+}
+
+/// The same, and the system that `bench hosts` compares it with.
+pub fn install_for_hosts_bench() -> Result<()> {
+    install_all(&[PROGRAM, HOSTS, HOSTS_BENCH])
 }
 
 /// What MariaDB's long tests and its bench need.

@@ -132,7 +132,10 @@ fn test(tier: suite::Tier, options: &[&str]) -> Result<()> {
 }
 
 fn bench(options: &[&str]) -> Result<()> {
-    dependencies::install_for_bench()?;
+    match options.first() {
+        Some(&"hosts") => dependencies::install_for_hosts_bench()?,
+        _ => dependencies::install_for_bench()?,
+    }
     if options.first() == Some(&"mariadb") {
         dependencies::install_for_mariadb_tests()?;
     }
