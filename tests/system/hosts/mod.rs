@@ -3,3 +3,4 @@
 mod failures;
 mod faults;
 mod lease;
+mod upgrades;

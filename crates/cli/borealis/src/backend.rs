@@ -27,6 +27,7 @@ impl Backend for Local {
     fn run_agent(&self, directory: &Path) -> Result<ExitCode> {
         let home = Layout::new(directory.to_owned());
         select_log_format(&home);
+        operations::upgrade::install_libraries(&home, self.libraries)?;
         agent::run(&home)
     }
 

@@ -4,7 +4,10 @@ use clap::Command;
 
 /// The commands by subject. Those that are not named here are listed as other commands.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Run", &["up", "down", "restart", "reload", "config", "settings"]),
+    (
+        "Run",
+        &["up", "down", "restart", "reload", "upgrade", "config", "settings"],
+    ),
     (
         "Connect",
         &["sql", "psql", "connection-string", "endpoint", "clients", "password"],

@@ -82,6 +82,9 @@ enum Command {
     /// Apply changed settings without a restart, and list those that need one.
     #[command(after_help = command::restart::RELOAD_HELP)]
     Reload,
+    /// Upgrade all hosts to this program and to the installed engine, one daemon at a time.
+    #[command(after_help = command::upgrade::HELP)]
+    Upgrade,
     /// Print the URL of an endpoint, with its password.
     #[command(after_help = command::connection_string::HELP)]
     ConnectionString {
@@ -241,6 +244,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Status { check } => command::status::run(&session, check),
         Command::Restart { name } => command::restart::restart(&session, name),
         Command::Reload => command::restart::reload(&session),
+        Command::Upgrade => command::upgrade::run(&session),
         Command::ConnectionString { endpoint } => command::connection_string::run(&session, endpoint),
         Command::Password { what } => command::password::run(&session, what),
         Command::Kill(daemon) => command::daemon::kill(&session, daemon),

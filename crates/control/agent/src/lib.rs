@@ -29,6 +29,7 @@ mod restart;
 mod routing;
 mod silence;
 mod storage;
+mod upgrade;
 mod watchdog;
 mod write_quorum;
 
@@ -261,7 +262,7 @@ impl Agent {
 
 /// Runs the agent until `down` has stopped everything.
 pub fn run(layout: &Layout) -> Result<ExitCode> {
-    // Held to the end of the process, however that comes: two agents would start everything twice.
+    // Held for as long as this agent serves: two agents would start everything twice.
     let lock = std::fs::File::create(layout.agent_lock()).context("make the agent's lock")?;
     match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
         Err(Errno::WOULDBLOCK) => {
@@ -275,7 +276,18 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
     own.write_file(&layout.pid_file("agent"), layout.directory())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
-    local.block_on(&runtime, serve(layout))?;
+    let is_replaced = local.block_on(&runtime, async {
+        tokio::select! {
+            served = serve(layout) => served.map(|()| false),
+            () = upgrade::replacement_requested() => Ok(true),
+        }
+    })?;
+    if is_replaced {
+        drop(local);
+        runtime.shutdown_background();
+        drop(lock);
+        operations::upgrade::replace_agent(layout)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

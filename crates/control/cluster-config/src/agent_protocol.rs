@@ -18,6 +18,7 @@ use serde_json::Value;
 use crate::backup::{BackupSettings, RestoreSource};
 use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
+use crate::upgrade::UpgradeRequest;
 
 /// Stopping everything without a quorum takes longest.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(90);
@@ -41,6 +42,8 @@ pub enum AgentRequest {
     Start { name: String },
     /// Restarts a daemon gracefully: its name.
     Restart { name: String },
+    /// Takes part in a rolling upgrade: the host's inventory.
+    Upgrade { request: UpgradeRequest },
     /// Freezes a daemon: its name.
     Pause { name: String },
     /// Kills the storage nodes of a zone and keeps them down: their names.

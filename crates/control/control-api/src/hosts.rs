@@ -3,6 +3,7 @@
 mod connection;
 mod settings;
 mod start;
+mod upgrade;
 
 use std::path::PathBuf;
 
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 pub use connection::*;
 pub use settings::*;
 pub use start::*;
+pub use upgrade::*;
 
 operations! {
     /// An operation on a host's directory and its configuration.
@@ -18,6 +20,7 @@ operations! {
         Change PrepareAccount -> Option<ServiceAccount>;
         Change StartHost -> HostStart;
         Change StopHost -> HostStopped;
+        Change Upgrade -> Upgraded;
         Query ListConfig -> Vec<ConfigEntry>;
         Query GetConfig -> ConfigEntry;
         Change SetConfig -> ConfigEntry;

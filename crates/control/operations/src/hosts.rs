@@ -7,6 +7,7 @@ mod network;
 mod processes;
 mod start;
 mod stop;
+pub(crate) mod upgrade;
 mod versions;
 
 use anyhow::Result;
@@ -20,6 +21,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: HostRequest) -> Result<Va
         HostRequest::PrepareAccount(request) => context.change(*request),
         HostRequest::StartHost(request) => context.change(*request),
         HostRequest::StopHost(request) => context.change(*request),
+        HostRequest::Upgrade(request) => context.change(*request),
         HostRequest::ListConfig(request) => context.query(*request),
         HostRequest::GetConfig(request) => context.query(*request),
         HostRequest::SetConfig(request) => context.change(*request),

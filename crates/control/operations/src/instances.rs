@@ -6,9 +6,9 @@ mod endpoints;
 mod failover;
 mod password;
 mod readers;
-mod restart;
+pub(crate) mod restart;
 mod settings;
-mod waiting;
+pub(crate) mod waiting;
 
 use anyhow::Result;
 use control_api::instances::InstanceRequest;

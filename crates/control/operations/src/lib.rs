@@ -23,6 +23,7 @@ use serde_json::Value;
 
 pub use clusters::jobs;
 use context::Context;
+pub use hosts::upgrade::local as upgrade;
 pub use requests::expire_records;
 
 /// The control plane of one directory.

@@ -6,6 +6,7 @@
 //! - [`Failover`] takes one failover from the choice of a reader to the new name in the metadata store.
 //! - [`restart`] and [`storage`] admit planned steps, and [`QuorumSurvey`] confirms the quorums that they need.
 //! - [`hosts`] places instances on hosts, and [`silence`] decides when the writer of a silent host is replaced.
+//! - [`upgrade`] orders the steps of a rolling upgrade and of its rollback.
 //! - [`detector`] decides whether a daemon that is still alive has failed.
 //!
 //! The placement of segments is not decided here: only the holder of a volume's epoch may change it (`volume::placement`).
@@ -26,6 +27,7 @@ pub mod hosts;
 pub mod restart;
 pub mod silence;
 pub mod storage;
+pub mod upgrade;
 
 pub mod detector;
 mod refusal;

@@ -29,5 +29,6 @@ pub mod storage;
 mod stores;
 pub mod tag;
 pub mod up;
+pub mod upgrade;
 pub mod values;
 pub mod version;

@@ -119,7 +119,7 @@ fn choose(names: Vec<String>, daemons: &[Listed]) -> Result<Restarted> {
     Ok(Restarted { restarted, skipped })
 }
 
-fn kind_of(cluster: &Cluster, name: &str) -> Kind {
+pub(crate) fn kind_of(cluster: &Cluster, name: &str) -> Kind {
     match name {
         "control" => Kind::Control,
         "etcd" => Kind::Etcd,
@@ -190,7 +190,7 @@ async fn wait_until_ready(layout: &Layout, kind: Kind, name: &str) -> Result<()>
     Ok(())
 }
 
-async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
+pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<bool> {
     Ok(match kind {
         Kind::Instance => {
             let status = probe::instance_status(layout, name).await.unwrap_or_default();

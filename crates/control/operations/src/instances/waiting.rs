@@ -14,7 +14,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
 /// How long the proxy takes at most to notice a change of the instances or the endpoints.
-pub(super) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
+pub(crate) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
 
 /// Waits until these readers are available, and the endpoints have had the time to notice it.
 pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Item = &'a str>) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Running a directory in the foreground, for systemd and containers.
 
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster_config::layout::Cluster;
@@ -9,7 +10,11 @@ use control_api::hosts::HostStopped;
 use super::launch::{self, POLL};
 use super::{signals, systemd};
 use crate::context::Context;
+use crate::hosts::processes;
 use crate::hosts::stop::{hand_over_writers, stop_all};
+
+/// How long the agent may be missing while an upgrade replaces it.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Starts everything, and restarts the agent if it dies. Returns when SIGTERM or SIGINT, at any point, or another caller has stopped
 /// everything again.
@@ -27,10 +32,22 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
         stop_all(home)?;
         return Err(error);
     }
+    // After an upgrade, the agent is no longer a child of this process. It removes its pid file when it has stopped everything.
+    let mut successor_seen_at: Option<Instant> = None;
     while !is_interrupted() {
         std::thread::sleep(POLL);
         match agent.try_wait()? {
             None => {}
+            Some(_) if processes::find(home, "agent").is_some() => successor_seen_at = Some(Instant::now()),
+            Some(_) if successor_seen_at.is_some() && home.pid_file("agent").exists() => {
+                if successor_seen_at
+                    .take_if(|seen| REPLACEMENT_TIMEOUT < seen.elapsed())
+                    .is_some()
+                {
+                    context.warn("the agent exited and is restarted");
+                    agent = launch::start_agent(home)?;
+                }
+            }
             Some(status) if status.success() => {
                 return Ok(HostStopped {
                     directory: home.directory().to_owned(),

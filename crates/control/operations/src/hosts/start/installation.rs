@@ -1,5 +1,5 @@
 //! What a cluster runs: this program and its libraries for the engines, as copies in the cluster's directory. They stay as they are when
-//! another version is installed, so that daemons that start again meet their like, until the next `up`.
+//! another version is installed, so that daemons that start again meet their like, until the next `up` or `upgrade`.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -13,6 +13,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs
 use cluster_config::engine_name::EngineName;
 use cluster_config::engines::{self, Libraries};
 use cluster_config::layout::{Layout, write_atomically};
+use cluster_config::programs::Programs;
 
 /// In a cluster's directory.
 const PROGRAM: &str = "bin/borealis";
@@ -43,9 +44,9 @@ pub(super) fn require_executable_mount(layout: &Layout, libraries: Libraries) ->
     Ok(())
 }
 
-/// Puts them into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Additional clusters may
+/// Puts the libraries into the cluster's directory, unless they are there: syncs of a start would wait for the disk to take them. Additional clusters may
 /// have any engine.
-pub(super) fn install(layout: &Layout, libraries: Libraries) -> Result<()> {
+pub(crate) fn install_libraries(layout: &Layout, libraries: Libraries) -> Result<()> {
     for (path, library) in library_files(libraries) {
         let path = layout.directory().join(path);
         if !File::open(&path)
@@ -55,6 +56,13 @@ pub(super) fn install(layout: &Layout, libraries: Libraries) -> Result<()> {
             write_atomically(&path, library)?;
         }
     }
+    Ok(())
+}
+
+/// Installs the libraries and the running program. This ends an upgrade that was interrupted.
+pub(super) fn install(layout: &Layout, libraries: Libraries) -> Result<()> {
+    install_libraries(layout, libraries)?;
+    Programs::of(layout).finish()?;
     let running = std::env::current_exe().context("the program's own path")?;
     let program = program(layout);
     if has_program(layout, &running, rustix::process::geteuid().as_raw()) {

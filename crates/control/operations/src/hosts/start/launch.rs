@@ -37,7 +37,7 @@ const LOG_LINES: usize = 8;
 pub(super) const POLL: Duration = Duration::from_millis(50);
 
 /// Starts the agent and waits until it listens.
-pub(super) fn start_agent(home: &Layout) -> Result<Child> {
+pub(crate) fn start_agent(home: &Layout) -> Result<Child> {
     let error_file = home.error_file("agent");
     let errors = File::create(&error_file).with_context(|| format!("create {}", error_file.display()))?;
     let mut command = Command::new(installation::program(home));
