@@ -5,20 +5,16 @@
 //!
 //! Invariant: a request that may have committed anything is never reported as cancelled.
 
-use std::convert::Infallible;
 use std::io::{self, ErrorKind, Read, Write};
-use std::ops::Range;
 use std::time::SystemTime;
 
-use crate::conversation::{Conversation, Phase};
+use crate::conversation::Phase;
 use crate::detached_session::DetachedSession;
-use crate::layout::{Area, head_at};
 use crate::message;
+use crate::private_channel::PrivateChannel;
 use crate::session::{Change, Topic};
-use crate::shared_state::{Answer, Channel, SharedState, Verdict};
+use crate::shared_state::{Answer, SharedState, Verdict};
 
-/// Room in the journal for the entries that drop the unnamed statement and the seed.
-const JOURNAL_SLACK_BYTES: usize = 64;
 const READ_BYTES: usize = 8 << 10;
 
 /// What a cancellation waits for.
@@ -57,17 +53,7 @@ impl<S: Read + Write> Cancellation<S> {
         if may_have_committed || !left.outlook().can_move() {
             return None;
         }
-        let memory = vec![0; Area::Journal(false).range().start + left.journal.written + JOURNAL_SLACK_BYTES];
-        let mut channel = PrivateChannel {
-            memory,
-            socket,
-            attempts: left.attempts,
-        };
-        let Ok(()) = detached_session.unpack::<Infallible>(&[], |at, bytes| {
-            channel.tail(at)[..bytes.len()].copy_from_slice(bytes);
-            Ok(())
-        });
-        let mut shared_state = SharedState::take_up(channel, left);
+        let mut shared_state = SharedState::take_up(PrivateChannel::new(detached_session, &left, socket), left);
         if matches!(shared_state.resume(Verdict::Unknown).answer, Answer::Error(_)) {
             // The interrupted request may have drawn numbers that must not come again.
             shared_state.note(Change::Clear(Topic::Random));
@@ -119,21 +105,8 @@ impl<S: Read + Write> Cancellation<S> {
 
     /// The session as the next backend gets it.
     pub fn finish(self) -> DetachedSession {
-        let (conversation, mut channel) = (*self.shared_state.conversation(), self.shared_state.into_channel());
-        // This was no backend's attempt at the request.
-        let attempts = conversation.attempts.min(channel.attempts);
-        let at = head_at(usize::from(channel.memory[0] & 1));
-        let head = channel.tail(at).first_chunk_mut();
-        Conversation {
-            attempts,
-            ..conversation
-        }
-        .write_head(head.expect("the memory begins with the heads"));
-        let Ok(detached_session) = DetachedSession::pack::<Infallible>(|at, bytes| {
-            bytes.copy_from_slice(&channel.tail(at)[..bytes.len()]);
-            Ok(())
-        });
-        detached_session
+        let conversation = *self.shared_state.conversation();
+        self.shared_state.into_channel().pack(conversation)
     }
 
     /// Drops the next bytes that a backend would get. `false`: there are none yet.
@@ -147,44 +120,5 @@ impl<S: Read + Write> Cancellation<S> {
     fn say(&mut self, kind: u8, body: &[u8]) {
         assert!(self.shared_state.put(kind, body, &mut 0), "the outbox is empty");
         self.shared_state.release();
-    }
-}
-
-/// A shared state that ends with its process. So nothing has to be published, and the two journals can share their memory.
-struct PrivateChannel<S> {
-    memory: Vec<u8>,
-    socket: S,
-    /// As the last backend has left them.
-    attempts: u8,
-}
-
-impl<S> PrivateChannel<S> {
-    /// The memory from this offset of a shared state on.
-    fn tail(&mut self, at: usize) -> &mut [u8] {
-        let [first, second] = [false, true].map(|is_second| Area::Journal(is_second).range().start);
-        &mut self.memory[at.checked_sub(second).map_or(at, |within| first + within)..]
-    }
-}
-
-impl<S: Read + Write> Channel for PrivateChannel<S> {
-    fn area(&mut self, area: Area) -> &mut [u8] {
-        match area {
-            Area::Journal(_) => self.tail(area.range().start),
-            _ => &mut self.memory[area.range()],
-        }
-    }
-
-    fn publish(&mut self, _: &Conversation) {}
-
-    fn receive(&mut self, area: Area, into: Range<usize>) -> io::Result<usize> {
-        self.socket.read(&mut self.memory[area.range()][into])
-    }
-
-    fn send(&mut self, from: Range<usize>) -> io::Result<usize> {
-        self.socket.write(&self.memory[Area::Outbox.range()][from])
-    }
-
-    fn send_record(&mut self, rest: &[u8]) -> io::Result<usize> {
-        self.socket.write(rest)
     }
 }

@@ -1,5 +1,6 @@
 //! How far a client and its backend are: the small value that the backend publishes after each step.
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use crate::fixed::{Fixed, fixed_fields, fixed_variants};
@@ -169,6 +170,12 @@ pub struct Conversation {
     pub seen: u64,
     /// Whether backends wait for the client's next request, for each [`Wait`](crate::Wait).
     pub patience: [Patience; 2],
+    /// All bytes that the session has taken from its sockets.
+    pub received_total: u64,
+    /// All bytes that it has written to them.
+    pub(crate) sent_total: u64,
+    /// How often the journal was compacted. Between two compactions its released part only grows.
+    pub(crate) compactions_count: u32,
 }
 
 fixed_variants! { Block { 0 => None, 1 => Open, 2 => Failed } }
@@ -196,7 +203,7 @@ fixed_fields! {
         identity: Identity, idle_timeout_ms: u32, idle_since_ms: u64, has_oversized_unnamed: bool, phase: Phase, handed: usize,
         received: usize, unhanded: usize, sent: usize, outbox: Written, records: Records, journal: Written, is_second_journal: bool,
         session_bytes: u32, block: Block, request: Option<Request>, pins: u16, attempts: u8, volume: [u8; 16], seen: u64,
-        has_preload_pin: bool, patience: [Patience; 2],
+        has_preload_pin: bool, patience: [Patience; 2], received_total: u64, sent_total: u64, compactions_count: u32,
     }
 }
 
@@ -228,6 +235,8 @@ impl Conversation {
 
     /// Adds what the kernel has counted since this was published.
     pub fn with_counts(mut self, received: usize, sent: usize) -> Conversation {
+        self.received_total += received as u64;
+        self.sent_total += sent as u64;
         if self.records.is_used {
             self.records.received += received as u32;
             self.records.sent += sent as u32;
@@ -272,6 +281,12 @@ impl Conversation {
             outbox,
             part(self.journal_area(), 0, self.journal.written),
         ]
+    }
+
+    /// The same as ranges. The journal is the last one.
+    pub(crate) fn parts(&self) -> [Range<usize>; 4] {
+        self.needed()
+            .map(|[start, end]| u32::from_le_bytes(start) as usize..u32::from_le_bytes(end) as usize)
     }
 
     /// What becomes of the client if its backend ends now.
@@ -361,6 +376,19 @@ impl Conversation {
     #[inline]
     pub(crate) fn journal_area(&self) -> Area {
         Area::Journal(self.is_second_journal)
+    }
+
+    /// Whether all positions are in order and within their areas, for a value that this process has not computed.
+    pub(crate) fn is_consistent(&self) -> bool {
+        [self.needed_from(), self.handed, self.received, BOX_BYTES].is_sorted()
+            && [self.sent, self.outbox.released, self.outbox.written, BOX_BYTES].is_sorted()
+            && [self.records.opened, self.records.received, BOX_BYTES as u32].is_sorted()
+            && [
+                self.journal.released,
+                self.journal.written,
+                self.journal_area().range().len(),
+            ]
+            .is_sorted()
     }
 
     #[inline]

@@ -2,14 +2,17 @@
 //!
 //! A shared state is its backend's, which maps it once: mapping one for each client would cost more than a short transaction.
 
+use std::io;
+
 use crate::heads::Heads;
-use crate::layout::HEADS_BYTES;
+use crate::layout::{BOX_BYTES, HEADS_BYTES};
 
 /// See the module. The default is that of a client that has had no backend yet.
+#[derive(Clone)]
 pub struct DetachedSession {
-    heads: Box<Heads>,
+    pub(crate) heads: Box<Heads>,
     /// What stood at [`Heads::needed`], one part after the other.
-    needed: Vec<u8>,
+    pub(crate) needed: Vec<u8>,
 }
 
 impl Default for DetachedSession {
@@ -45,6 +48,42 @@ impl DetachedSession {
             at += part.len();
         }
         Ok(())
+    }
+
+    /// Fills a buffer with what stood at this place of the shared state. Fails for bytes that no backend needs.
+    pub fn read_at(&self, at: usize, into: &mut [u8]) -> io::Result<()> {
+        let mut found = self.heads.0.get(at..);
+        let mut rest = &self.needed[..];
+        for part in self.heads.needed() {
+            if part.contains(&at) {
+                found = Some(&rest[at - part.start..part.len()]);
+            }
+            rest = &rest[part.len()..];
+        }
+        io::Read::read_exact(&mut found.unwrap_or_default(), into)
+    }
+
+    /// Adds bytes that were taken from the client's socket, and that no backend has seen. `false`: they do not fit, and nothing changes.
+    pub fn push_input(&mut self, input: &[u8]) -> bool {
+        let Some(before) = self.heads.conversation().filter(|_| input.len() <= BOX_BYTES) else {
+            return false;
+        };
+        let after = before.with_counts(input.len(), 0);
+        if !after.is_consistent() {
+            return false;
+        }
+        let mut needed = Vec::new();
+        for (part, added) in before.parts().into_iter().zip([input, &[], &[], &[]]) {
+            let at = needed.len();
+            needed.resize(at + part.len(), 0);
+            if self.read_at(part.start, &mut needed[at..]).is_err() {
+                return false;
+            }
+            needed.extend_from_slice(added);
+        }
+        self.needed = needed;
+        self.heads.set_conversation(&after);
+        true
     }
 
     /// They tell how the client stands.

@@ -15,6 +15,7 @@ use crate::record::{self, Alert, CONTENT_BYTES_MAX, Content, Number, Secrets};
 pub const GOODBYE_BYTES_MAX: usize = 32;
 
 /// The first bytes of a shared state.
+#[derive(Clone)]
 pub struct Heads(pub [u8; HEADS_BYTES]);
 
 impl Heads {
@@ -86,6 +87,12 @@ impl Heads {
         let parts = (NEEDED_AT..).step_by(8).zip(counted);
         let parts = parts.map(|(at, counted)| self.word(at)..SHARED_STATE_BYTES.min(self.word(at + 4) + counted));
         parts.filter(|part| !part.is_empty())
+    }
+
+    /// Replaces the conversation of a detached session.
+    pub(crate) fn set_conversation(&mut self, conversation: &Conversation) {
+        let at = head_at(usize::from(self.0[0] & 1));
+        conversation.write_head(self.0[at..].first_chunk_mut().expect("both heads are whole"));
     }
 
     fn word(&self, at: usize) -> usize {

@@ -11,20 +11,25 @@
 //!   came through.
 
 mod cancellation;
+mod checkpoint;
 mod conversation;
 mod detached_session;
+mod encoding;
 pub mod fields;
 mod fixed;
 mod heads;
+mod interruption;
 pub mod layout;
 pub mod message;
 mod outlook;
 mod patience;
+mod private_channel;
 pub mod record;
 mod session;
 mod shared_state;
 
 pub use cancellation::{Cancellation, Progress};
+pub use checkpoint::{Capture, Checkpoints};
 pub use conversation::{Block, Commit, Completion, Conversation, Identity, Rest};
 pub use detached_session::DetachedSession;
 pub use heads::{GOODBYE_BYTES_MAX, Heads};

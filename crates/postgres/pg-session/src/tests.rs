@@ -2,6 +2,7 @@
 
 mod detached;
 mod encryption;
+mod hosts;
 mod world;
 
 use std::collections::BTreeSet;

@@ -79,6 +79,7 @@ impl<B: Channel> SharedState<B> {
         let at = self.conversation.received;
         let count = self.channel.receive(Area::Inbox, at..at + RECEIVE_BYTES)?;
         self.conversation.received += count;
+        self.conversation.received_total += count as u64;
         Ok(count)
     }
 

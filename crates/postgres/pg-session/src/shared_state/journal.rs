@@ -61,6 +61,7 @@ impl<B: Channel> SharedState<B> {
             let conversation = &mut self.conversation;
             conversation.session_bytes = journal.len() as u32;
             conversation.is_second_journal ^= true;
+            conversation.compactions_count = conversation.compactions_count.wrapping_add(1);
             conversation.journal.written = journal.len();
             self.channel.area(conversation.journal_area())[..journal.len()].copy_from_slice(&journal);
             conversation.set_pin(

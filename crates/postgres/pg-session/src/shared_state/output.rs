@@ -67,7 +67,8 @@ impl<B: Channel> SharedState<B> {
                 Some(_) => self.send_data()?,
                 None => self
                     .channel
-                    .send(self.conversation.sent..self.conversation.outbox.released)?,
+                    .send(self.conversation.sent..self.conversation.outbox.released)
+                    .inspect(|count| self.conversation.sent_total += *count as u64)?,
             };
             let conversation = &mut self.conversation;
             conversation.sent += count;

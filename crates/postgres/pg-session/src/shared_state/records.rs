@@ -148,6 +148,7 @@ impl<B: Channel> SharedState<B> {
             .channel
             .receive(Area::Records, at..BOX_BYTES.min(at + RECORD_BYTES_MAX))?;
         self.conversation.records.received += count as u32;
+        self.conversation.received_total += count as u64;
         Ok(count)
     }
 
@@ -183,7 +184,9 @@ impl<B: Channel> SharedState<B> {
             self.conversation.check();
             self.channel.publish(&self.conversation);
             let records = &mut self.conversation.records;
-            records.sent += self.channel.send_record(&keys.record[records.sent as usize..])? as u32;
+            let count = self.channel.send_record(&keys.record[records.sent as usize..])?;
+            records.sent += count as u32;
+            self.conversation.sent_total += count as u64;
         }
         let records = &mut self.conversation.records;
         (records.at_hand, records.sent) = (None, 0);
