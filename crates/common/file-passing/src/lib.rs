@@ -2,6 +2,8 @@
 //!
 //! Invariant: no program that the receiver starts inherits such a file.
 
+pub mod relayed;
+
 use std::io::{IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

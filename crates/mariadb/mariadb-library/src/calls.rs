@@ -48,6 +48,7 @@ next! {
     fn mmap64(at: *mut c_void, length: usize, rights: c_int, flags: c_int, handle: c_int, offset: i64) -> *mut c_void;
     fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize;
     fn listen(socket: c_int, backlog: c_int) -> c_int;
+    fn getpeername(socket: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int;
     fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int;
 }
 

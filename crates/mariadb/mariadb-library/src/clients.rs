@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
 use mariadb_messages::socket;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt};
 
 use crate::calls::{self, errno_of, told};
 use crate::handles::{Handle, Login};
@@ -152,9 +152,40 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     // the bell's.
     unsafe {
         calls::close(accepted);
-        libc::getpeername(waiting.client.as_raw_fd(), address, length);
+        client_address(waiting.client.as_raw_fd(), address, length);
     }
     told(admit(waiting, flags).map_err(|error| errno_of(&error)), -1)
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn getpeername(socket: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
+    // SAFETY: the arguments are the caller's, and the socket of a client is open.
+    unsafe {
+        match Handle::of(socket) {
+            Some(Handle::Client(..)) => client_address(socket, address, length),
+            _ => calls::getpeername(socket, address, length),
+        }
+    }
+}
+
+/// As `getpeername`, but a client of another host has its own address and not that of its relay.
+///
+/// # Safety
+/// As for that function. `socket` must be open, and must have come from the endpoint.
+unsafe fn client_address(socket: c_int, address: *mut sockaddr, length: *mut socklen_t) -> c_int {
+    // SAFETY: the caller has room for `length` bytes, and no more are written.
+    unsafe {
+        let client = file_passing::relayed::client_address(BorrowedFd::borrow_raw(socket));
+        let Some(client) = client
+            .filter(|_| !address.is_null() && !length.is_null())
+            .map(SocketAddrAny::from)
+        else {
+            return calls::getpeername(socket, address, length);
+        };
+        let count = length.replace(client.addr_len()).min(client.addr_len());
+        std::ptr::copy_nonoverlapping(client.as_ptr().cast::<u8>(), address.cast(), count as usize);
+    }
+    0
 }
 
 fn before_first_client() {

@@ -33,6 +33,7 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
         }
         builtin_hba::stop_watching();
         if is_authenticated {
+            handover::refuse_foreign_trust();
             shipper_login::admit(port.cast());
             physical_backups::refuse_foreign_replication();
         }

@@ -17,13 +17,19 @@ use libc::{sockaddr, socklen_t};
 use pgrx::{pg_guard, pg_sys};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
-use rustix::net::SocketAddrAny;
 use wire_format::handover::{Call, Ends};
 
 use crate::server::self_check;
 use crate::server::timeouts::AuthenticationTimeout;
-use crate::session::client_socket::{self, Port};
+use crate::session::client_socket::{self, Port, store_address};
 use crate::session::endpoint;
+
+static IS_FOREIGN_LOOPBACK: AtomicBool = AtomicBool::new(false);
+
+/// Whether the client has a loopback address on another host.
+pub fn is_foreign_loopback() -> bool {
+    IS_FOREIGN_LOOPBACK.load(Ordering::Relaxed)
+}
 
 /// In the postmaster.
 pub fn install() {
@@ -76,8 +82,12 @@ fn replace_addresses(port: &mut Port) {
     };
     match found {
         Ok(Some([client, endpoint])) => {
-            store(client, &mut port.raddr);
-            return store(endpoint, &mut port.laddr);
+            IS_FOREIGN_LOOPBACK.store(
+                client.ip().is_loopback() && !endpoint.ip().is_loopback(),
+                Ordering::Relaxed,
+            );
+            store_address(client, &mut port.raddr);
+            return store_address(endpoint, &mut port.laddr);
         }
         Ok(None) => {}
         Err(error) => pgrx::log!("borealis: could not get the client's address from the endpoint: {error}"),
@@ -104,17 +114,4 @@ fn ask(connection: &TcpStream, ends: Ends) -> io::Result<Option<[SocketAddr; 2]>
     let (client, endpoint) = answer.split_once(' ').ok_or(io::ErrorKind::NotFound)?;
     let parse = |text: &str| text.parse().map_err(io::Error::other);
     Ok(Some([parse(client)?, parse(endpoint)?]))
-}
-
-fn store(address: SocketAddr, into: &mut pg_sys::SockAddr) {
-    let address = SocketAddrAny::from(address);
-    into.salen = address.addr_len();
-    // SAFETY: the source has this many bytes, and a `sockaddr_storage` has room for any address.
-    unsafe {
-        std::ptr::copy_nonoverlapping(
-            address.as_ptr().cast::<u8>(),
-            (&raw mut into.addr).cast(),
-            into.salen as usize,
-        )
-    };
 }

@@ -6,12 +6,13 @@ use std::ffi::{CString, c_char, c_int, c_void};
 use std::fs::File;
 use std::io;
 use std::mem::ManuallyDrop;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use pgrx::pg_sys;
+use rustix::net::SocketAddrAny;
 use wire_format::handover::Ends;
 
 use crate::server::{errors, process};
@@ -162,6 +163,13 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
         address_of(&mut (*port).raddr, |address, length| {
             libc::getpeername(socket, address, length)
         });
+        // A client of another host has a Unix socket. The local address says so, and PostgreSQL then sets no TCP options.
+        let relayed = is_relayed()
+            .then(|| file_passing::relayed::client_address(client))
+            .flatten();
+        if let Some(address) = relayed {
+            store_address(address, &mut (*port).raddr);
+        }
         // `pg_stat_activity` has it once the backend has begun, and readers try again while the count is odd.
         if let Some(shown) = pg_sys::MyBEEntry
             .as_mut()
@@ -173,7 +181,7 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
             count.fetch_add(1, Ordering::SeqCst);
         }
         // A client that is gone already is found out about with the first message.
-        if let Ok(peer) = stream.peer_addr() {
+        if let Some(peer) = relayed.or_else(|| stream.peer_addr().ok()) {
             if HAS_OWN_TEXTS.swap(true, Ordering::Relaxed) {
                 [(*port).remote_host, (*port).remote_port]
                     .into_iter()
@@ -185,6 +193,13 @@ pub fn take_next(client: BorrowedFd<'_>) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether the client that the proxy has attached is on a Unix socket, because it is connected to another host.
+pub fn is_relayed() -> bool {
+    // SAFETY: a plain variable of this process, which points to its `Port` if it has one.
+    let port = unsafe { pg_sys::MyProcPort.cast::<Port>().as_ref() };
+    port.is_some_and(|port| c_int::from(port.laddr.addr.ss_family) == libc::AF_UNIX)
 }
 
 /// The settings that PostgreSQL made for the other socket.
@@ -214,6 +229,20 @@ fn address_of(into: &mut pg_sys::SockAddr, ask: impl FnOnce(*mut libc::sockaddr,
     if ask((&raw mut into.addr).cast(), &raw mut length) == 0 {
         into.salen = length;
     }
+}
+
+/// Converts an address to PostgreSQL's form.
+pub fn store_address(address: SocketAddr, into: &mut pg_sys::SockAddr) {
+    let address = SocketAddrAny::from(address);
+    into.salen = address.addr_len();
+    // SAFETY: the source has this many bytes, and a `sockaddr_storage` has room for any address.
+    unsafe {
+        std::ptr::copy_nonoverlapping(
+            address.as_ptr().cast::<u8>(),
+            (&raw mut into.addr).cast(),
+            into.salen as usize,
+        )
+    };
 }
 
 /// A text that outlives all transactions.

@@ -65,6 +65,19 @@ pub fn ask_whether_returning() -> bool {
     is_returning
 }
 
+/// Ends the login of a loopback client of another host that has shown no credentials. A rule for loopback trusts only this host.
+pub fn refuse_foreign_trust() {
+    if client_address::is_foreign_loopback() && pooling::was_admitted_by_location() {
+        let code = pgrx::PgSqlErrorCode::ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION;
+        pgrx::ereport!(
+            FATAL,
+            code,
+            "borealis: trust and ident authentication do not apply to a loopback client of another host",
+            "The instance runs on another host, so the matching line of pg_hba.conf must ask for a password."
+        );
+    }
+}
+
 /// Asks the proxy for the socket of the client that has just been authenticated.
 ///
 /// # Safety

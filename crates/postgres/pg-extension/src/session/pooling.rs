@@ -43,7 +43,7 @@ use std::os::unix::net::UnixStream;
 pub use attachment::outlives_server;
 pub use channel::SharedChannel;
 pub use libraries::warn_of_unknown_libraries;
-pub use login::{keep_rules, note_own_authentication_hook};
+pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_location};
 use pg_session::{Change, SharedState, Topic};
 use pgrx::{pg_guard, pg_sys};
 pub use readmission::reserve_names;

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::ptr::null_mut;
 use std::rc::Rc;
-use std::sync::atomic::{Ordering, compiler_fence};
+use std::sync::atomic::{Ordering, fence};
 
 use pg_session::layout::{
     Area, FILE_BYTES, HEAD_BYTES, NUMBERS_AT, RECEIVED_AT, SENT_AT, SHARED_STATE_BYTES, head_at, state_behind,
@@ -187,13 +187,13 @@ impl Channel for SharedChannel {
     fn publish(&mut self, conversation: &Conversation) {
         let next = WRITTEN | !self.selector() & 1;
         let head = self.head(next);
-        // SAFETY: the head that does not count, and the mapping's first word. Others read them once this process is gone, so only
-        // the compiler could change the order.
+        // SAFETY: the head that does not count, and the mapping's first word. The proxy may read them meanwhile for a
+        // checkpoint. The fences keep the order, and cost no instruction on x86-64.
         unsafe {
             conversation.write_head(&mut *head.cast::<[u8; HEAD_BYTES]>());
-            compiler_fence(Ordering::SeqCst);
+            fence(Ordering::AcqRel);
             self.memory.cast::<u32>().write_volatile(next);
-            compiler_fence(Ordering::SeqCst);
+            fence(Ordering::AcqRel);
         }
     }
 

@@ -30,6 +30,8 @@ use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HO
 
 /// `uaTrust`, `uaPassword`, `uaMD5`, `uaSCRAM`: the methods that leave nothing behind in a process.
 const REPEATABLE_METHODS: [c_int; 4] = [2, 4, 5, 6];
+/// `uaTrust`, `uaIdent`: the methods that rely on where a client is.
+const LOCATION_METHODS: [c_int; 2] = [2, 3];
 /// Every database has it, and `caches` resets all that it keeps.
 const USUAL_LIBRARY: &[u8] = b"/plpgsql.so";
 /// PostgreSQL counts its microseconds from 2000.
@@ -98,6 +100,13 @@ pub fn note_own_authentication_hook() {
 fn port() -> *mut Port {
     // SAFETY: a plain variable of this process.
     unsafe { pg_sys::MyProcPort.cast() }
+}
+
+/// Whether the `pg_hba.conf` line that has admitted the client asks for no credentials.
+pub fn was_admitted_by_location() -> bool {
+    // SAFETY: this process's own `Port`, whose line is null or lives until the end of the login.
+    let line = unsafe { (*port()).hba.cast::<HbaLine>().as_ref() };
+    line.is_none_or(|line| LOCATION_METHODS.contains(&line.method))
 }
 
 /// The first client has passed `pg_hba.conf`, and its socket is still the endpoint's.

@@ -29,6 +29,7 @@ pub(super) fn before_restoring(name: &[u8]) {
     };
     // With a configured value, PostgreSQL has read the default when the backend started.
     if configured == 0
+        && !client_socket::is_relayed()
         && let Err(error) = set_to_kernel_default(option)
     {
         errors::die(
