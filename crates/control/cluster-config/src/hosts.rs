@@ -124,6 +124,11 @@ impl Host {
     pub fn gateway_address(&self) -> String {
         format!("{}:{}", bracketed(&self.address), self.port)
     }
+
+    /// Whether it runs a proxy for each cluster.
+    pub fn runs_proxies(&self) -> bool {
+        self.roles.contains(&HostRole::Endpoint) || self.roles.contains(&HostRole::Compute)
+    }
 }
 
 impl Hosts {

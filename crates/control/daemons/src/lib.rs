@@ -3,6 +3,8 @@
 mod etcd;
 mod heartbeat;
 pub mod members;
+mod peer_proxies;
+mod statuses;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -151,10 +153,15 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             Kind::Proxy => {
                 let config = configuration::of_proxy(layout, &cluster)?;
                 let (told, further) = watch::channel(Vec::new());
-                tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told));
-                proxy::run(config, further, metrics, stop).await?;
+                let (located, topology) = watch::channel(members::first_topology(layout, &cluster)?);
+                let (network, incoming) = peer_proxies::connect(layout, topology);
+                tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told, located));
+                proxy::run(config, further, network, incoming, metrics, stop).await?;
             }
-            Kind::Gateway => gateway::run(layout, metrics, stop).await?,
+            Kind::Gateway => {
+                tokio::task::spawn_local(peer_proxies::keep_clients(layout.clone()));
+                gateway::run(layout, metrics, stop).await?;
+            }
             Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;

@@ -1,26 +1,46 @@
-//! Who takes the clients of the reader endpoint and of the custom ones just now.
+//! Who takes the clients of the reader endpoint and of the custom ones just now, and on which hosts the instances are.
 
 use std::time::Duration;
 
-use compute::status::{InstanceState, InstanceStatus};
+use anyhow::Result;
+use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
+use control_api::membership::HostRole;
 use metadata_store::message::Instance;
-use proxy::Members;
+use proxy::{Members, Topology};
 use tokio::sync::watch;
 
+use crate::statuses::Statuses;
+use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::probe::instance_status;
 
 /// Between two looks at the cluster.
 pub const PAUSE: Duration = Duration::from_millis(100);
+/// Between two polls of an instance on another host, each of which costs a TLS connection.
+const REMOTE_PAUSE: Duration = Duration::from_millis(500);
 /// A reader that lags more gets no new clients while a fresher instance exists.
 pub const LAG_MS_MAX: u64 = 30_000;
 
+type Answer<'a> = (&'a InstanceEntry, InstanceStatus);
+
 /// Keeps the proxy informed, for ever. `falls_back`: the writer stands in while no reader is available.
-pub async fn follow(layout: Layout, falls_back: bool, told: watch::Sender<Vec<Members>>) {
+pub async fn follow(
+    layout: Layout,
+    falls_back: bool,
+    told: watch::Sender<Vec<Members>>,
+    located: watch::Sender<Option<Topology>>,
+) {
+    let mut statuses = Statuses::default();
     loop {
-        match Cluster::load(&layout) {
-            Ok(cluster) => {
-                let now = of(&layout, &cluster, falls_back).await;
+        match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
+            Ok((cluster, hosts)) => {
+                let answers = match &hosts {
+                    Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
+                    None => ask_all(&layout, &cluster).await,
+                };
+                let now = hosts.as_ref().map(|hosts| topology(&cluster, hosts, &answers));
+                located.send_if_modified(|known| std::mem::replace(known, now) != *known);
+                let now = of(&cluster, hosts.as_ref(), &answers, falls_back);
                 told.send_if_modified(|known| std::mem::replace(known, now) != *known);
             }
             Err(error) => tracing::debug!("proxy.members: the last ones stand: {error:#}"),
@@ -29,7 +49,59 @@ pub async fn follow(layout: Layout, falls_back: bool, told: watch::Sender<Vec<Me
     }
 }
 
-async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members> {
+/// What the files say, before any instance has answered.
+pub(crate) fn first_topology(layout: &Layout, cluster: &Cluster) -> Result<Option<Topology>> {
+    Ok(Hosts::load(layout)?.map(|hosts| topology(cluster, &hosts, &[])))
+}
+
+fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topology {
+    let is_local = |entry: &InstanceEntry| hosts::is_local(Some(hosts), &entry.host);
+    let peers = hosts.others().filter(|(_, host)| host.runs_proxies());
+    let remote = cluster.instances.iter().filter(|entry| !is_local(entry));
+    let writers = answers.iter().filter(|(_, status)| status.role == Some(Role::Writer));
+    let latest = writers.max_by_key(|(_, status)| status.epoch);
+    Topology {
+        has_endpoint_role: hosts.has_role(HostRole::Endpoint),
+        peers: peers.map(|(name, _)| name.clone()).collect(),
+        remote_instances: remote
+            .map(|entry| (entry.name.clone(), hosts::name_of(&entry.host).to_owned()))
+            .collect(),
+        latest_writer: latest.and_then(|(entry, status)| Some((status.epoch?, instance(entry, Some(hosts))))),
+        has_working_writer: latest.is_some_and(|(entry, status)| {
+            is_local(entry) && status.quorum.write == Quorum::Ok && status.holds_lease != Some(false)
+        }),
+    }
+}
+
+/// The port of an instance on another host means nothing here, so its host stands for its address.
+fn instance(entry: &InstanceEntry, hosts: Option<&Hosts>) -> Instance {
+    Instance {
+        name: entry.name.clone(),
+        address: match hosts::is_local(hosts, &entry.host) {
+            true => format!("127.0.0.1:{}", entry.port),
+            false => hosts::name_of(&entry.host).to_owned(),
+        },
+    }
+}
+
+fn latest_answers<'a>(
+    layout: &Layout,
+    cluster: &'a Cluster,
+    hosts: &Hosts,
+    statuses: &mut Statuses,
+) -> Vec<Answer<'a>> {
+    let entries = cluster.instances.iter().filter(|entry| !entry.retired);
+    let wanted = entries
+        .clone()
+        .map(|entry| match hosts::is_local(Some(hosts), &entry.host) {
+            true => (entry.name.clone(), PAUSE),
+            false => (entry.name.clone(), REMOTE_PAUSE),
+        });
+    let latest = entries.zip(statuses.latest(layout, wanted.collect()));
+    latest.filter_map(|(entry, status)| Some((entry, status?))).collect()
+}
+
+async fn ask_all<'a>(layout: &Layout, cluster: &'a Cluster) -> Vec<Answer<'a>> {
     if cluster.reader_port.is_none() && cluster.endpoints.is_empty() {
         return Vec::new();
     }
@@ -50,17 +122,16 @@ async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members
             answers.push((entry, status));
         }
     }
-    let available = eligible(&answers);
+    answers
+}
+
+fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_back: bool) -> Vec<Members> {
+    let available = eligible(answers);
     let members = |port: u16, is_member: &dyn Fn(&InstanceEntry) -> bool| {
         let chosen = available.iter().filter(|entry| is_member(entry));
         Members {
             listen: format!("127.0.0.1:{port}"),
-            available: chosen
-                .map(|entry| Instance {
-                    name: entry.name.clone(),
-                    address: format!("127.0.0.1:{}", entry.port),
-                })
-                .collect(),
+            available: chosen.map(|entry| instance(entry, hosts)).collect(),
         }
     };
     let takes_writer = falls_back && !available.iter().any(|entry| entry.reader);
@@ -75,10 +146,11 @@ async fn of(layout: &Layout, cluster: &Cluster, falls_back: bool) -> Vec<Members
 }
 
 /// The instances that may get new clients. If none is fresh, those that have lost their writer keep reads available.
-fn eligible<'a>(answers: &[(&'a InstanceEntry, InstanceStatus)]) -> Vec<&'a InstanceEntry> {
+fn eligible<'a>(answers: &[Answer<'a>]) -> Vec<&'a InstanceEntry> {
     let (mut fresh, mut without_writer) = (Vec::new(), Vec::new());
     for (entry, status) in answers {
-        let is_available = status.state == InstanceState::Available;
+        // A writer without its lease answers no statement.
+        let is_available = status.state == InstanceState::Available && status.holds_lease != Some(false);
         // Only a writer has no lag. A reader that was named the writer serves reads until it has opened the volume.
         if is_available && status.lag_ms.is_none_or(|lag| lag <= LAG_MS_MAX) {
             fresh.push(*entry);

@@ -85,6 +85,7 @@ fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 /// The listening sockets of one endpoint.
 pub(crate) struct Listeners {
     sockets: Vec<TcpListener>,
+    loopback: IpAddr,
     pub(crate) port: u16,
 }
 
@@ -98,13 +99,34 @@ impl Listeners {
         let sockets = access.bind(address)?.into_iter().map(TcpListener::from_std);
         Ok(Listeners {
             sockets: sockets.collect::<io::Result<_>>().map_err(failed)?,
+            loopback: address.ip(),
             port: address.port(),
         })
     }
 
+    /// Listens on the addresses of `access`, or on loopback alone. A socket that stays keeps the connections in its backlog.
+    pub(crate) fn set_public(&mut self, access: &Access, is_public: bool) -> io::Result<()> {
+        let mut missing = if is_public {
+            access.addresses(self.loopback)
+        } else {
+            vec![self.loopback]
+        };
+        self.sockets.retain(|socket| {
+            let own = socket.local_addr().map(|address| address.ip()).ok();
+            missing.extract_if(.., |address| Some(*address) == own).count() != 0
+        });
+        for address in missing {
+            self.sockets
+                .push(TcpListener::from_std(listen(SocketAddr::new(address, self.port))?)?);
+        }
+        Ok(())
+    }
+
     /// The sockets take turns, so that a busy one does not hide the others. Cancel-safe.
     pub(crate) async fn accept(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
-        self.sockets.rotate_left(1);
+        if !self.sockets.is_empty() {
+            self.sockets.rotate_left(1);
+        }
         std::future::poll_fn(|context| {
             let mut polled = self.sockets.iter().map(|socket| socket.poll_accept(context));
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)

@@ -1,14 +1,16 @@
 //! One client, from its first message to its end.
 
+mod arrivals;
 mod attachment;
+mod cancel;
 mod detached;
+mod forwarding;
 mod multiplexing;
 mod mysql;
 mod remote;
 mod routing;
 
 use std::borrow::Borrow;
-use std::collections::HashSet;
 use std::convert::Infallible;
 use std::io;
 use std::os::fd::AsFd;
@@ -17,7 +19,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use pg_session::DetachedSession;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -28,6 +29,9 @@ use crate::access::Access;
 use crate::backend::{Backend, First};
 use crate::doorway::{Doorway, Place, STILL_LIMIT};
 use crate::handover::{Handovers, Introduced, Login, Wanted};
+use crate::hosts::mirror::Portable;
+use crate::hosts::peers::Peers;
+use crate::hosts::relay::Relayed;
 use crate::lock::locked;
 use crate::logins::Logins;
 use crate::metrics::{CUT, HANDED_OVER, HOLD_SECONDS, Reason, TO_FREE_BACKENDS, refused};
@@ -37,9 +41,11 @@ use crate::pool::{PoolSlot, Pools};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::postmaster::Postmasters;
 use crate::shared_state_file::SharedStateFile;
+use crate::shutdown::Shutdown;
 use crate::spread::Spread;
 use crate::startup::{self, ACCEPTED, DECLINED, Startup, StartupError};
-use attachment::Attached;
+use attachment::{Attached, Next};
+use forwarding::Remote;
 use routing::{Found, Refusal, RouteRequest, Routed};
 
 /// How long a client may take for a message with which it begins, as PostgreSQL's `authentication_timeout`.
@@ -49,9 +55,6 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Only a new process tells whether PostgreSQL encrypts. While free backends let clients in, its no stands for so long.
 const DECLINE_TERM: Duration = Duration::from_millis(100);
-
-/// How long one instance may take for a request to cancel a query.
-const CANCEL_LIMIT: Duration = Duration::from_secs(1);
 
 /// What clients speak.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -66,6 +69,10 @@ pub enum Protocol {
 /// What the endpoint's clients share.
 pub(crate) struct Endpoint {
     pub(crate) protocol: Protocol,
+    /// It is the same on all hosts.
+    pub(crate) port: u16,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) writer: watch::Receiver<Option<Instance>>,
     /// `None`: it is the cluster endpoint, whose clients go to the writer.
     pub(crate) spread: Option<Spread>,
@@ -97,31 +104,91 @@ enum Beginning<'a> {
     Encrypted(Place<'a>),
 }
 
+/// What has become of a new client on this host.
+enum Admission {
+    /// `None`: it was served to its end.
+    Local(Option<Box<(Attached, PooledSession)>>),
+    /// It waits for the answer to this message.
+    Remote(TcpStream, Startup, Box<Remote>),
+}
+
+impl Admission {
+    fn local(session: Option<(Attached, PooledSession)>) -> Admission {
+        Admission::Local(session.map(Box::new))
+    }
+
+    /// For a client of another host, whose proxy routes this message again.
+    fn returned(startup: &Startup) -> Admission {
+        startup
+            .relayed()
+            .expect("only such a client returns")
+            .give_back(startup.message().to_vec());
+        Admission::Local(None)
+    }
+}
+
 impl Endpoint {
     /// Serves a client to its end. One without a place may cancel a query, and is refused otherwise.
-    pub(crate) async fn serve(&self, client: TcpStream, has_place: bool) -> Result<(), StartupError> {
+    pub(crate) fn serve(&self, client: TcpStream, has_place: bool) -> impl Future<Output = Result<(), StartupError>> {
+        self.serve_from(client, has_place, None)
+    }
+
+    async fn serve_from(
+        &self,
+        client: TcpStream,
+        has_place: bool,
+        relayed: Option<&Arc<Relayed>>,
+    ) -> Result<(), StartupError> {
         if self.protocol == Protocol::Mysql {
-            return Ok(Box::pin(self.serve_mysql(client, has_place)).await?);
+            return Ok(Box::pin(self.serve_mysql(client, has_place, relayed.map(Arc::as_ref))).await?);
         }
         // A client that was let in keeps no memory of that.
-        match Box::pin(self.admit(client, has_place)).await? {
-            Some((attached, pooled)) => self.watch(attached, pooled).await,
+        match Box::pin(self.begin(client, has_place, relayed)).await? {
+            Some((next, pooled)) => self.watch(next, pooled).await,
             None => Ok(()),
         }
     }
 
-    /// Serves it until it is attached, or else to its end.
-    async fn admit(
+    /// Serves it until this host has its session, or else to its end.
+    async fn begin(
         &self,
         mut client: TcpStream,
         has_place: bool,
-    ) -> Result<Option<(Attached, PooledSession)>, StartupError> {
-        client.set_nodelay(true)?;
-        // As PostgreSQL does, who may get this very socket.
-        rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
-        let Some(mut startup) = self.first_message(&mut client).await? else {
+        relayed: Option<&Arc<Relayed>>,
+    ) -> Result<Option<(Next, PooledSession)>, StartupError> {
+        if relayed.is_none() {
+            client.set_nodelay(true)?;
+            // As PostgreSQL does, who may get this very socket.
+            rustix::net::sockopt::set_socket_keepalive(&client, true).map_err(io::Error::from)?;
+        }
+        let Some(mut startup) = self.first_message(&mut client, relayed).await? else {
             return Ok(None);
         };
+        loop {
+            let (mut waiting, first, remote) = match Box::pin(self.admit(client, startup, has_place)).await? {
+                Admission::Local(session) => return Ok(session.map(|both| (Next::Attached(both.0), both.1))),
+                Admission::Remote(client, first, remote) => (client, first, remote),
+            };
+            // The instance's proxy counts the login from here on.
+            if let Some(login) = first.login() {
+                login.finish();
+            }
+            let (state, instance) = (Portable::New(first.message().to_vec()), remote.instance.clone());
+            startup = match Box::pin(self.forward(&mut waiting, state, *remote)).await? {
+                Some(Portable::New(message)) => Startup::read_any(&mut &message[..]).await?,
+                returned => return Ok(self.take_back(waiting, returned, instance)?),
+            };
+            (client, startup.origin) = (waiting, first.origin);
+        }
+    }
+
+    /// Serves it until it is attached or is to be forwarded, or else to its end.
+    async fn admit(
+        &self,
+        mut client: TcpStream,
+        mut startup: Startup,
+        has_place: bool,
+    ) -> Result<Admission, StartupError> {
         let (mut declined, mut declined_at, mut held) = (None, None, Duration::ZERO);
         let is_answer_known = locked(&self.declines_until).is_some_and(|until| Instant::now() < until);
         if startup.asks_for_encryption() && has_place && !is_answer_known {
@@ -129,6 +196,8 @@ impl Endpoint {
             // PostgreSQL's answer is the endpoint's.
             let mut routed = match self.hold(&client, &startup, None, &mut held).await? {
                 Found::New(routed) => routed,
+                Found::Remote(remote) => return Ok(Admission::Remote(client, startup, remote)),
+                Found::Elsewhere => return Ok(Admission::returned(&startup)),
                 Found::Nothing(refusal) => return self.refuse(client, &startup, refusal).await,
                 Found::Free(..) | Found::Invited(..) | Found::Offered(..) => {
                     unreachable!("it has asked for no pool slot")
@@ -137,7 +206,10 @@ impl Endpoint {
             let answered = |word| matches!(&routed.first, First::Answered(answer) if answer == word);
             self.encrypts.store(answered(ACCEPTED), Ordering::Relaxed);
             if !answered(DECLINED) {
-                return self.connect(routed, client, Beginning::Encrypted(place), held).await;
+                return self
+                    .connect(routed, client, Beginning::Encrypted(place), held)
+                    .await
+                    .map(Admission::local);
             }
             drop(place);
             declined_at = Some(Instant::now());
@@ -154,21 +226,26 @@ impl Endpoint {
         // Before version 17, libpq sends its cancel requests without TLS.
         if startup.is_cancel() {
             if self.cancel_pooled(&startup).await {
-                return Ok(None);
+                return Ok(Admission::Local(None));
             }
             // The request starts a PostgreSQL process, as a login does.
             if let Some(login) = startup.login() {
                 login.start().await;
             }
-            if self.spread.is_some() {
+            if self.spread.is_some() || self.peers.exist() {
                 self.broadcast_cancel(&startup).await;
-                return Ok(None);
+                return Ok(Admission::Local(None));
             }
         } else if let Some(refusal) = self.plaintext_refusal(&startup) {
             return self.refuse(client, &startup, refusal).await;
         }
         match self.hold(&client, &startup, declined, &mut held).await? {
-            Found::New(routed) => self.connect(routed, client, Beginning::Plain(startup), held).await,
+            Found::New(routed) => self
+                .connect(routed, client, Beginning::Plain(startup), held)
+                .await
+                .map(Admission::local),
+            Found::Remote(remote) => Ok(Admission::Remote(client, startup, remote)),
+            Found::Elsewhere => Ok(Admission::returned(&startup)),
             Found::Offered(notes, slot, free) => {
                 if let Some(declined_at) = declined_at {
                     *locked(&self.declines_until) = Some(declined_at + DECLINE_TERM);
@@ -177,35 +254,16 @@ impl Endpoint {
                 HANDED_OVER.increment();
                 TO_FREE_BACKENDS.increment();
                 let client = client.into_std()?;
-                let pooled = self.register(notes, &client);
-                pooled.unpack(&DetachedSession::default(), &free.shared_state)?;
-                Ok(Some((Attached::to_free(client, slot, free).await, pooled)))
+                let pooled = self.register(notes, client.peer_addr().ok());
+                pooled.begin(&free.shared_state)?;
+                Ok(Admission::local(Some((
+                    Attached::to_free(client, slot, free).await,
+                    pooled,
+                ))))
             }
             Found::Nothing(refusal) => self.refuse(client, &startup, refusal).await,
             Found::Free(..) | Found::Invited(..) => {
                 unreachable!("no free backend and no multiplexed group is without a fingerprint")
-            }
-        }
-    }
-
-    /// Carries out a cancel request. `false`: its key belongs to no client that the endpoint has attached.
-    async fn cancel_pooled(&self, request: &Startup) -> bool {
-        match request.cancel_key() {
-            Some(key) => self.handovers.pooled_sessions.cancel(key).await,
-            None => false,
-        }
-    }
-
-    /// Sends a cancel request to every instance that may have the session. The others ignore it.
-    async fn broadcast_cancel(&self, request: &Startup) {
-        let instances: HashSet<Instance> = match &self.spread {
-            Some(spread) => spread.available().into_iter().chain(self.postmasters.known()).collect(),
-            None => self.writer.borrow().iter().cloned().collect(),
-        };
-        for instance in instances {
-            let asked = tokio::time::timeout(CANCEL_LIMIT, self.ask(request, &instance, None)).await;
-            if !matches!(asked, Ok(Ok(_))) {
-                tracing::debug!(instance = %instance.name, "proxy.cancel: it does not answer");
             }
         }
     }
@@ -227,6 +285,8 @@ impl Endpoint {
             may_be_superuser: true,
             instance,
             declined,
+            relayed: startup.relayed().map(Arc::as_ref),
+            has_backlog: false,
         };
         let found = startup.wait_for_server(self.find(client, route_request)).await?;
         *held += began.elapsed();
@@ -298,8 +358,8 @@ impl Endpoint {
         if let Some((startup, slot)) = login {
             let Handover { key, is_superuser, .. } = wanted.handover;
             let notes = Notes::new(&startup, key, is_superuser, routed.instance.clone());
-            let (pooled, shared_state) = (self.register(notes, &client), SharedStateFile::new()?);
-            pooled.unpack(&DetachedSession::default(), &shared_state)?;
+            let (pooled, shared_state) = (self.register(notes, client.peer_addr().ok()), SharedStateFile::new()?);
+            pooled.begin(&shared_state)?;
             let login = (is_plain && startup.can_reuse_backend() && !startup.needs_negotiation()).then(|| Login {
                 startup: startup.message().clone(),
                 is_superuser,
@@ -365,13 +425,13 @@ impl Endpoint {
         mut client: TcpStream,
         startup: &Startup,
         refusal: Refusal,
-    ) -> Result<Option<(Attached, PooledSession)>, StartupError> {
+    ) -> Result<Admission, StartupError> {
         refused(refusal.reason);
         if startup.asks_for_encryption() && !self.encrypts.load(Ordering::Relaxed) {
             decline(&mut client, startup).await?;
         }
         startup::refuse(&mut client, refusal.reason.code(), &refusal.text).await?;
-        Ok(None)
+        Ok(Admission::Local(None))
     }
 }
 

@@ -5,12 +5,15 @@
 //! authenticated is attached to its backend: from then on the endpoint costs nothing. When that backend is gone, or other clients
 //! wait for it, the client gets another one; one with TLS before 1.3 is cut. Without the control process the last known writer stands, also across a restart of the
 //! proxy. Clients of MariaDB are held and cut, too, but never detached (`client/mysql.rs`).
+//!
+//! A client whose instance is on another host is forwarded to the proxy there (`hosts.rs`).
 
 mod access;
 mod backend;
 mod client;
 mod doorway;
 mod handover;
+mod hosts;
 mod lock;
 mod logins;
 pub mod metrics;
@@ -21,12 +24,18 @@ mod pooled_session;
 mod postmaster;
 mod sessions;
 mod shared_state_file;
+mod shutdown;
 mod slots;
 mod spread;
 mod startup;
+mod writer;
 
 pub use access::{Access, ListenError};
 pub use client::Protocol;
+pub use hosts::keeper;
+pub use hosts::link::Stream;
+pub use hosts::peers::{Dialling, Incoming, Network};
+pub use hosts::topology::Topology;
 pub use sessions::{ClientSession, Selection, Termination};
 pub use spread::Members;
 
@@ -34,34 +43,35 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use metadata_store::Client;
-use metadata_store::message::Instance;
 use pg_session::PinReason;
 use serde::{Deserialize, Serialize};
 use supervision::Daemon;
 use telemetry::metrics::Scrape;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::spread::Spread;
 use access::Listeners;
 use client::Endpoint;
 use handover::Handovers;
+use hosts::health;
+use hosts::peers::{Arrival, Peers};
 use logins::Logins;
-use metrics::{ACCEPTED, OPEN, PINNED, PROXY, Reason, WRITER_CHANGES, WRITER_UNKNOWN, refused};
+use metrics::{ACCEPTED, OPEN, PINNED, PROXY, READY, Reason, SILENT_PEERS, refused};
 use pool::Pools;
 use postmaster::Postmasters;
 use sessions::Sessions;
+use shutdown::Shutdown;
 use slots::Limits;
 use startup::StartupError;
+use writer::{follow_writer, remembered};
 
-/// How often the control process is asked who the writer is, while no client is held.
-const WRITER_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a connection that could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after another program had the port of an additional endpoint.
@@ -130,6 +140,10 @@ pub struct ProxyConfig {
     /// Where the writer's backends ask for their clients' sockets; without it everything passes through the proxy.
     #[serde(default)]
     pub handover_socket: Option<PathBuf>,
+    /// The port of the HTTP checks `/ready` and `/writer`; 0 turns them off. Without it only the main cluster serves them, on port 5481,
+    /// once it spans hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health_port: Option<u16>,
 }
 
 fn default_connections() -> usize {
@@ -160,15 +174,19 @@ fn default_hold() -> u64 {
 pub fn run(
     config: ProxyConfig,
     additional: watch::Receiver<Vec<Members>>,
+    network: Network,
+    incoming: mpsc::Receiver<Incoming>,
     metrics: Option<SocketAddr>,
     stop: watch::Receiver<bool>,
 ) -> Daemon<ListenError> {
-    Box::pin(serve(config, additional, metrics, stop))
+    Box::pin(serve(config, additional, network, incoming, metrics, stop))
 }
 
 async fn serve(
     config: ProxyConfig,
     additional: watch::Receiver<Vec<Members>>,
+    network: Network,
+    incoming: mpsc::Receiver<Incoming>,
     metrics: Option<SocketAddr>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), ListenError> {
@@ -177,7 +195,24 @@ async fn serve(
     let (told, writer) = watch::channel(config.writer_file.as_deref().and_then(remembered));
     let control = Client::new(&config.control_socket).of_cluster(config.cluster_key.clone());
     let asking = Arc::<Notify>::default();
-    let following = tokio::spawn(follow_writer(control, told, config.writer_file, asking.clone()));
+    let (peers, is_main) = (Peers::new(network, writer.clone()), config.cluster_key.is_none());
+    let shutdown = Shutdown::new(config.cluster_key.unwrap_or_default());
+    let monitoring = tokio::spawn(peers.clone().monitor());
+    let answering = tokio::spawn(peers.clone().serve(incoming));
+    let collecting = tokio::spawn(collect_clients(peers.clone(), shutdown.clone()));
+    let checking = tokio::spawn(health::serve(
+        config.health_port,
+        is_main,
+        config.access.clone(),
+        peers.clone(),
+    ));
+    let following = tokio::spawn(follow_writer(
+        control,
+        told,
+        config.writer_file,
+        asking.clone(),
+        peers.clone(),
+    ));
     let handovers = Arc::<Handovers>::default();
     let at_most = |limit: Option<NonZeroUsize>| limit.map_or(usize::MAX, NonZeroUsize::get);
     let limits = Limits {
@@ -192,9 +227,12 @@ async fn serve(
     let pools = config.handover_socket.as_ref().map(|_| pools);
     let handing = tokio::spawn(hand_over(handovers.clone(), config.handover_socket));
     let logins = Logins::new(config.connections_max);
-    let serve = |listener, spread| {
+    let serve = |listener: Listeners, spread| {
         let endpoint = Endpoint {
             protocol: config.protocol,
+            port: listener.port,
+            peers: peers.clone(),
+            shutdown: shutdown.clone(),
             writer: writer.clone(),
             spread,
             postmasters: Postmasters::new(config.instances.clone()),
@@ -215,14 +253,48 @@ async fn serve(
     tokio::select! {
         () = serve(listener, None) => {}
         () = serve_additional(additional, &config.access, &serve) => {}
-        never = telemetry::metrics::serve(metrics, PROXY, |scrape| count_pins(&handovers.pooled_sessions, scrape)) => match never {},
+        never = telemetry::metrics::serve(metrics, PROXY, |scrape| sample(&handovers.pooled_sessions, &peers, scrape)) => match never {},
         _ = stop.wait_for(|stop| *stop) => {}
     }
-    [following, handing, retiring].iter().for_each(JoinHandle::abort);
+    checking.abort();
+    if peers.exist() && config.protocol == Protocol::Postgresql {
+        shutdown.drain().await;
+    }
+    [following, handing, retiring, monitoring, answering, collecting]
+        .iter()
+        .for_each(JoinHandle::abort);
     Ok(())
 }
 
-fn count_pins(pooled_sessions: &Sessions, scrape: &mut Scrape) {
+/// Goes on with the clients that the previous proxy has left with the keeper.
+async fn collect_clients(peers: Arc<Peers>, shutdown: Arc<Shutdown>) {
+    if !peers.exist() {
+        return;
+    }
+    let mut deliveries = JoinSet::new();
+    let take = |deposit: keeper::Deposit| {
+        let peers = peers.clone();
+        deliveries.spawn(async move {
+            peers
+                .deliver(deposit.client.local_addr()?.port(), Arrival::Kept(deposit))
+                .await
+        });
+    };
+    let collected = keeper::collect(&peers.network.keeper_socket, &shutdown.cluster, take).await;
+    if let Some(error) = deliveries
+        .join_all()
+        .await
+        .into_iter()
+        .chain([collected])
+        .find_map(Result::err)
+    {
+        tracing::warn!(%error, "proxy.start: some clients of the previous proxy are lost");
+    }
+}
+
+fn sample(pooled_sessions: &Sessions, peers: &Peers, scrape: &mut Scrape) {
+    scrape.set(&READY, &[], u64::from(*peers.is_public.borrow()));
+    scrape.set(&SILENT_PEERS, &[], peers.silent_count() as u64);
     let clients = pooled_sessions.list(true);
     for name in PinReason::NAMES {
         let pinned = clients.iter().filter(|client| client.pin.as_deref() == Some(name));
@@ -271,13 +343,34 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
     // Addresses that are not allowed take nothing that allowed clients need.
     let (not_allowed, mut next_log) = (Arc::new(Semaphore::new(REFUSALS_MAX)), Instant::now());
     let mut rejoining = endpoint.handovers.rejoining(listener.port);
+    let (mut arrivals, mut is_public) = (
+        endpoint.peers.arrivals(listener.port),
+        endpoint.peers.is_public.subscribe(),
+    );
+    let mut listens_publicly = Some(true);
     loop {
+        // A refused connection makes every driver try its next host, which an error message does not.
+        let wanted = *is_public.borrow_and_update();
+        if listens_publicly != Some(wanted) {
+            let changed = listener.set_public(&endpoint.access, wanted).map(|()| wanted);
+            listens_publicly = changed
+                .inspect_err(|error| tracing::error!(port = listener.port, %error, "proxy.listen"))
+                .ok();
+        }
         let accepted = tokio::select! {
+            Ok(()) = is_public.changed() => continue,
+            () = tokio::time::sleep(LISTEN_PAUSE), if listens_publicly.is_none() => continue,
+            Some(arrival) = arrivals.recv() => {
+                // A client of another host has its place there.
+                let place = places.clone().try_acquire_owned().ok().filter(|_| matches!(arrival, Arrival::Kept(_)));
+                attend(&endpoint, place, |endpoint| async move { endpoint.serve_arrival(arrival).await });
+                continue;
+            }
             accepted = listener.accept() => accepted,
             Some(rejoined) = rejoining.recv() => {
                 // It is in already, with a place or without.
-                let (place, endpoint) = (places.clone().try_acquire_owned().ok(), endpoint.clone());
-                tokio::spawn(attend(place, Box::pin(async move { endpoint.rejoin(rejoined).await })));
+                let place = places.clone().try_acquire_owned().ok();
+                attend(&endpoint, place, |endpoint| async move { endpoint.rejoin(rejoined).await });
                 continue;
             }
         };
@@ -295,88 +388,42 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
                 next_log = Instant::now() + REFUSAL_LOG_PAUSE;
                 tracing::warn!(%address, "proxy.refuse: the address is not allowed");
             }
-            let endpoint = endpoint.clone();
-            let refusing = async move { endpoint.refuse_address(stream, address).await };
+            let refusing = |endpoint: Arc<Endpoint>| async move { endpoint.refuse_address(stream, address).await };
             match not_allowed.clone().try_acquire_owned() {
-                Ok(place) => drop(tokio::spawn(attend(Some(place), refusing))),
+                Ok(place) => attend(&endpoint, Some(place), refusing),
                 Err(_) => refused(Reason::NotAllowed),
             }
             continue;
         }
         let place = places.clone().try_acquire_owned().ok();
-        let (has_place, endpoint) = (place.is_some(), endpoint.clone());
+        let has_place = place.is_some();
         match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {
             None => refused(Reason::Overrun),
-            place => drop(tokio::spawn(attend(
-                place,
-                Box::pin(async move { endpoint.serve(stream, has_place).await }),
-            ))),
+            place => attend(&endpoint, place, |endpoint| async move {
+                endpoint.serve(stream, has_place).await
+            }),
         }
     }
 }
 
-/// Counts a client, and keeps its place, for as long as it is served.
-async fn attend(_place: Option<OwnedSemaphorePermit>, serving: impl Future<Output = Result<(), StartupError>>) {
-    let _counted = OPEN.hold();
-    if let Err(error) = serving.await {
-        tracing::debug!(%error, "proxy.disconnect");
-    }
+/// Serves a client in a task of its own, which counts it and keeps its place.
+fn attend<F>(endpoint: &Arc<Endpoint>, place: Option<OwnedSemaphorePermit>, serve: impl FnOnce(Arc<Endpoint>) -> F)
+where
+    F: Future<Output = Result<(), StartupError>> + Send + 'static,
+{
+    let (open, serving) = (endpoint.shutdown.count_open(), Box::pin(serve(endpoint.clone())));
+    tokio::spawn(async move {
+        let _counted = (place, open, OPEN.hold());
+        if let Err(error) = serving.await {
+            tracing::debug!(%error, "proxy.disconnect");
+        }
+    });
 }
 
 async fn hand_over(handovers: Arc<Handovers>, socket: Option<PathBuf>) {
     let Some(socket) = socket else { return };
     if let Err(error) = handovers.serve(&socket).await {
         tracing::warn!(%error, socket = %socket.display(), "proxy.handover: everything passes through the proxy");
-    }
-}
-
-/// The writer that an earlier proxy wrote down.
-fn remembered(file: &Path) -> Option<Instance> {
-    let text = std::fs::read_to_string(file).ok()?;
-    let (name, address) = text.trim().split_once(' ')?;
-    Some(Instance {
-        name: name.to_owned(),
-        address: address.to_owned(),
-    })
-}
-
-/// Writes the writer down for a proxy that starts without the control process.
-fn remember(file: &Path, writer: &Instance) -> std::io::Result<()> {
-    let next = file.with_extension("next");
-    std::fs::write(&next, format!("{} {}\n", writer.name, writer.address))?;
-    std::fs::rename(&next, file)
-}
-
-/// Keeps asking who the writer is. While the control process is away, the last answer stands.
-async fn follow_writer(
-    control: Client,
-    told: watch::Sender<Option<Instance>>,
-    file: Option<PathBuf>,
-    asking: Arc<Notify>,
-) {
-    loop {
-        match control.writer().await {
-            Ok(writer) if *told.borrow() != writer => {
-                let name = writer.as_ref().map_or("none", |writer| writer.name.as_str());
-                tracing::info!(writer = %name, "proxy.route");
-                if let Some((file, writer)) = file.as_deref().zip(writer.as_ref())
-                    && let Err(error) = remember(file, writer)
-                {
-                    tracing::warn!(%error, file = %file.display(), "proxy.remember");
-                }
-                WRITER_CHANGES.increment();
-                told.send_replace(writer);
-            }
-            Ok(_) => {}
-            Err(error) => {
-                WRITER_UNKNOWN.increment();
-                tracing::debug!(%error, "proxy.route");
-            }
-        }
-        tokio::select! {
-            () = tokio::time::sleep(WRITER_PAUSE) => {}
-            () = asking.notified() => {}
-        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use tokio::net::{TcpSocket, TcpStream};
 use wire_format::handover::forwarding_address;
 
+use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
 
 /// Both ends of the client's connection.
@@ -17,17 +18,25 @@ pub(crate) struct Origin {
     pub(crate) endpoint: SocketAddr,
     /// Only a client beyond loopback has one.
     pub(crate) login: Option<Arc<PendingLogin>>,
+    /// Only a client of another host has one.
+    pub(crate) relayed: Option<Arc<Relayed>>,
 }
 
 impl Origin {
-    /// `None` for 127.0.0.1, which is the address that PostgreSQL sees anyway.
-    pub(crate) fn of(stream: &TcpStream) -> io::Result<Option<Origin>> {
-        let (client, endpoint) = (stream.peer_addr()?, stream.local_addr()?);
-        Ok((client.ip() != Ipv4Addr::LOCALHOST).then_some(Origin {
-            client,
-            endpoint,
-            login: None,
-        }))
+    /// `None` for 127.0.0.1 on this host, which is the address that PostgreSQL sees anyway.
+    pub(crate) fn of(stream: &TcpStream, relayed: Option<&Arc<Relayed>>) -> io::Result<Option<Origin>> {
+        let (client, endpoint) = match relayed {
+            Some(relayed) => (relayed.connection.client, relayed.connection.endpoint),
+            None => (stream.peer_addr()?, stream.local_addr()?),
+        };
+        Ok(
+            (client.ip() != Ipv4Addr::LOCALHOST || relayed.is_some()).then_some(Origin {
+                client,
+                endpoint,
+                login: None,
+                relayed: relayed.cloned(),
+            }),
+        )
     }
 }
 

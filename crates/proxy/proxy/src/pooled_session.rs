@@ -11,6 +11,7 @@ use pg_session::{DetachedSession, fields};
 use tokio::sync::Notify;
 use wire_format::handover::CancelKey;
 
+use crate::hosts::relay::{Relayed, Source};
 use crate::sessions::{ClientSession, Entry, Interrupt, Sessions, Stay, port_of};
 use crate::shared_state_file::SharedStateFile;
 use crate::slots::PoolKey;
@@ -20,10 +21,12 @@ use crate::startup::Startup;
 pub(crate) struct Notes {
     /// The message with which a further backend is started for the client.
     pub(crate) startup: Startup,
-    key: CancelKey,
+    pub(crate) key: CancelKey,
     pub(crate) is_superuser: bool,
     /// Where it has its backend, or had the last one.
     pub(crate) instance: Instance,
+    /// Only a client of another host has one. It is not encoded.
+    pub(crate) relayed: Option<Arc<Relayed>>,
 }
 
 impl Notes {
@@ -34,10 +37,11 @@ impl Notes {
             key,
             is_superuser,
             instance,
+            relayed: startup.relayed().cloned(),
         }
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         fields::join(&[
             self.startup.message(),
             &self.key.to_le_bytes(),
@@ -52,7 +56,7 @@ impl Notes {
         Notes::decode(&shared_state.notes()?).ok_or_else(|| io::Error::other("its shared session state has no notes"))
     }
 
-    fn decode(mut bytes: &[u8]) -> Option<Notes> {
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Notes> {
         let [startup, key, is_superuser, name, address] = fields::take(&mut bytes)?;
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
         let mut startup = Startup::of(startup.to_vec())?;
@@ -61,6 +65,7 @@ impl Notes {
             startup,
             key: CancelKey::from_le_bytes(key.try_into().ok()?),
             is_superuser: is_superuser == [1],
+            relayed: None,
             instance: Instance {
                 name: text(name)?,
                 address: text(address)?,
@@ -88,7 +93,11 @@ impl PooledSession {
         let pool_key = notes.startup.pool_key();
         let client = ClientSession {
             id: 0,
-            address,
+            address: notes
+                .relayed
+                .as_ref()
+                .map(|relayed| relayed.connection.client)
+                .or(address),
             role: pool_key.role.to_string(),
             database: pool_key.database.to_string(),
             application: notes
@@ -122,7 +131,32 @@ impl PooledSession {
 
     /// Puts the client in the shared state of that backend.
     pub(crate) fn unpack(&self, detached_session: &DetachedSession, shared_state: &SharedStateFile) -> io::Result<()> {
-        shared_state.unpack(detached_session, &self.notes.encode())
+        shared_state.unpack(detached_session, &self.notes.encode())?;
+        self.tell_relay(|| Some(Source::Attached(shared_state.clone())));
+        Ok(())
+    }
+
+    /// Puts a client that has just logged in into the shared state of its first backend.
+    pub(crate) fn begin(&self, shared_state: &SharedStateFile) -> io::Result<()> {
+        let empty = DetachedSession::default();
+        self.announce(&empty)?;
+        self.unpack(&empty, shared_state)
+    }
+
+    /// Tells the relay of a client of another host that its session begins here in this state.
+    pub(crate) fn announce(&self, session: &DetachedSession) -> io::Result<()> {
+        let Some(relayed) = &self.notes.relayed else {
+            return Ok(());
+        };
+        let conversation = session.heads().conversation().ok_or(io::ErrorKind::InvalidData)?;
+        relayed.begin_session(self.notes.key, self.notes.encode(), conversation.received_total)
+    }
+
+    /// Tells that relay where the session's state is now.
+    pub(crate) fn tell_relay(&self, source: impl FnOnce() -> Option<Source>) {
+        if let Some(relayed) = &self.notes.relayed {
+            relayed.set_source(source());
+        }
     }
 
     /// The backend with this pid has the client.
@@ -133,11 +167,17 @@ impl PooledSession {
     /// Takes the session out of the shared state of a backend that has given it back, or has ended.
     pub(crate) fn detach(&self, shared_state: &SharedStateFile) -> io::Result<DetachedSession> {
         let detached_session = shared_state.pack()?;
+        self.note_detached(&detached_session);
+        Ok(detached_session)
+    }
+
+    /// The session is in this state, and has no backend.
+    pub(crate) fn note_detached(&self, detached_session: &DetachedSession) {
         self.change(|entry| {
             entry.identity = detached_session.heads().identity();
             entry.set_backend(None, None);
         });
-        Ok(detached_session)
+        self.tell_relay(|| Some(Source::Detached(detached_session.clone())));
     }
 
     /// Waits for a request to cancel or terminate. Cancel-safe.
@@ -158,5 +198,8 @@ impl PooledSession {
 impl Drop for PooledSession {
     fn drop(&mut self) {
         self.sessions.remove(self.notes.key);
+        if let Some(relayed) = &self.notes.relayed {
+            relayed.end_session();
+        }
     }
 }

@@ -25,7 +25,7 @@ const EFFECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A client as `borealis clients` shows it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClientSession {
-    /// Names the session until the proxy restarts, and never another one.
+    /// Names the session until the proxy restarts or the session moves to another host, and never another one.
     #[serde(default)]
     pub id: u64,
     /// Where it connects from; `None` if it has just left.
@@ -218,6 +218,15 @@ impl Sessions {
         };
         is_done_by(Instant::now() + EFFECT_TIMEOUT, done).await;
         true
+    }
+
+    /// Ends the local copy of a session whose tunnel has failed, without waiting. `false`: there is none.
+    pub(crate) fn abandon(&self, key: CancelKey) -> bool {
+        let end = |entry: &mut Entry| {
+            entry.termination.get_or_insert_default();
+            entry.wake();
+        };
+        self.change(key, end).is_some()
     }
 
     /// Terminates these sessions, and waits for their end.

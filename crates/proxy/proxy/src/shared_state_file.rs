@@ -63,7 +63,12 @@ impl SharedStateFile {
 
     /// Once its backend has given the client back, or has ended.
     pub(crate) fn pack(&self) -> io::Result<DetachedSession> {
-        DetachedSession::pack(|at, bytes| self.file.read_exact_at(bytes, self.start + at as u64))
+        DetachedSession::pack(|at, bytes| self.read_at(at, bytes))
+    }
+
+    /// Fills a buffer from this place of the shared state.
+    pub(crate) fn read_at(&self, at: usize, into: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(into, self.start + at as u64)
     }
 
     /// Before its backend gets the client.

@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use wire_format::handover::{CANCEL_REQUEST, CancelKey, RETURNING_OPTION, STARTUP_BYTES_MAX};
 
+use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
 use crate::origin::Origin;
 use crate::slots::PoolKey;
@@ -94,6 +95,11 @@ impl Startup {
     /// The login of a client beyond loopback.
     pub(crate) fn login(&self) -> Option<&PendingLogin> {
         self.origin.as_ref()?.login.as_deref()
+    }
+
+    /// The relay's side of a new client of another host.
+    pub(crate) fn relayed(&self) -> Option<&Arc<Relayed>> {
+        self.origin.as_ref()?.relayed.as_ref()
     }
 
     /// Runs a step of the client's login that waits for the server.

@@ -70,6 +70,9 @@ impl Instances {
     /// An endpoint that holds clients for so many milliseconds while there is no writer.
     fn endpoint(&self, writer: watch::Receiver<Option<Instance>>, hold_ms: u64) -> Arc<Endpoint> {
         Arc::new(Endpoint {
+            port: 0,
+            peers: no_peers(),
+            shutdown: crate::Shutdown::new(String::new()),
             protocol: crate::Protocol::Postgresql,
             writer,
             spread: None,
@@ -87,6 +90,15 @@ impl Instances {
             line: Default::default(),
         })
     }
+}
+
+fn no_peers() -> Arc<crate::Peers> {
+    let network = crate::Network {
+        topology: watch::channel(None).1,
+        dial: Box::new(|_| unreachable!("there is one host")),
+        keeper_socket: PathBuf::new(),
+    };
+    crate::Peers::new(network, watch::channel(None).1)
 }
 
 type Serving = JoinHandle<Result<(), StartupError>>;
@@ -237,7 +249,7 @@ async fn the_last_known_writer_stands_without_the_control_process() {
     std::fs::create_dir_all(&folder).expect("a temporary folder");
     let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let file = folder.join("writer");
-    super::remember(&file, &writer("instance-1", &server).expect("a writer")).expect("the folder is ours");
+    crate::writer::remember(&file, &writer("instance-1", &server).expect("a writer")).expect("the folder is ours");
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = free.local_addr().expect("it listens").to_string();
     drop(free);

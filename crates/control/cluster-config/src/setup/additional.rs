@@ -169,7 +169,11 @@ fn configure_daemons(layout: &Layout, cluster: &mut Cluster, like: &Layout) -> R
     }
     write_unsynced(&layout.config_file(&entry.name), &to_vec_pretty(&settings)?)?;
     cluster.instances.push(entry);
-    let proxy: ProxyConfig = configuration::read(like, "proxy")?;
+    // Two proxies cannot listen on one port.
+    let proxy = ProxyConfig {
+        health_port: None,
+        ..configuration::read(like, "proxy")?
+    };
     write_unsynced(&layout.config_file("proxy"), &to_vec_pretty(&proxy)?)
 }
 

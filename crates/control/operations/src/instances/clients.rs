@@ -1,12 +1,14 @@
-//! Lists and terminates the sessions of the endpoints, through the proxy's handover socket.
+//! Lists and terminates the sessions of the endpoints, through the handover socket of each host's proxy.
 
 use std::io::{BufReader, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::engine_name::{EngineFacts, Feature};
+use cluster_config::hosts::{Hosts, remote_socket};
 use cluster_config::layout::Cluster;
 use cluster_config::setup::configuration;
 use control_api::instances::{Client, ListClients, TerminateClients, Termination};
@@ -21,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Query for ListClients {
     fn run(self, context: &Context<'_>) -> Result<Vec<Client>> {
-        let mut clients = described(ask_proxy(context, Call::List, None)?);
+        let mut clients = described(list(context)?);
         clients.retain(|client| client.pinned_by.is_some() || !self.is_pinned_only);
         clients.sort_by(|one, other| {
             (&one.database, &one.role, one.address).cmp(&(&other.database, &other.role, other.address))
@@ -33,7 +35,7 @@ impl Query for ListClients {
 impl Change for TerminateClients {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let selection = selection(self)?;
-        let mut sessions: Vec<ClientSession> = ask_proxy(context, Call::List, None)?;
+        let mut sessions = list(context)?;
         sessions.retain(|session| selection.matches(session));
         let plan = Plan::new(match sessions.len() {
             1 => "terminate 1 session".to_owned(),
@@ -47,8 +49,11 @@ impl Change for TerminateClients {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<Termination> {
-        let outcome: proxy::Termination = ask_proxy(context, Call::Terminate, Some(&selection(&self)?))?;
-        let (terminated, pending) = (described(outcome.terminated), described(outcome.pending));
+        let (mut terminated, mut pending) = (Vec::new(), Vec::new());
+        for outcome in ask_proxies::<proxy::Termination>(context, Call::Terminate, Some(&selection(&self)?))? {
+            terminated.extend(described(outcome.terminated));
+            pending.extend(described(outcome.pending));
+        }
         let mut unknown_ids = self.ids;
         unknown_ids.retain(|id| terminated.iter().chain(&pending).all(|client| client.id != *id));
         Ok(Termination {
@@ -80,7 +85,16 @@ fn described(sessions: Vec<ClientSession>) -> Vec<Client> {
     sessions.into_iter().map(describe).collect()
 }
 
-fn ask_proxy<T: DeserializeOwned>(context: &Context<'_>, call: Call, selection: Option<&Selection>) -> Result<T> {
+fn list(context: &Context<'_>) -> Result<Vec<ClientSession>> {
+    Ok(ask_proxies::<Vec<ClientSession>>(context, Call::List, None)?.concat())
+}
+
+/// Asks all proxies at once. Each session is in the table of one of them. It fails only if none answers, and warns otherwise.
+fn ask_proxies<T: DeserializeOwned + Send>(
+    context: &Context<'_>,
+    call: Call,
+    selection: Option<&Selection>,
+) -> Result<Vec<T>> {
     let layout = context.layout()?;
     let cluster = Cluster::load(&layout)?;
     cluster.engine.require(Feature::ConnectionPooling)?;
@@ -89,8 +103,8 @@ fn ask_proxy<T: DeserializeOwned>(context: &Context<'_>, call: Call, selection: 
         error!(InvalidConfiguration, "the proxy does not track sessions: `handover_socket` is null in config/proxy.json";
             "query pg_stat_activity instead")
     })?;
-    let exchange = || -> Result<T> {
-        let mut stream = UnixStream::connect(&socket)?;
+    let exchange = |socket: PathBuf| -> Result<T> {
+        let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         stream.write_all(call.to_string().as_bytes())?;
         if let Some(selection) = selection {
@@ -100,5 +114,32 @@ fn ask_proxy<T: DeserializeOwned>(context: &Context<'_>, call: Call, selection: 
         }
         Ok(serde_json::from_reader(BufReader::new(stream))?)
     };
-    exchange().context(error!(Unavailable, "the proxy does not answer"; "`borealis status` shows its state"))
+    let unavailable = || error!(Unavailable, "the proxy does not answer"; "`borealis status` shows its state");
+    let Some(hosts) = Hosts::load(&layout)? else {
+        return Ok(vec![exchange(socket).with_context(unavailable)?]);
+    };
+    let answers: Vec<T> = std::thread::scope(|scope| {
+        let mut asked = Vec::new();
+        for (name, _) in hosts.members.iter().filter(|(_, host)| host.runs_proxies()) {
+            let socket = if *name == hosts.own {
+                socket.clone()
+            } else {
+                remote_socket(&layout, name, "endpoint")
+            };
+            asked.push((name, scope.spawn(move || exchange(socket))));
+        }
+        let answers = asked.into_iter().filter_map(|(name, thread)| {
+            let warn = |error| {
+                context.warn(format!(
+                    "the proxy of {name} does not answer, so its sessions are left out: {error}"
+                ))
+            };
+            thread.join().expect("the exchange does not panic").map_err(warn).ok()
+        });
+        answers.collect()
+    });
+    match answers.is_empty() {
+        true => Err(unavailable().into()),
+        false => Ok(answers),
+    }
 }

@@ -5,27 +5,32 @@
 
 use std::borrow::Borrow;
 use std::io;
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsFd;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use metadata_store::message::Instance;
-use pg_session::{DetachedSession, Outlook};
+use pg_session::{DetachedSession, Outlook, fields};
 use rustix::process::Signal;
 use tokio::net::TcpStream;
-use wire_format::handover::PoolRequest;
+use wire_format::handover::{PoolRequest, TimeSlice};
 
 use super::Endpoint;
 use super::detached::Detached;
+use super::forwarding::Remote;
 use super::multiplexing::{self, NewGroup};
 use super::routing::{Found, RouteRequest};
 use crate::backend::First;
 use crate::handover::{Login, PooledBackend, Rejoined, Wanted};
+use crate::hosts::keeper::{self, Deposit};
+use crate::hosts::link::unexpected;
+use crate::hosts::mirror::Portable;
 use crate::metrics::{CLOSED_PINNED, CUT, KEPT, MOVED, refused};
 use crate::pool::{GroupSender, PoolSlot, Whereabouts};
 use crate::pooled_session::{Notes, PooledSession};
 use crate::sessions::{Interrupt, Stay};
 use crate::shared_state_file::SharedStateFile;
+use crate::shutdown;
 use crate::startup::StartupError;
 
 /// A new proxy kills no backend before it has had this long to ask who the writer is.
@@ -85,11 +90,11 @@ impl Attached {
     }
 
     /// As [`Attached::back`], and passes the session's interrupts on to the backend meanwhile.
-    async fn supervise(&mut self, pooled: &PooledSession) -> Option<u64> {
+    async fn supervise(&mut self, pooled: &PooledSession, shutdown: &shutdown::Shutdown) -> Option<u64> {
         loop {
             let interrupt = tokio::select! {
                 biased;
-                back = self.back() => return back,
+                back = self.back(pooled, shutdown) => return back,
                 interrupt = pooled.interrupted() => interrupt,
             };
             match interrupt {
@@ -105,26 +110,47 @@ impl Attached {
     }
 
     /// Returns when the backend has given the client back, with its fingerprint, or has ended. Cancel-safe.
-    async fn back(&mut self) -> Option<u64> {
+    async fn back(&mut self, pooled: &PooledSession, shutdown: &shutdown::Shutdown) -> Option<u64> {
         while !self.is_recalled {
-            tokio::select! {
+            let must_leave = async {
+                match &pooled.notes.relayed {
+                    Some(relayed) => Box::pin(relayed.recalled()).await,
+                    None => {
+                        // The backend would bring this client to the next proxy.
+                        let _counted = shutdown.count_safe();
+                        std::future::pending().await
+                    }
+                }
+            };
+            let time_slice = tokio::select! {
                 biased;
                 back = self.backend.given.returned() => return back,
-                time_slice = self.slot.wanted() => self.backend.given.say(PoolRequest::Recall(time_slice).encode(), &[]).await,
-            }
+                time_slice = self.slot.wanted() => time_slice,
+                () = must_leave => TimeSlice::Shortest,
+            };
+            self.backend
+                .given
+                .say(PoolRequest::Recall(time_slice).encode(), &[])
+                .await;
             self.is_recalled = true;
         }
         self.backend.given.returned().await
     }
 }
 
-/// Where a client goes that was kept.
-enum Next {
+/// Where a client with a session goes next.
+pub(super) enum Next {
+    Detached(Detached),
+    Forwarded(Detached, Box<Remote>),
     Attached(Attached),
     MultiplexedClient(GroupSender, std::net::TcpStream, DetachedSession),
 }
 
 impl Next {
+    fn detached(client: std::net::TcpStream, session: DetachedSession) -> io::Result<Next> {
+        Ok(Next::Detached(Detached::new(TcpStream::from_std(client)?, session)))
+    }
+
     fn member(sender: GroupSender, kept: &mut Detached) -> io::Result<Next> {
         Ok(Next::MultiplexedClient(
             sender,
@@ -136,13 +162,8 @@ impl Next {
 
 impl Endpoint {
     /// Enters a client of this endpoint in the table of sessions.
-    pub(super) fn register(&self, notes: Notes, client: &std::net::TcpStream) -> PooledSession {
-        PooledSession::new(
-            notes,
-            client.peer_addr().ok(),
-            self.spread.is_none(),
-            &self.handovers.pooled_sessions,
-        )
+    pub(super) fn register(&self, notes: Notes, address: Option<SocketAddr>) -> PooledSession {
+        PooledSession::new(notes, address, self.spread.is_none(), &self.handovers.pooled_sessions)
     }
 
     /// Goes on with a client that an earlier proxy has attached.
@@ -152,49 +173,113 @@ impl Endpoint {
             .pools
             .as_ref()
             .ok_or_else(|| io::Error::other("clients are no longer attached to backends"))?;
-        let pooled = self.register(Notes::on(&backend.shared_state)?, &client);
+        let pooled = self.register(Notes::on(&backend.shared_state)?, client.peer_addr().ok());
         let slot = pools.of(&pooled.notes.instance).slot(pooled.pool_key.clone());
         pooled.note_backend(backend.given.pid, Stay::Alone(backend.shared_state.clone()));
         // Either way the next step finds out whether it has ended.
         let _ = tokio::time::timeout(REJOIN_GRACE, backend.given.ended()).await;
-        self.watch(Attached::new(client, slot, backend), pooled).await
+        self.watch(Next::Attached(Attached::new(client, slot, backend)), pooled)
+            .await
     }
 
-    /// Serves a client that was given to this backend to its end, over as many backends as it takes.
-    pub(super) async fn watch(&self, attached: Attached, mut pooled: PooledSession) -> Result<(), StartupError> {
-        let mut back = self.detach(attached, &mut pooled).await?;
-        while let Some((client, detached_session)) = back {
-            let Some(next) = self
-                .keep(TcpStream::from_std(client)?, detached_session, &mut pooled)
-                .await?
-            else {
-                break;
-            };
-            MOVED.increment();
-            let attached = match next {
-                Next::Attached(attached) => attached,
-                Next::MultiplexedClient(sender, client, detached_session) => {
-                    let Some((client, same, whereabouts)) =
-                        multiplexing::attend(sender, client, pooled, detached_session).await
+    /// Serves a session to its end, over as many backends and hosts as it takes.
+    pub(super) async fn watch(&self, mut next: Next, mut pooled: PooledSession) -> Result<(), StartupError> {
+        loop {
+            next = match next {
+                Next::Attached(attached) => match self.detach(attached, &mut pooled).await? {
+                    Some((client, session)) => Next::detached(client, session)?,
+                    None => return Ok(()),
+                },
+                Next::Detached(kept) => {
+                    let Some(next) = self.keep(kept, &mut pooled).await? else {
+                        return Ok(());
+                    };
+                    if !matches!(next, Next::Forwarded(..)) {
+                        MOVED.increment();
+                    }
+                    next
+                }
+                Next::MultiplexedClient(sender, client, session) => {
+                    let Some((client, same, whereabouts)) = multiplexing::attend(sender, client, pooled, session).await
                     else {
-                        break;
+                        return Ok(());
                     };
                     pooled = same;
                     match whereabouts {
-                        Whereabouts::Attached(slot, backend, is_recalled) => Attached {
+                        Whereabouts::Attached(slot, backend, is_recalled) => Next::Attached(Attached {
                             is_recalled,
                             ..Attached::new(client, slot, backend)
-                        },
-                        Whereabouts::Kept(detached_session) => {
-                            back = Some((client, detached_session));
-                            continue;
-                        }
+                        }),
+                        Whereabouts::Kept(session) => Next::detached(client, session)?,
                     }
                 }
+                Next::Forwarded(kept, remote) => {
+                    let Some((next, returned)) = Box::pin(self.forward_session(kept, pooled, *remote)).await? else {
+                        return Ok(());
+                    };
+                    pooled = returned;
+                    next
+                }
             };
-            back = self.detach(attached, &mut pooled).await?;
         }
-        Ok(())
+    }
+
+    /// The session is in the table of the instance's proxy until it returns. `None`: the client is closed.
+    async fn forward_session(
+        &self,
+        mut kept: Detached,
+        pooled: PooledSession,
+        remote: Remote,
+    ) -> io::Result<Option<(Next, PooledSession)>> {
+        let state = Portable::Session {
+            notes: pooled.notes.encode(),
+            session: std::mem::take(&mut kept.detached_session),
+            input: std::mem::take(&mut kept.backlog),
+        };
+        drop(pooled);
+        let (mut client, instance) = (TcpStream::from_std(kept.take_client()?)?, remote.instance.clone());
+        let returned = self.forward(&mut client, state, remote).await?;
+        self.take_back(client, returned, instance)
+    }
+
+    /// Registers a session that has returned from this instance, if one has.
+    pub(super) fn take_back(
+        &self,
+        client: TcpStream,
+        returned: Option<Portable>,
+        instance: Instance,
+    ) -> io::Result<Option<(Next, PooledSession)>> {
+        let Some(Portable::Session { notes, session, input }) = returned else {
+            return Ok(None);
+        };
+        let notes = Notes {
+            instance,
+            ..Notes::decode(&notes).ok_or_else(unexpected)?
+        };
+        let pooled = self.register(notes, client.peer_addr().ok());
+        pooled.note_detached(&session);
+        Ok(Some((
+            Next::Detached(Detached::with_input(client, session, input)),
+            pooled,
+        )))
+    }
+
+    /// Returns a client of another host to its proxy, or leaves one of this host to the next proxy.
+    async fn hand_on(&self, mut kept: Detached, pooled: &PooledSession) -> io::Result<()> {
+        let (session, client) = (kept.detached_session.encode(SystemTime::now())?, kept.take_client()?);
+        if let Some(relayed) = &pooled.notes.relayed {
+            relayed.give_back(session);
+            return Ok(());
+        }
+        let state = fields::join(&[&pooled.notes.encode(), &session, &kept.backlog]);
+        let _permit = self.shutdown.deposits.acquire().await;
+        keeper::deposit(
+            &self.peers.network.keeper_socket,
+            &self.shutdown.cluster,
+            &Deposit { client, state },
+        )
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "proxy.stop: closing a client that the gateway cannot keep"))
     }
 
     /// Returns when this instance was replaced, and none of its backends should have a client any more.
@@ -218,7 +303,7 @@ impl Endpoint {
         );
         pooled.pool_key.fingerprint = tokio::select! {
             biased;
-            back = attached.supervise(pooled) => back,
+            back = attached.supervise(pooled, &self.shutdown) => back,
             () = self.overdue(&pooled.notes.instance) => {
                 if !attached.backend.shared_state.heads()?.outlook().can_move() {
                     CUT.increment();
@@ -239,20 +324,18 @@ impl Endpoint {
     }
 
     /// Keeps a client without a backend until it needs one, and attaches it to that. `None`: the client is closed.
-    async fn keep(
-        &self,
-        client: TcpStream,
-        detached_session: DetachedSession,
-        pooled: &mut PooledSession,
-    ) -> Result<Option<Next>, StartupError> {
-        let (mut kept, _counted) = (Detached::new(client, detached_session), KEPT.hold());
+    async fn keep(&self, mut kept: Detached, pooled: &mut PooledSession) -> Result<Option<Next>, StartupError> {
+        let _counted = KEPT.hold();
         let found = loop {
+            let can_move = kept.detached_session.heads().outlook().can_move();
             let receipt = tokio::select! {
                 biased;
                 interrupt = pooled.interrupted() => match interrupt {
                     Interrupt::Cancel(receipt) => receipt,
                     Interrupt::Terminate => return Ok(None),
                 },
+                () = self.must_return(pooled.notes.relayed.as_deref()), if can_move => break Some(Box::new(Found::Elsewhere)),
+                () = self.shutdown.begun(), if can_move => break Some(Box::new(Found::Elsewhere)),
                 found = self.find_when_needed(&mut kept, pooled) => break found?,
             };
             Box::pin(kept.cancel(receipt, pooled)).await?;
@@ -281,7 +364,7 @@ impl Endpoint {
                 kept.close("57P01", &text);
                 return Ok(None);
             }
-            Outlook::Idle if !kept.speaks().await? => return Ok(None),
+            Outlook::Idle if kept.backlog.is_empty() && !kept.speaks().await? => return Ok(None),
             Outlook::Idle | Outlook::Waiting { .. } => {}
         }
         let route_request = RouteRequest {
@@ -290,6 +373,8 @@ impl Endpoint {
             may_be_superuser: pooled.notes.is_superuser,
             instance: Some(pooled.notes.instance.clone()),
             declined: None,
+            relayed: pooled.notes.relayed.as_deref(),
+            has_backlog: !kept.backlog.is_empty(),
         };
         // Most clients are idle, and need no room for either.
         Ok(Some(Box::new(Box::pin(self.find(kept.client(), route_request)).await?)))
@@ -320,6 +405,11 @@ impl Endpoint {
             Found::Invited(instance, sender) => {
                 pooled.note_instance(instance);
                 return Ok(Some(Next::member(sender, &mut kept)?));
+            }
+            Found::Remote(remote) => return Ok(Some(Next::Forwarded(kept, remote))),
+            Found::Elsewhere => {
+                Box::pin(self.hand_on(kept, pooled)).await?;
+                return Ok(None);
             }
             Found::Offered(..) => unreachable!("no backend began with the message of a returning client"),
             Found::Nothing(refusal) => {

@@ -8,6 +8,7 @@ use rustix::net::{RecvFlags, SendFlags};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
+use crate::hosts::relay::Source;
 use crate::metrics::CANCELLED;
 use crate::pooled_session::PooledSession;
 use crate::sessions::{Interrupt, Receipt};
@@ -17,6 +18,8 @@ use crate::startup::fatal;
 pub(super) struct Detached {
     client: Option<TcpStream>,
     pub(super) detached_session: DetachedSession,
+    /// Input that another host has returned unread, and that does not fit in the session. Only a tunnel can deliver it.
+    pub(super) backlog: Vec<u8>,
 }
 
 impl Detached {
@@ -24,7 +27,17 @@ impl Detached {
         Detached {
             client: Some(client),
             detached_session,
+            backlog: Vec::new(),
         }
+    }
+
+    /// A client from whose socket `input` was taken already.
+    pub(super) fn with_input(client: TcpStream, detached_session: DetachedSession, input: Vec<u8>) -> Detached {
+        let mut kept = Detached::new(client, detached_session);
+        if !input.is_empty() && !kept.detached_session.push_input(&input) {
+            kept.backlog = input;
+        }
+        kept
     }
 
     pub(super) fn client(&self) -> &TcpStream {
@@ -83,6 +96,9 @@ impl Detached {
 
     /// Cancels the client's request, if it has one that can be cancelled.
     pub(super) async fn cancel(&mut self, receipt: Receipt, pooled: &PooledSession) -> io::Result<()> {
+        if !self.backlog.is_empty() {
+            return Ok(());
+        }
         let client = self.client.as_ref().expect("it was neither closed nor attached");
         let Some(mut cancellation) = Cancellation::begin(&self.detached_session, Socket { client, reads_count: 0 })
         else {
@@ -91,6 +107,7 @@ impl Detached {
         // If this ends early, nothing may be sent with the old detached session's TLS record numbers. The default is a session that is
         // over.
         self.detached_session = DetachedSession::default();
+        pooled.tell_relay(|| None);
         let mut progress = cancellation.advance(SystemTime::now())?;
         drop(receipt);
         loop {
@@ -110,6 +127,7 @@ impl Detached {
             progress = cancellation.advance(SystemTime::now())?;
         }
         self.detached_session = cancellation.finish();
+        pooled.tell_relay(|| Some(Source::Detached(self.detached_session.clone())));
         Ok(())
     }
 }

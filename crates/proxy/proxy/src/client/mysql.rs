@@ -1,6 +1,6 @@
 //! Clients of MariaDB. Its server speaks first, so the endpoint holds a client without a word, and then hands its socket to the
-//! library in the writer (`mariadb_messages::socket::CLIENTS`). No byte of theirs passes through here, or reaches a port that
-//! another program may have.
+//! library in the writer (`mariadb_messages::socket::CLIENTS`). No byte of theirs reaches a port that another program may have,
+//! or passes through the proxy unless the instance is on another host.
 //!
 //! Invariant: a client is given to a second server only when the first one has dropped it unseen.
 
@@ -15,7 +15,10 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Endpoint;
+use super::forwarding::Remote;
 use super::routing::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, Refusal, gone};
+use crate::hosts::mirror::Portable;
+use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
 use crate::metrics::{CUT, HANDED_OVER, HELD, HOLD_SECONDS, Reason, refused};
 
@@ -24,13 +27,27 @@ const TOO_MANY_CONNECTIONS: u16 = 1040;
 const NO_SERVER: u16 = 1053;
 const HOST_NOT_ALLOWED: u16 = 1130;
 
+/// A server that takes a client.
+enum Ready {
+    Local(Instance, UnixStream),
+    Remote(Box<Remote>),
+}
+
 impl Endpoint {
     /// Serves a client to its end.
-    pub(super) async fn serve_mysql(&self, client: tokio::net::TcpStream, has_place: bool) -> io::Result<()> {
+    pub(super) async fn serve_mysql(
+        &self,
+        client: tokio::net::TcpStream,
+        has_place: bool,
+        relayed: Option<&Relayed>,
+    ) -> io::Result<()> {
         if !has_place {
             return refuse(client, Refusal::without_place()).await;
         }
-        let address = client.peer_addr()?.ip();
+        let (address, requires_tls) = match relayed {
+            Some(relayed) => (relayed.connection.client.ip(), relayed.connection.requires_tls),
+            None => (client.peer_addr()?.ip(), !self.access.allows_plaintext),
+        };
         let login = if address.is_loopback() {
             None
         } else {
@@ -41,17 +58,30 @@ impl Endpoint {
         };
         let kind = match login {
             None => LOCAL_CLIENT,
-            Some(_) if self.access.allows_plaintext => REMOTE_CLIENT,
+            Some(_) if !requires_tls => REMOTE_CLIENT,
             Some(_) => REMOTE_TLS_CLIENT,
         };
         let (came, mut client) = (Instant::now(), client);
         loop {
             let found = tokio::select! {
-                found = timeout_at(came + self.hold, self.ready_server()) => found,
+                found = timeout_at(came + self.hold, self.ready_server(relayed)) => found,
+                () = self.must_return(relayed) => {
+                    relayed.expect("only such a client returns").give_back(Vec::new());
+                    return Ok(());
+                }
                 () = gone(&client) => return Ok(()),
             };
-            let Ok((instance, mut line)) = found else {
-                return refuse(client, self.without_server()).await;
+            let (instance, mut line) = match found {
+                Ok(Ready::Local(instance, line)) => (instance, line),
+                Ok(Ready::Remote(remote)) => {
+                    // The instance's proxy counts the login from here on.
+                    login.iter().for_each(PendingLogin::finish);
+                    match Box::pin(self.forward(&mut client, Portable::New(Vec::new()), *remote)).await? {
+                        Some(_) => continue,
+                        None => return Ok(()),
+                    }
+                }
+                Err(_) => return refuse(client, self.without_server()).await,
             };
             // What the client sends from now on wakes nobody here.
             let handed = client.into_std()?;
@@ -73,24 +103,28 @@ impl Endpoint {
     }
 
     /// Waits until an instance of this endpoint says that it takes a client.
-    async fn ready_server(&self) -> (Instance, UnixStream) {
+    async fn ready_server(&self, relayed: Option<&Relayed>) -> Ready {
         let (mut pause, _counted) = (RETRY_PAUSE_MIN, HELD.hold());
         loop {
-            let named = match &self.spread {
-                Some(spread) => spread.next(),
-                None => self.writer.borrow().clone(),
+            let named = match (relayed, &self.spread) {
+                (Some(relayed), _) => Some(relayed.instance.clone()),
+                (None, Some(spread)) => spread.next(),
+                (None, None) => self.writer.borrow().clone(),
             };
             if let Some(instance) = named {
                 let asking = async {
+                    if relayed.is_none() && self.peers.host_of(&instance).is_some() {
+                        return self.open_tunnel(&instance).await.map(Ready::Remote);
+                    }
                     let mut line = UnixStream::connect(self.postmasters.folder(&instance).join(CLIENTS)).await?;
-                    line.read_u8().await.map(|_| line)
+                    line.read_u8().await.map(|_| Ready::Local(instance.clone(), line))
                 };
                 tokio::select! {
-                    line = asking => match line {
-                        Ok(line) => return (instance, line),
+                    ready = asking => match ready {
+                        Ok(ready) => return ready,
                         Err(error) => tracing::debug!(%error, writer = %instance.name, "proxy.hold"),
                     },
-                    () = self.unfit(&instance) => continue,
+                    () = self.unfit(&instance), if relayed.is_none() => continue,
                 }
             }
             sleep(pause).await;

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::routing::Refusal;
 use super::{Endpoint, Protocol, mysql, next_message};
+use crate::hosts::relay::Relayed;
 use crate::metrics::{Reason, refused};
 use crate::origin::Origin;
 use crate::startup::{self, Startup, StartupError};
@@ -30,8 +31,12 @@ impl Endpoint {
     }
 
     /// Reads a client's first message, and waits until its address may start a login. `None`: the client was refused.
-    pub(super) async fn first_message(&self, client: &mut TcpStream) -> Result<Option<Startup>, StartupError> {
-        let mut origin = Origin::of(client)?;
+    pub(super) async fn first_message(
+        &self,
+        client: &mut TcpStream,
+        relayed: Option<&Arc<Relayed>>,
+    ) -> Result<Option<Startup>, StartupError> {
+        let mut origin = Origin::of(client, relayed)?;
         match &mut origin {
             Some(remote) if !remote.client.ip().is_loopback() => match self.logins.register(remote.client.ip()) {
                 Some(login) => remote.login = Some(Arc::new(login)),
@@ -54,7 +59,11 @@ impl Endpoint {
 
     /// Why a client may not log in with this unencrypted message, if it may not.
     pub(super) fn plaintext_refusal(&self, startup: &Startup) -> Option<Refusal> {
-        (startup.login().is_some() && !self.access.allows_plaintext).then(|| Refusal {
+        let requires_tls = match startup.relayed() {
+            Some(relayed) => relayed.connection.requires_tls,
+            None => startup.login().is_some() && !self.access.allows_plaintext,
+        };
+        requires_tls.then(|| Refusal {
             reason: Reason::NoTls,
             text:
                 "borealis: remote connections require TLS (sslmode=verify-full on the client, ssl = on on the server)"

@@ -8,8 +8,10 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::Endpoint;
+use super::forwarding::Remote;
 use crate::backend::{Backend, First};
 use crate::handover::{Introduced, PooledBackend};
+use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
 use crate::metrics::{HELD, Reason, WAITING, refused};
 use crate::pool::{Granted, GroupSender, PoolSlot, Ticket};
@@ -36,6 +38,10 @@ pub(super) struct RouteRequest<'a> {
     pub(super) instance: Option<Instance>,
     /// A connection to that instance, on which it was told that there is no encryption.
     pub(super) declined: Option<Backend>,
+    /// A client of another host is served by the instance that it came for, or returns there.
+    pub(super) relayed: Option<&'a Relayed>,
+    /// It needs a tunnel even to an instance on this host.
+    pub(super) has_backlog: bool,
 }
 
 /// A client whose message a new backend has taken.
@@ -56,6 +62,10 @@ pub(super) enum Found {
     Offered(Notes, PoolSlot, PooledBackend),
     /// A backend that has a multiplexed group.
     Invited(Instance, GroupSender),
+    /// An instance on another host.
+    Remote(Box<Remote>),
+    /// Another proxy: that of the client's own host, or the successor of this one.
+    Elsewhere,
     Nothing(Refusal),
 }
 
@@ -107,11 +117,35 @@ impl Endpoint {
         route_request: RouteRequest<'_>,
     ) -> Result<Found, StartupError> {
         let is_cancel = route_request.startup.is_cancel();
+        let relayed = route_request.relayed;
         tokio::select! {
             biased;
+            () = self.must_return(relayed) => Ok(Found::Elsewhere),
             found = self.find_in_time(route_request) => Ok(found),
             // Nobody is left to be connected. Who cancels a query may well leave at once.
             () = gone(client), if !is_cancel => Err(StartupError::Gone),
+        }
+    }
+
+    /// Returns when a client of another host should no longer wait here; never for a client of this host.
+    pub(super) async fn must_return(&self, relayed: Option<&Relayed>) {
+        let Some(relayed) = relayed else {
+            return std::future::pending().await;
+        };
+        Box::pin(async {
+            tokio::select! {
+                () = relayed.recalled() => {}
+                () = self.unfit(&relayed.instance) => {}
+            }
+        })
+        .await;
+    }
+
+    /// The instances that take this endpoint's clients now.
+    pub(super) fn instances(&self) -> Vec<Instance> {
+        match &self.spread {
+            Some(spread) => spread.available(),
+            None => self.writer.borrow().iter().cloned().collect(),
         }
     }
 
@@ -171,8 +205,11 @@ impl Endpoint {
         let (mut pause, mut first_in_line, mut has_waited) = (RETRY_PAUSE_MIN, None, false);
         loop {
             let (named, last) = (writer.borrow_and_update().clone(), route_request.instance.take());
-            let is_promoted =
-                self.spread.is_none() && named.as_ref().is_some_and(|named| self.postmasters.is_reader(named));
+            let last = last.or_else(|| Some(route_request.relayed?.instance.clone()));
+            let is_promoted = self.spread.is_none()
+                && named
+                    .as_ref()
+                    .is_some_and(|named| self.peers.host_of(named).is_none() && self.postmasters.is_reader(named));
             let known = match &self.spread {
                 Some(spread) => last
                     .clone()
@@ -227,6 +264,16 @@ impl Endpoint {
         mut granted: Option<Granted>,
         mut declined: Option<Backend>,
     ) -> Result<Step, StartupError> {
+        let is_remote = self.peers.host_of(instance).is_some();
+        if route_request
+            .relayed
+            .is_some_and(|relayed| is_remote || relayed.instance != *instance)
+        {
+            return Ok(Step::Found(Found::Elsewhere));
+        }
+        if is_remote || route_request.has_backlog {
+            return Ok(Step::Found(Found::Remote(self.open_tunnel(instance).await?)));
+        }
         if let Some((pools, pool_key)) = self
             .pools
             .as_ref()

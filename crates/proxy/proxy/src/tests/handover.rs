@@ -38,6 +38,9 @@ impl Handing {
     /// What serves its clients, one writer after the other.
     fn endpoint(&self, writer: watch::Receiver<Option<Instance>>) -> Arc<Endpoint> {
         Arc::new(Endpoint {
+            port: 0,
+            peers: super::no_peers(),
+            shutdown: crate::Shutdown::new(String::new()),
             access: Arc::default(),
             logins: crate::logins::Logins::new(100),
             protocol: crate::Protocol::Postgresql,

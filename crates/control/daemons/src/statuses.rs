@@ -1,0 +1,35 @@
+//! The latest status of each instance of a cluster that spans hosts. Each is polled by its own task, so a silent one delays no other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster_config::layout::Layout;
+use cluster_config::probe::instance_status;
+use compute::status::InstanceStatus;
+use tokio::sync::watch;
+
+/// See the module. An instance is polled as long as it is asked for.
+#[derive(Default)]
+pub(crate) struct Statuses(BTreeMap<(String, Duration), watch::Receiver<Option<InstanceStatus>>>);
+
+impl Statuses {
+    /// For each name and pause between polls: the last answer, unless a later poll has failed.
+    pub(crate) fn latest(&mut self, layout: &Layout, wanted: Vec<(String, Duration)>) -> Vec<Option<InstanceStatus>> {
+        self.0.retain(|key, _| wanted.contains(key));
+        let start = |(name, pause): &(String, Duration)| {
+            let (sender, latest) = watch::channel(None);
+            tokio::spawn(poll(layout.clone(), name.clone(), *pause, sender));
+            latest
+        };
+        wanted
+            .into_iter()
+            .map(|key| self.0.entry(key).or_insert_with_key(start).borrow().clone())
+            .collect()
+    }
+}
+
+async fn poll(layout: Layout, name: String, pause: Duration, latest: watch::Sender<Option<InstanceStatus>>) {
+    while latest.send(instance_status(&layout, &name).await.ok()).is_ok() {
+        tokio::time::sleep(pause).await;
+    }
+}

@@ -1,0 +1,389 @@
+//! The proxies of the other hosts: connections to and from them, and heartbeats.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use metadata_store::message::Instance;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use super::keeper::Deposit;
+use super::link::{CHUNK_BYTES, Frame, Link, Purpose, Stream, unexpected};
+use super::topology::{Contact, HEARTBEAT_PAUSE, Liveness, Topology};
+use crate::lock::locked;
+
+/// How long the other proxy may take for its first frames.
+pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection for heartbeats is replaced after this silence, because TCP retransmits ever more rarely.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause after a failed attempt, each of which costs a TLS handshake.
+const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// Connections that wait for one endpoint.
+const ARRIVALS_MAX: usize = 128;
+
+/// A connection that is being made.
+pub type Dialling = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
+
+/// How the proxy reaches other hosts.
+pub struct Network {
+    /// `None` as long as there is one host.
+    pub topology: watch::Receiver<Option<Topology>>,
+    /// Connects to this cluster's proxy on the host with this name.
+    pub dial: Box<dyn Fn(&str) -> Dialling + Send + Sync>,
+    /// Where [`keeper::serve`](super::keeper::serve) listens.
+    pub keeper_socket: PathBuf,
+}
+
+/// A connection from the proxy of another host.
+pub struct Incoming {
+    /// The name in its certificate.
+    pub host: String,
+    /// Where the connection comes from.
+    pub address: IpAddr,
+    /// The connection.
+    pub stream: Box<dyn Stream>,
+}
+
+/// A connection for one client, at either end.
+pub(crate) struct Tunnel {
+    pub(crate) link: Link,
+    /// It changes only with its [`Liveness`].
+    pub(crate) contact: watch::Receiver<Contact>,
+}
+
+/// What reaches an endpoint other than through its port.
+pub(crate) enum Arrival {
+    Client {
+        tunnel: Tunnel,
+        instance: String,
+        host_address: IpAddr,
+    },
+    Cancel(Link, Vec<u8>),
+    /// A client of the previous proxy of this host.
+    Kept(Deposit),
+}
+
+/// See the module.
+pub(crate) struct Peers {
+    pub(crate) network: Network,
+    pub(crate) store_answers: AtomicBool,
+    /// Whether the endpoints accept clients beyond loopback.
+    pub(crate) is_public: watch::Sender<bool>,
+    writer: watch::Receiver<Option<Instance>>,
+    contacts: Mutex<HashMap<String, watch::Sender<Contact>>>,
+    /// For a tunnel within this process. It never becomes silent.
+    own_contact: watch::Sender<Contact>,
+    endpoints: Mutex<HashMap<u16, mpsc::Sender<Arrival>>>,
+}
+
+/// Returns once a host has been silent for this long, or was removed.
+pub(crate) async fn becomes(mut contact: watch::Receiver<Contact>, liveness: Liveness) {
+    drop(contact.wait_for(|contact| liveness <= contact.liveness()).await);
+}
+
+impl Peers {
+    pub(crate) fn new(network: Network, writer: watch::Receiver<Option<Instance>>) -> Arc<Peers> {
+        let is_public = network
+            .topology
+            .borrow()
+            .as_ref()
+            .is_none_or(|topology| topology.has_endpoint_role);
+        Arc::new(Peers {
+            network,
+            store_answers: AtomicBool::new(true),
+            is_public: watch::Sender::new(is_public),
+            writer,
+            contacts: Mutex::default(),
+            own_contact: watch::Sender::default(),
+            endpoints: Mutex::default(),
+        })
+    }
+
+    /// Whether the cluster spans hosts.
+    pub(crate) fn exist(&self) -> bool {
+        self.network.topology.borrow().is_some()
+    }
+
+    /// `None` if the instance runs here.
+    pub(crate) fn host_of(&self, instance: &Instance) -> Option<String> {
+        self.network
+            .topology
+            .borrow()
+            .as_ref()?
+            .remote_instances
+            .get(&instance.name)
+            .cloned()
+    }
+
+    /// Whether the writer runs on this host.
+    pub(crate) fn has_writer(&self) -> bool {
+        self.writer
+            .borrow()
+            .as_ref()
+            .is_some_and(|writer| self.host_of(writer).is_none())
+    }
+
+    pub(crate) fn silent_count(&self) -> usize {
+        locked(&self.contacts)
+            .values()
+            .filter(|contact| contact.borrow().liveness() != Liveness::Heard)
+            .count()
+    }
+
+    /// What arrives for the endpoint with this port from now on.
+    pub(crate) fn arrivals(&self, port: u16) -> mpsc::Receiver<Arrival> {
+        let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
+        locked(&self.endpoints).insert(port, sender);
+        arrivals
+    }
+
+    /// Waits a while for the endpoint, which this proxy may not have opened yet.
+    pub(crate) async fn deliver(&self, port: u16, arrival: Arrival) -> io::Result<()> {
+        let delivering = async {
+            loop {
+                let endpoint = locked(&self.endpoints).get(&port).cloned();
+                if let Some(endpoint) = endpoint
+                    && let Ok(permit) = endpoint.reserve().await
+                {
+                    return permit.send(arrival);
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        timeout(OPEN_TIMEOUT, delivering)
+            .await
+            .map_err(|_| io::Error::other(format!("no endpoint has port {port}")))
+    }
+
+    /// Returns when the proxy of the instance, which may be this one, takes a client of the endpoint with this port.
+    pub(crate) async fn open(&self, port: u16, instance: &Instance) -> io::Result<Tunnel> {
+        let (host, instance) = (self.host_of(instance), instance.name.clone());
+        let opened = match host {
+            Some(host) => self.request(&host, Purpose::Client { port, instance }).await,
+            None => self.open_locally(port, instance).await,
+        };
+        if opened.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+        opened
+    }
+
+    async fn open_locally(&self, port: u16, instance: String) -> io::Result<Tunnel> {
+        let ends: [_; 2] = tokio::io::duplex(CHUNK_BYTES).into();
+        let [near, tunnel] = ends.map(|end| Tunnel {
+            link: Link::new(Box::new(end)),
+            contact: self.own_contact.subscribe(),
+        });
+        let host_address = Ipv4Addr::UNSPECIFIED.into();
+        self.deliver(
+            port,
+            Arrival::Client {
+                tunnel,
+                instance,
+                host_address,
+            },
+        )
+        .await?;
+        accepted(near).await
+    }
+
+    /// Has all other proxies carry out a cancel request, and waits for those that are not silent.
+    pub(crate) async fn cancel(self: &Arc<Peers>, port: u16, request: &[u8]) {
+        let mut requests = JoinSet::new();
+        for host in locked(&self.contacts).keys() {
+            let (peers, host, request) = (self.clone(), host.clone(), request.to_vec());
+            requests.spawn(async move {
+                if let Err(error) = peers.request(&host, Purpose::Cancel { port, request }).await {
+                    tracing::debug!(host, %error, "proxy.cancel");
+                }
+            });
+        }
+        requests.join_all().await;
+    }
+
+    async fn request(&self, host: &str, purpose: Purpose) -> io::Result<Tunnel> {
+        let contact = self.contact(host)?.subscribe();
+        let is_silent = becomes(contact.clone(), Liveness::Silent);
+        let requesting = async {
+            accepted(Tunnel {
+                link: self.dial(host, purpose).await?,
+                contact,
+            })
+            .await
+        };
+        tokio::select! {
+            biased;
+            () = is_silent => Err(ErrorKind::HostUnreachable.into()),
+            tunnel = timeout(OPEN_TIMEOUT, requesting) => tunnel?,
+        }
+    }
+
+    async fn dial(&self, host: &str, purpose: Purpose) -> io::Result<Link> {
+        let mut link = Link::new((self.network.dial)(host).await?);
+        link.queue(&Frame::Open(purpose));
+        Ok(link)
+    }
+
+    fn contact(&self, host: &str) -> io::Result<watch::Sender<Contact>> {
+        let contact = locked(&self.contacts).get(host).cloned();
+        contact.ok_or_else(|| io::Error::other(format!("{host} is not known to run a proxy")))
+    }
+
+    fn change_contact(&self, host: &str, change: impl FnOnce(&mut Contact)) {
+        let Ok(contact) = self.contact(host) else { return };
+        contact.send_if_modified(|contact| {
+            let before = contact.liveness();
+            change(contact);
+            let has_changed = contact.liveness() != before;
+            if has_changed {
+                tracing::info!(host, state = ?contact.liveness(), "proxy.peer");
+            }
+            has_changed
+        });
+    }
+
+    fn writer_host(&self) -> Liveness {
+        let Some(writer) = self.writer.borrow().clone() else {
+            return Liveness::Silent;
+        };
+        let Some(host) = self.host_of(&writer) else {
+            return Liveness::Heard;
+        };
+        self.contact(&host)
+            .map_or(Liveness::Silent, |contact| contact.borrow().liveness())
+    }
+
+    /// Answers the other proxies.
+    pub(crate) async fn serve(self: Arc<Peers>, mut incoming: mpsc::Receiver<Incoming>) {
+        while let Some(connection) = incoming.recv().await {
+            let (peers, host) = (self.clone(), connection.host.clone());
+            tokio::spawn(async move {
+                match peers.answer(connection).await {
+                    Err(error) if error.kind() == ErrorKind::Unsupported => tracing::warn!(host, %error, "proxy.peer"),
+                    Err(error) => tracing::debug!(host, %error, "proxy.peer"),
+                    Ok(()) => {}
+                }
+            });
+        }
+    }
+
+    async fn answer(&self, Incoming { host, address, stream }: Incoming) -> io::Result<()> {
+        let mut link = Link::new(stream);
+        let Frame::Open(purpose) = timeout(OPEN_TIMEOUT, link.receive()).await?? else {
+            return Err(unexpected());
+        };
+        self.change_contact(&host, |contact| contact.silent_ticks = 0);
+        match purpose {
+            Purpose::Heartbeats => loop {
+                self.receive_heartbeat(&host, &mut link).await?;
+                link.queue(&self.heartbeat());
+            },
+            Purpose::Cancel { port, request } => self.deliver(port, Arrival::Cancel(link, request)).await,
+            Purpose::Client { port, instance } => {
+                let tunnel = Tunnel {
+                    link,
+                    contact: self.contact(&host)?.subscribe(),
+                };
+                self.deliver(
+                    port,
+                    Arrival::Client {
+                        tunnel,
+                        instance,
+                        host_address: address,
+                    },
+                )
+                .await
+            }
+        }
+    }
+
+    fn heartbeat(&self) -> Frame {
+        Frame::Heartbeat {
+            reaches_writer: self.writer_host() == Liveness::Heard,
+        }
+    }
+
+    async fn receive_heartbeat(&self, host: &str, link: &mut Link) -> io::Result<()> {
+        let Frame::Heartbeat { reaches_writer } = timeout(HEARTBEAT_TIMEOUT, link.receive()).await?? else {
+            return Err(unexpected());
+        };
+        self.change_contact(host, |contact| {
+            *contact = Contact {
+                silent_ticks: 0,
+                reaches_writer,
+            }
+        });
+        Ok(())
+    }
+
+    async fn send_heartbeats(self: Arc<Peers>, host: String) {
+        loop {
+            let Err(error) = self.keep_in_touch(&host).await;
+            tracing::debug!(host, %error, "proxy.heartbeat");
+            sleep(HEARTBEAT_PAUSE).await;
+        }
+    }
+
+    async fn keep_in_touch(&self, host: &str) -> io::Result<Infallible> {
+        let mut link = timeout(HEARTBEAT_TIMEOUT, self.dial(host, Purpose::Heartbeats)).await??;
+        loop {
+            link.queue(&self.heartbeat());
+            self.receive_heartbeat(host, &mut link).await?;
+            sleep(HEARTBEAT_PAUSE).await;
+        }
+    }
+
+    /// Exchanges heartbeats with every other proxy, and decides whether the endpoints are cut off.
+    pub(crate) async fn monitor(self: Arc<Peers>) {
+        let (mut tasks, mut running) = (JoinSet::new(), HashMap::<String, AbortHandle>::new());
+        let mut topologies = self.network.topology.clone();
+        while let Ok(Some(topology)) = topologies.wait_for(Option::is_some).await.map(|known| known.clone()) {
+            for (host, task) in running.extract_if(|host, _| !topology.peers.contains(host)) {
+                task.abort();
+                locked(&self.contacts).remove(&host);
+            }
+            while tasks.try_join_next().is_some() {}
+            for host in &topology.peers {
+                locked(&self.contacts).entry(host.clone()).or_default();
+                running
+                    .entry(host.clone())
+                    .or_insert_with(|| tasks.spawn(self.clone().send_heartbeats(host.clone())));
+                self.change_contact(host, |contact| {
+                    contact.silent_ticks = contact.silent_ticks.saturating_add(1)
+                });
+            }
+            let contacts: Vec<Contact> = locked(&self.contacts)
+                .values()
+                .map(|contact| *contact.borrow())
+                .collect();
+            let is_cut_off = topology.is_cut_off(
+                &contacts,
+                self.writer_host(),
+                self.store_answers.load(Ordering::Relaxed),
+            );
+            let is_public = topology.has_endpoint_role && !is_cut_off;
+            if self
+                .is_public
+                .send_if_modified(|was| std::mem::replace(was, is_public) != is_public)
+            {
+                tracing::info!(accepts_remote_clients = is_public, is_cut_off, "proxy.listen");
+            }
+            sleep(HEARTBEAT_PAUSE).await;
+        }
+    }
+}
+
+async fn accepted(mut tunnel: Tunnel) -> io::Result<Tunnel> {
+    match tunnel.link.receive().await? {
+        Frame::Accepted => Ok(tunnel),
+        _ => Err(unexpected()),
+    }
+}
