@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use tokio_postgres::Config;
+use tokio_postgres::config::Host;
 
 use crate::SOON;
 
@@ -131,7 +132,12 @@ impl Wire {
             &[0],
         ]
         .concat();
-        let mut wire = Wire::connect(([127, 0, 0, 1], config.get_ports()[0]).into(), trust)?;
+        let host = match config.get_hosts() {
+            [Host::Tcp(host), ..] => host.parse().ok(),
+            _ => None,
+        };
+        let host = host.unwrap_or(IpAddr::from([127, 0, 0, 1]));
+        let mut wire = Wire::connect((host, config.get_ports()[0]).into(), trust)?;
         wire.send(&first_message(PROTOCOL, &body))?;
         Ok(wire)
     }
@@ -262,8 +268,13 @@ impl Wire {
 
     /// Asks to cancel the query at hand, with the key of the greeting, and with TLS if it has that.
     pub fn cancel(&self) -> Result<()> {
+        self.cancel_at(self.stream.peer_addr()?)
+    }
+
+    /// The same at another address.
+    pub fn cancel_at(&self, address: SocketAddr) -> Result<()> {
         let trust = self.encryption.as_ref().map(|(_, trust)| trust.clone());
-        let mut other = Wire::connect(self.stream.peer_addr()?, trust)?;
+        let mut other = Wire::connect(address, trust)?;
         other.send(&first_message(CANCEL_REQUEST, &self.key))?;
         // Like libpq, this fails if TLS ends without `close_notify`.
         Ok(other

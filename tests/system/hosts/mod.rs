@@ -3,4 +3,5 @@
 mod failures;
 mod faults;
 mod lease;
+mod sessions;
 mod upgrades;
