@@ -205,7 +205,8 @@ impl Increment {
 
 impl Manifest {
     /// The folder of all of them.
-    pub(crate) const FOLDER: &str = "lists";
+    /// The folder of the manifests in a store.
+    pub const FOLDER: &str = "lists";
 
     /// The name of the one with this number.
     pub fn name(number: u64) -> String {

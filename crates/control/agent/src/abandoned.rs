@@ -26,7 +26,7 @@ pub(super) async fn run(first: Shared) {
         let directory = first.borrow().cluster.clone();
         for agent in super::all(&first) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
-            if stage != Stage::Ready || !first.borrow().has_control_process() {
+            if stage != Stage::Ready || !first.borrow().has_control_process() || !first.borrow().is_coordinator() {
                 continue;
             }
             match look(&layout, &directory).await {

@@ -157,7 +157,14 @@ impl Agent {
                 next.instances[index].port = ports::next(next)?;
             }
             let has_file = |one: &&InstanceEntry| self.layout.config_file(&one.name).exists();
-            if let Some(writer) = self.cluster.writer().filter(has_file).filter(|_| !has_file(&&instance)) {
+            // The file of a new instance's name may be that of a removed one.
+            let has_own = has_file(&&instance)
+                && self
+                    .cluster
+                    .instances
+                    .iter()
+                    .any(|one| one.identity.id == instance.identity.id);
+            if let Some(writer) = self.cluster.writer().filter(has_file).filter(|_| !has_own) {
                 setup::configure_like(&self.layout, instance, &writer.name)?;
             }
         }

@@ -19,6 +19,7 @@ pub(super) async fn begin(agent: &Shared, settings: BackupSettings) -> Result<Op
     let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
     require!(stage == Stage::Ready, InvalidState, "the cluster is being created or removed";
         "`borealis cluster list` shows its state");
+    super::settings::exchange(agent).await?;
     let (own, wanted) = (layout.clone(), settings.clone());
     let warning = super::blocking::run(move || repository::prepare(&own, &wanted)).await?;
     end_process(agent).await?;
@@ -42,6 +43,7 @@ pub(super) async fn keep_source(agent: &Shared, source: RestoreSource) -> Result
 /// The backup repository is left unchanged.
 pub(super) async fn end(agent: &Shared) -> Result<()> {
     let layout = agent.borrow().layout.clone();
+    super::settings::exchange(agent).await?;
     if !config::exists(&layout)? {
         return Err(config::missing(&layout).into());
     }

@@ -2,6 +2,7 @@
 //! discarded volumes, and the credentials of restores that have everything.
 //!
 //! Invariant: the agent has a segment removed only if the metadata store calls its volume discarded.
+//! With several hosts, each removes its own folders, and the coordinator does the rest.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,7 +15,9 @@ use wire_format::{Request, Response};
 
 use super::clusters::finish_removal;
 use super::requests::Shared;
+use super::{blocking, rendering};
 use backup_service::sources;
+use cluster_config::desired::shared::Watcher;
 use cluster_config::files::remove_file;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::{ask_node, ask_node_all, caller};
@@ -22,42 +25,55 @@ use cluster_config::probe::{ask_node, ask_node_all, caller};
 const PAUSE: Duration = Duration::from_secs(2);
 /// How long a discarded volume is remembered at least: a fork that was given up may still have questions on their way.
 const REMEMBERED_FOR: Duration = Duration::from_secs(120);
+/// How far the clock of another host is assumed to differ at most.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
+
+/// When this agent first saw each abandoned volume of a cluster, by the volume's number.
+type FirstSeen = BTreeMap<u64, Instant>;
 
 /// Runs for as long as the agent does.
 pub(super) async fn run(first: Shared) {
     let mut seen_at = BTreeMap::new();
+    let mut abandoned = BTreeMap::<Option<String>, FirstSeen>::new();
     loop {
         tokio::time::sleep(PAUSE).await;
         // `status` reports a control process that is unavailable.
         if !first.borrow().has_control_process() {
             continue;
         }
+        let (is_coordinator, mut previous) = (first.borrow().is_coordinator(), std::mem::take(&mut abandoned));
         for agent in super::all(&first) {
             let (layout, stage) = (agent.borrow().layout.clone(), agent.borrow().cluster.stage());
             let collected = match stage {
                 Stage::Removed if !agent.borrow().cluster.exists() => Ok(()),
                 Stage::Removed => finish_removal(&first, &agent).await,
-                Stage::Ready => discard_left(&layout).await,
-                Stage::Unfinished | Stage::Newborn => Ok(()),
+                Stage::Ready if is_coordinator => {
+                    let seen = previous.remove(&layout.key()).unwrap_or_default();
+                    discard_left(&layout, abandoned.entry(layout.key()).or_insert(seen)).await
+                }
+                Stage::Ready | Stage::Unfinished | Stage::Newborn => Ok(()),
             };
             collected.unwrap_or_else(|error| tracing::warn!(cluster = layout.name(), "cluster.collect: {error:#}"));
+        }
+        if !is_coordinator {
+            continue;
         }
         let (layout, cluster) = (first.borrow().layout.clone(), first.borrow().cluster.clone());
         let removed = remove_discarded(&layout, &cluster, &mut seen_at).await;
         removed.unwrap_or_else(|error| tracing::warn!("volume.collect: {error:#}"));
-        let removed = remove_ways(&first, &layout, &cluster).await;
+        let removed = remove_ways(&first, &layout).await;
         removed.unwrap_or_else(|error| tracing::warn!("restore.collect: {error:#}"));
     }
 }
 
 /// In this order: a restore has its way before its layers, and those before its cluster is finished.
-async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Result<()> {
+async fn remove_ways(first: &Shared, layout: &Layout) -> Result<()> {
     let files = sources::files(layout)?;
-    let is_unfinished = |agent: &Shared| agent.borrow().cluster.stage() == Stage::Unfinished;
-    if files.is_empty() || super::all(first).iter().any(is_unfinished) {
+    if files.is_empty() || has_unfinished_cluster(first).await? {
         return Ok(());
     }
     let caller = caller(layout)?;
+    let cluster = first.borrow().cluster.clone();
     for node in &cluster.storage {
         let status = ask_node(&caller, &node.name, &Request::Status).await;
         if !status.is_ok_and(|status| status.segments.iter().all(|segment| segment.unfetched_bytes == 0)) {
@@ -67,16 +83,40 @@ async fn remove_ways(first: &Shared, layout: &Layout, cluster: &Cluster) -> Resu
     files.iter().try_for_each(|file| remove_file(file))
 }
 
+/// With several hosts this host's files may be behind, so the store is asked, and the list of storage nodes is brought up to date.
+async fn has_unfinished_cluster(first: &Shared) -> Result<bool> {
+    if first.borrow().hosts.is_none() {
+        return Ok(super::all(first)
+            .iter()
+            .any(|agent| agent.borrow().cluster.stage() == Stage::Unfinished));
+    }
+    let store = first.borrow().layout.store()?;
+    let view = blocking::run(move || Watcher::default().read(&store)).await?;
+    rendering::refresh(first).await?;
+    let mut additional = view.clusters.values().filter_map(|desired| desired.additional());
+    Ok(additional.any(|cluster| cluster.stage == Stage::Unfinished))
+}
+
 /// Discards the oldest volume that the cluster has left, if that was a window ago or a disk is nearly full.
-async fn discard_left(layout: &Layout) -> Result<()> {
+async fn discard_left(layout: &Layout, seen: &mut FirstSeen) -> Result<()> {
     let control = layout.control();
     let histories = control.histories().await?;
+    let first_seen = |number| (number, seen.get(&number).copied().unwrap_or_else(Instant::now));
+    *seen = histories.left.iter().map(|left| first_seen(left.number)).collect();
     let (Some(oldest), Some(present)) = (histories.left.first(), &histories.present.descriptor) else {
         return Ok(());
     };
     let present = VolumeDescriptor::parse(present)?;
     let kept_until_us = oldest.leaving.at_us + 1_000_000 * present.retention_seconds;
-    let is_expired = kept_until_us <= now_us().unsigned_abs();
+    let overdue = now_us()
+        .unsigned_abs()
+        .checked_sub(kept_until_us)
+        .map(Duration::from_micros);
+    let is_expired = match layout.hosts_file().try_exists()? {
+        // Another host's clock may have dated the backtrack.
+        true => present.retention_seconds <= seen[&oldest.number].elapsed().as_secs() || Some(CLOCK_SKEW_MAX) < overdue,
+        false => overdue.is_some(),
+    };
     if is_expired || is_short_of_room(&control.storage().await?.nodes, &present) {
         control.discard_left(oldest.number).await?;
         tracing::warn!(

@@ -11,8 +11,8 @@ use compute::pin::Pin;
 use compute::status::InstanceState;
 use supervision::Process;
 
-use super::Agent;
 use super::requests::Shared;
+use super::{Agent, settings};
 use cluster_config::engines::postgresql::inherited_hba;
 use cluster_config::layout::{Cluster, Stage};
 use cluster_config::maintenance::{self, Request};
@@ -28,6 +28,7 @@ pub(super) async fn attend(agent: Weak<RefCell<Agent>>) {
         match stage {
             Stage::Ready | Stage::Removed => return,
             Stage::Unfinished => {}
+            Stage::Newborn if !agent.borrow().has_local_writer() => {}
             Stage::Newborn => {
                 if let Err(error) = finish(&agent).await {
                     tracing::warn!(cluster = agent.borrow().layout.name(), "cluster.finish: {error:#}");
@@ -47,6 +48,7 @@ async fn finish(agent: &Shared) -> Result<()> {
     let (InstanceState::Available, Some(pid)) = (status.state, status.postmaster_pid) else {
         return Ok(());
     };
+    settings::exchange(agent).await?;
     let mut has_old_password = false;
     if inherited_hba(&layout).try_exists()? {
         let request = Request::SetPassword(layout.password()?);
@@ -56,6 +58,8 @@ async fn finish(agent: &Shared) -> Result<()> {
     if let Some(signal) = cluster.engine.facts().reload_signal {
         Process::of(pid).context("the server has ended")?.signal(signal)?;
     }
+    // A later writer on another host needs the access rules.
+    settings::exchange(agent).await?;
     let pin = Pin::take(&layout.feed_socket(&writer.name)).await?;
     let ready = |cluster: &mut Cluster| {
         if let Some(further) = cluster

@@ -27,6 +27,7 @@ mod rendering;
 mod requests;
 mod restart;
 mod routing;
+mod settings;
 mod silence;
 mod storage;
 mod upgrade;
@@ -146,7 +147,7 @@ impl Agent {
             instances_counts: BTreeMap::new(),
             rendered_at: Instant::now(),
             writer_since: Instant::now(),
-            has_settings: true, //SETTINGS
+            has_settings: settings::are_complete(layout, &cluster),
             backup_changes_count: 0,
             exiting: Vec::new(),
             cluster,
@@ -329,6 +330,7 @@ async fn serve(layout: &Layout) -> Result<()> {
     tokio::task::spawn_local(desired::keep_synchronized(agent.clone()));
     tokio::task::spawn_local(rendering::run(agent.clone()));
     tokio::task::spawn_local(silence::run(agent.clone()));
+    tokio::task::spawn_local(settings::run(agent.clone()));
     tokio::task::spawn_local(placement::run(agent.clone()));
     tokio::task::spawn_local(jobs::resume_interrupted(agent.clone()));
     tokio::task::spawn_local(membership::run(layout.clone()));

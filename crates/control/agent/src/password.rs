@@ -2,6 +2,7 @@
 //!
 //! Invariant: the new password is durable in a pending file before the database gets it, and that file replaces the old one only after
 //! the commit. The agent retries for as long as a pending file exists, so the two agree again after any crash.
+//! With several hosts the metadata store has the pending file, and the writer's host applies it.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -12,9 +13,11 @@ use compute::status::InstanceState;
 use tokio::sync::Mutex;
 
 use super::requests::Shared;
+use super::{blocking, settings};
 use cluster_config::layout::Layout;
 use cluster_config::maintenance::{self, Request};
 use cluster_config::probe::instance_status;
+use cluster_config::shared_files::{self, PENDING_PASSWORD};
 use control_api::{Error, error, require};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -26,9 +29,13 @@ pub(super) async fn reset(agent: &Shared, password: &str) -> Result<()> {
     let _resetting = RESETTING.lock().await;
     let layout = agent.borrow().layout.clone();
     let writer = available_writer(agent).await.context("the password is unchanged")?;
-    compute::files::replace(&pending_file(&layout), format!("{password}\n").as_bytes())?;
+    let (own, text) = (layout.clone(), format!("{password}\n").into_bytes());
+    match layout.hosts_file().try_exists()? {
+        true => blocking::run(move || shared_files::update(&own, PENDING_PASSWORD, |_| Ok(Some(text.clone())))).await?,
+        false => compute::files::replace(&pending_file(&layout), &text)?,
+    }
     let hint = "the reset is retried until it succeeds; `borealis connection-string` then shows the new password";
-    let applied = apply(&layout, &writer).await;
+    let applied = apply(agent, &writer).await;
     Ok(applied.map_err(|error| Error::from(error).with_hint(hint))?)
 }
 
@@ -37,9 +44,11 @@ pub(super) async fn complete_interrupted(first: Shared) {
     loop {
         for agent in super::all(&first) {
             let (_resetting, layout) = (RESETTING.lock().await, agent.borrow().layout.clone());
+            let has_local_writer = agent.borrow().has_local_writer();
             if pending_file(&layout).exists()
+                && has_local_writer
                 && let Ok(writer) = available_writer(&agent).await
-                && let Err(error) = apply(&layout, &writer).await
+                && let Err(error) = apply(&agent, &writer).await
             {
                 tracing::warn!(cluster = layout.name(), "password.reset: {error:#}");
             }
@@ -57,16 +66,22 @@ async fn available_writer(agent: &Shared) -> Result<String> {
     Ok(writer)
 }
 
-async fn apply(layout: &Layout, writer: &str) -> Result<()> {
+async fn apply(agent: &Shared, writer: &str) -> Result<()> {
+    let layout = &agent.borrow().layout.clone();
+    // Another host may have completed this reset, and a later one.
+    settings::exchange(agent).await?;
+    if !pending_file(layout).try_exists()? {
+        return Ok(());
+    }
     let (pending, current) = (pending_file(layout), layout.secret_file("password"));
     let password = fs::read_to_string(&pending).with_context(|| format!("read {}", pending.display()))?;
     maintenance::ask::<()>(layout, writer, Request::RestoreAccount(password.trim().to_owned())).await?;
     fs::rename(&pending, &current).with_context(|| format!("rename {}", pending.display()))?;
     File::open(current.parent().context("a file has a folder")?)?.sync_all()?;
     tracing::info!(cluster = layout.name(), "password.reset");
-    Ok(())
+    settings::exchange(agent).await
 }
 
 fn pending_file(layout: &Layout) -> PathBuf {
-    layout.secret_file("password.pending")
+    layout.directory().join(PENDING_PASSWORD)
 }

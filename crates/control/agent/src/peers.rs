@@ -189,6 +189,16 @@ impl Agent {
         unreachable.iter().flatten().any(|other| self.reaches(other))
     }
 
+    /// Whether any host that this one reaches reports that it reaches `host`.
+    pub(crate) fn is_reached_by_others(&self, host: &str) -> bool {
+        let reaches = |other: &str| {
+            self.peers
+                .read(other, |report| Some(!report.unreachable.contains(host)))
+        };
+        self.host_names()
+            .any(|other| self.reaches(other) && reaches(other) == Some(true))
+    }
+
     /// Whether this host does the work that one host does for all. During a partition two hosts may believe so.
     pub(crate) fn is_coordinator(&self) -> bool {
         let reachable = self.host_names().filter(|host| self.reaches(host));

@@ -59,6 +59,11 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
         AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),
+        AgentRequest::SynchronizeSettings => json(super::settings::exchange(agent).await?),
+        AgentRequest::FindFile { path } => json(super::blocking::run(move || Ok(path.exists())).await?),
+        AgentRequest::FindProcess { token } => {
+            json(Process::from_token(&token, agent.borrow().layout.directory()).is_some())
+        }
         AgentRequest::Restore { way } => json(backup::keep_source(agent, *way).await?),
         AgentRequest::BackupOff => json(change_backup(agent, backup::end(agent)).await?),
         AgentRequest::Down => json(down(agent).await?),

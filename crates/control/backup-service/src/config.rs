@@ -1,6 +1,7 @@
 //! What a cluster's directory knows of its backup. Both files are among its secrets.
 //!
 //! Invariant: each says which directory it was written in, and counts for nothing in a copy.
+//! With several hosts both change in the metadata store first, so that the next writer's host continues the repository.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -8,16 +9,17 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use archive::Ownership;
-use control_api::{Error, error};
+use control_api::{Error, error, require};
 use object_store::Location;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use cluster_config::backup::BackupSettings;
 use cluster_config::files::remove_file;
-use cluster_config::layout::Layout;
+use cluster_config::layout::{Cluster, Layout};
 use cluster_config::place::Place;
 use cluster_config::setup::write_secret;
+use cluster_config::shared_files::{self, BACKUP_SETTINGS, BACKUP_TOKENS};
 
 /// A value, and the directory that it was written in.
 #[derive(Serialize, Deserialize)]
@@ -39,11 +41,11 @@ pub struct Config {
 type Tokens = BTreeMap<String, Vec<u64>>;
 
 fn settings_file(layout: &Layout) -> PathBuf {
-    layout.secret_file("backup.json")
+    layout.directory().join(BACKUP_SETTINGS)
 }
 
 fn tokens_file(layout: &Layout) -> PathBuf {
-    layout.secret_file("backup-tokens.json")
+    layout.directory().join(BACKUP_TOKENS)
 }
 
 /// The value in a file that may have secrets; `None`: there is no file.
@@ -110,15 +112,32 @@ pub fn missing(layout: &Layout) -> Error {
 
 /// The cluster has this backup from now on.
 pub fn store(layout: &Layout, settings: &BackupSettings) -> Result<()> {
+    if layout.hosts_file().try_exists()? {
+        return shared_files::update(layout, BACKUP_SETTINGS, |_| shared_form(settings));
+    }
     write(layout, &settings_file(layout), settings)
 }
 
 /// It has none. The tokens stay: it may go on with the same archive later.
 pub fn remove(layout: &Layout) -> Result<()> {
+    if layout.hosts_file().try_exists()? {
+        return shared_files::update(layout, BACKUP_SETTINGS, |_| Ok(None));
+    }
     remove_file(&settings_file(layout))
 }
 
+/// The fields are in the order in which a host reads them from its file.
+fn shared_form(value: &impl Serialize) -> Result<Option<Vec<u8>>> {
+    Ok(Some(serde_json::to_value(value)?.to_string().into_bytes()))
+}
+
 fn all_tokens(layout: &Layout) -> Result<Tokens> {
+    if layout.hosts_file().try_exists()?
+        && let Some(stored) =
+            shared_files::stored(&layout.store()?, &Cluster::load(layout)?.identity.id, BACKUP_TOKENS)?
+    {
+        return Ok(serde_json::from_slice(&stored)?);
+    }
     let own = read(layout, &tokens_file(layout))?.filter(|(_, is_copy)| !is_copy);
     Ok(own.map(|(tokens, _)| tokens).unwrap_or_default())
 }
@@ -130,19 +149,35 @@ fn numbers_key(location: &Location) -> String {
 
 /// What this directory has written to the store.
 pub fn ownership(layout: &Layout, location: &Location) -> Result<Ownership> {
-    let mut all = all_tokens(layout)?;
+    Ok(take_ownership(&mut all_tokens(layout)?, location))
+}
+
+fn take_ownership(all: &mut Tokens, location: &Location) -> Ownership {
     let mut numbers = all.remove(&numbers_key(location)).into_iter().flatten();
-    Ok(Ownership {
+    Ownership {
         tokens: all.remove(&location.to_string()).unwrap_or_default(),
         manifest: numbers.next().unwrap_or(0),
         damage_report: numbers.next().unwrap_or(0),
-    })
+    }
 }
 
-/// Stores it durably.
-pub fn keep_ownership(layout: &Layout, location: &Location, ownership: &Ownership) -> Result<()> {
-    let mut all = all_tokens(layout)?;
-    all.insert(location.to_string(), ownership.tokens.clone());
-    all.insert(numbers_key(location), vec![ownership.manifest, ownership.damage_report]);
-    write(layout, &tokens_file(layout), all)
+/// Stores it durably. It fails if the backup process of another host has changed it since it was `previous`.
+pub fn keep_ownership(layout: &Layout, location: &Location, previous: &Ownership, ownership: &Ownership) -> Result<()> {
+    let updated = |mut all: Tokens| {
+        all.insert(location.to_string(), ownership.tokens.clone());
+        all.insert(numbers_key(location), vec![ownership.manifest, ownership.damage_report]);
+        all
+    };
+    if !layout.hosts_file().try_exists()? {
+        return write(layout, &tokens_file(layout), updated(all_tokens(layout)?));
+    }
+    shared_files::update(layout, BACKUP_TOKENS, |stored| {
+        let mut all = stored.map_or(Ok(Tokens::new()), serde_json::from_slice)?;
+        require!(
+            take_ownership(&mut all, location) == *previous,
+            Busy,
+            "the backup process of another host has written to the repository"
+        );
+        shared_form(&updated(all))
+    })
 }

@@ -13,6 +13,7 @@ pub mod report;
 pub mod repository;
 pub mod restore;
 mod restore_files;
+pub mod shared_folder;
 pub mod sources;
 mod worker;
 

@@ -20,10 +20,12 @@ use wire_format::{Request, Response};
 use super::{config, metrics, sources};
 use cluster_config::backup::BackupSettings;
 use cluster_config::engines::{self, Engine};
+use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::links::Role;
 use cluster_config::probe::{ask_node, ask_node_within, caller_as, descriptor};
 use cluster_config::settings_bundle::Purpose;
+use cluster_config::shared_files;
 use control_api::backups::OmittedFile;
 
 /// Bytes of versions that are asked for at once.
@@ -50,6 +52,8 @@ pub(super) struct Nodes {
     answering: BTreeSet<String>,
     /// As of the last time that the settings were read.
     pub(super) omitted_files: Vec<OmittedFile>,
+    /// As it was last read. The archiver reads it before every change.
+    ownership: Ownership,
 }
 
 fn of_source(error: anyhow::Error) -> ArchiveError {
@@ -68,6 +72,7 @@ impl Nodes {
             descriptor: None,
             answering: BTreeSet::new(),
             omitted_files: Vec::new(),
+            ownership: Ownership::default(),
         };
         // The first report already names the omitted files.
         nodes.settings_files()?;
@@ -99,6 +104,23 @@ impl Nodes {
         let is_alive = |name: &String| roster.nodes.iter().any(|node| node.name == *name && node.is_alive);
         let names = cluster.storage.into_iter().map(|node| node.name);
         names.filter(|name| !is_alive(name)).collect()
+    }
+
+    /// Only the writer's host appends manifests. It first gives a store that went back in time the newest tokens.
+    fn require_local_writer(&self) -> Result<()> {
+        let Some(hosts) = Hosts::load(&self.layout)? else {
+            return Ok(());
+        };
+        let (cluster, writer) = (
+            Cluster::load(&self.layout)?,
+            self.runtime.block_on(self.layout.control().writer())?,
+        );
+        let entry = writer.and_then(|writer| cluster.instances.iter().find(|one| one.name == writer.name));
+        ensure!(
+            entry.is_some_and(|entry| hosts::name_of(&entry.host) == hosts.own),
+            "the writer runs on another host, which continues the backup"
+        );
+        shared_files::synchronize(&self.layout, &cluster).map(drop)
     }
 
     fn read_descriptor(&self) -> Result<VolumeDescriptor> {
@@ -423,10 +445,12 @@ impl Source for Nodes {
     }
 
     fn ownership(&mut self) -> Result<Ownership, ArchiveError> {
-        config::ownership(&self.layout, &self.settings.location).map_err(of_source)
+        self.require_local_writer().map_err(of_source)?;
+        self.ownership = config::ownership(&self.layout, &self.settings.location).map_err(of_source)?;
+        Ok(self.ownership.clone())
     }
 
     fn keep_ownership(&mut self, ownership: &Ownership) -> Result<(), ArchiveError> {
-        config::keep_ownership(&self.layout, &self.settings.location, ownership).map_err(of_source)
+        config::keep_ownership(&self.layout, &self.settings.location, &self.ownership, ownership).map_err(of_source)
     }
 }

@@ -54,6 +54,10 @@ pub fn ask(layout: &Layout, request: &Request) -> Result<Report> {
         Request::Report => (REPORT_TIMEOUT, Instant::now()),
         _ => (WORK_TIMEOUT, Instant::now() + START_TIMEOUT),
     };
+    // The socket of another host's process accepts connections before that process has started.
+    while Instant::now() < deadline && layout.hosts_file().try_exists()? && ask(layout, &Request::Report).is_err() {
+        std::thread::sleep(START_POLL);
+    }
     let connect = || loop {
         match UnixStream::connect(layout.status_socket(super::NAME)) {
             Err(_) if Instant::now() < deadline => std::thread::sleep(START_POLL),

@@ -12,7 +12,7 @@ use cluster_config::layout::Layout;
 use control_api::{Error, ErrorCode, require};
 use object_store::{Location, Store};
 
-use super::{config, explain, random};
+use super::{config, explain, random, shared_folder};
 
 /// Makes the checks that need no write. Returns the store, unless it is a folder that does not exist yet.
 pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<dyn Store>>> {
@@ -39,7 +39,11 @@ pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<Stri
     }
     let (store, random) = (open(settings)?, random()?);
     let refusal = with_ownership(layout, settings, |ownership| archive::probe(&*store, ownership, random))?;
-    Ok(refusal.map(|error| format!("expired objects will stay in the store: {error}")))
+    let mut warnings = Vec::from_iter(refusal.map(|error| format!("expired objects will stay in the store: {error}")));
+    if let Location::Folder(folder) = &settings.location {
+        warnings.extend(shared_folder::require_shared(layout, folder)?);
+    }
+    Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
 }
 
 /// The repository's folder, unless it is in a bucket.

@@ -5,6 +5,7 @@
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -78,6 +79,12 @@ pub enum AgentRequest {
     BackupTo { settings: Box<BackupSettings> },
     /// Ends the continuous backup: `()`.
     BackupOff,
+    /// Exchanges the cluster's settings files on this host with the metadata store: `()`.
+    SynchronizeSettings,
+    /// Whether the daemons of this host see this file: `bool`.
+    FindFile { path: PathBuf },
+    /// Whether the process with this token runs on this host: `bool`.
+    FindProcess { token: String },
     /// Lets the storage nodes read from a backup: `()`.
     Restore { way: Box<RestoreSource> },
     /// Resets the administrator's password: `()`.

@@ -4,6 +4,7 @@ pub mod agent_protocol;
 pub mod agent_settings;
 pub mod authority;
 pub mod backup;
+pub mod broadcast;
 pub mod crash_points;
 pub mod daemon;
 pub mod desired;

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use compute_postgresql::settings_files::AUTO_SETTINGS;
 use control_api::{Error, ErrorCode, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,8 +23,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::files::remove_file;
 use crate::layout::Layout;
+use crate::{broadcast, shared_files};
 
-const REQUEST_BYTES_MAX: u64 = 64 << 10;
+/// A request may hold two versions of a settings file, as arrays of numbers.
+const REQUEST_BYTES_MAX: u64 = 10 << 20;
 /// How long a caller may take to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a caller waits for the reply.
@@ -68,6 +71,13 @@ pub enum Request {
     SetPassword(String),
     /// [`Maintenance::restore_account`].
     RestoreAccount(String),
+    /// PostgreSQL's library sends this for `ALTER SYSTEM` on several hosts.
+    ReplaceAutoSettings {
+        /// The file that the statement has read.
+        previous: Vec<u8>,
+        /// The file that it has written.
+        next: Vec<u8>,
+    },
 }
 
 /// Sends a request to an instance. `T` is what the request's method returns.
@@ -98,11 +108,12 @@ pub fn serve(layout: &Layout, instance: &str, mut engine: Box<dyn Maintenance>) 
     remove_file(&path)?;
     let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
     std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+    let layout = layout.clone();
     std::thread::Builder::new()
         .name("maintenance".to_owned())
         .spawn(move || {
             for stream in listener.incoming() {
-                if let Err(error) = stream.and_then(|stream| answer(&stream, &mut *engine)) {
+                if let Err(error) = stream.and_then(|stream| answer(&stream, &layout, &mut *engine)) {
                     tracing::debug!(%error, "maintenance.disconnect");
                     std::thread::sleep(RETRY_PAUSE);
                 }
@@ -115,7 +126,7 @@ fn socket(layout: &Layout, instance: &str) -> PathBuf {
     layout.status_socket(instance).with_extension("maintenance")
 }
 
-fn answer(mut stream: &UnixStream, engine: &mut dyn Maintenance) -> std::io::Result<()> {
+fn answer(mut stream: &UnixStream, layout: &Layout, engine: &mut dyn Maintenance) -> std::io::Result<()> {
     stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     let mut line = String::new();
     BufReader::new(stream.take(REQUEST_BYTES_MAX)).read_line(&mut line)?;
@@ -124,11 +135,11 @@ fn answer(mut stream: &UnixStream, engine: &mut dyn Maintenance) -> std::io::Res
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
         written => written?,
     }
-    let reply = carry_out(serde_json::from_str(&line)?, engine).map_err(|error| format!("{error:#}"));
+    let reply = carry_out(serde_json::from_str(&line)?, layout, engine).map_err(|error| format!("{error:#}"));
     stream.write_all(&serde_json::to_vec(&reply)?)
 }
 
-fn carry_out(request: Request, engine: &mut dyn Maintenance) -> Result<Value> {
+fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) -> Result<Value> {
     let value = match request {
         Request::CheckSettings => engine.check_settings().map(to_value),
         Request::Reload => engine.reload().map(to_value),
@@ -136,6 +147,21 @@ fn carry_out(request: Request, engine: &mut dyn Maintenance) -> Result<Value> {
         Request::Drain => engine.drain().map(to_value),
         Request::SetPassword(password) => engine.set_password(&password).map(to_value),
         Request::RestoreAccount(password) => engine.restore_account(&password).map(to_value),
+        Request::ReplaceAutoSettings { previous, next } => {
+            replace_auto_settings(layout, &previous, &next).map(to_value)
+        }
     };
     Ok(value??)
+}
+
+/// The other hosts get the file at once, because a `pg_reload_conf()` that follows also reloads their readers.
+fn replace_auto_settings(layout: &Layout, previous: &[u8], next: &[u8]) -> Result<()> {
+    shared_files::replace(layout, AUTO_SETTINGS, previous, next)?;
+    for (host, error) in broadcast::synchronize_others(layout)? {
+        tracing::warn!(
+            host,
+            "settings.distribute: the host receives the change later: {error:#}"
+        );
+    }
+    Ok(())
 }

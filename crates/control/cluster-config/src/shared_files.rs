@@ -20,7 +20,7 @@ use std::fs::{File, TryLockError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use control_api::{error, fail};
+use control_api::{error, fail, require};
 use metadata_store::Store;
 
 use crate::hosts::{FIRST_HOST, Hosts};
@@ -68,6 +68,14 @@ pub fn update(layout: &Layout, name: &str, change: impl Fn(Option<&[u8]>) -> Res
     Exchange::new(&store, &LocalFiles::of_cluster(layout, &cluster), &hosts.own).update(name, change)
 }
 
+/// Replaces a settings file in that way, unless its content is no longer `previous`.
+pub(crate) fn replace(layout: &Layout, name: &str, previous: &[u8], next: &[u8]) -> Result<()> {
+    update(layout, name, |latest| {
+        require!(local::to_local(layout, latest.unwrap_or_default()) == previous, Busy, "{name} was changed meanwhile"; "try again");
+        Ok(Some(local::to_shared(layout, next)))
+    })
+}
+
 /// One sentence for each file that differs between the hosts, or has lost a change to a conflict.
 pub fn differences(layout: &Layout, cluster: &Cluster) -> Result<Vec<String>> {
     let Some(hosts) = Hosts::load(layout)? else {
@@ -94,7 +102,7 @@ pub(crate) fn versions(store: &dyn Store, id: &str) -> Result<Option<BTreeMap<St
 }
 
 /// The content of one of a cluster's files in the store.
-pub(crate) fn stored(store: &dyn Store, id: &str, name: &str) -> Result<Option<Vec<u8>>> {
+pub fn stored(store: &dyn Store, id: &str, name: &str) -> Result<Option<Vec<u8>>> {
     Ok(record::read_contents(store, id)?.remove(name))
 }
 

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::context::Context;
 pub(crate) use description::listed;
-pub(crate) use lifecycle::{start_notices, wait_for_additional};
+pub(crate) use lifecycle::{has_endpoints, start_notices, wait_for_additional};
 
 pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result<Value> {
     match request {

@@ -8,6 +8,7 @@ mod context;
 mod hosts;
 mod instances;
 pub mod membership;
+mod propagation;
 mod requests;
 mod status;
 mod storage;

@@ -104,7 +104,7 @@ fn once(
         if let Some([result]) = &earlier.result {
             return Ok(result.clone());
         }
-        require!(!earlier.owner.is_alive(context.home), Busy, "the request with the key {key:?} is in progress";
+        require!(!earlier.owner.is_alive(context.home)?, Busy, "the request with the key {key:?} is in progress";
             "try again later");
         if effect == Effect::Change {
             fail!(OutcomeUnknown, "the request with the key {key:?} was interrupted, and may have taken effect";
@@ -115,7 +115,8 @@ fn once(
     let mut record = Record {
         fingerprint,
         owner: Owner::this_process(context.home)?,
-        used_at,
+        // A job that this host starts must not seem older than its key, which another host's clock may have dated.
+        used_at: used_at.min(Time::now()),
         result: None,
     };
     let revision = replace(

@@ -4,4 +4,5 @@ pub mod auto_settings;
 pub mod protected_settings;
 pub mod reserved_name;
 pub mod settings;
+mod shared_settings;
 pub mod trial_start;

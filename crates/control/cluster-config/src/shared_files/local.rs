@@ -183,7 +183,7 @@ impl<'a> LocalFiles<'a> {
         }
         Ok(Some(match name.starts_with("secrets/") {
             true => bytes,
-            false => replace_paths(&bytes, &self.directory_prefix(), DIRECTORY_MARK),
+            false => to_shared(self.layout, &bytes),
         }))
     }
 
@@ -201,14 +201,14 @@ impl<'a> LocalFiles<'a> {
                 write_private(&path, &serde_json::to_vec_pretty(&placed)?)
             }
             (_, Some(bytes)) if name.starts_with("secrets/") => write_private(&path, bytes),
-            (_, Some(bytes)) => write_private(&path, &replace_paths(bytes, DIRECTORY_MARK, &self.directory_prefix())),
+            (_, Some(bytes)) => write_private(&path, &to_local(self.layout, bytes)),
         }
     }
 
     /// Keeps the content that has lost against the version with this number.
     pub(super) fn keep_conflict(&self, name: &str, number: u64, content: &[u8]) -> Result<()> {
         let copy = format!("{}.{number}", path_of(name).replace('/', "-"));
-        let content = replace_paths(content, DIRECTORY_MARK, &self.directory_prefix());
+        let content = to_local(self.layout, content);
         write_private(&self.conflicts_folder().join(copy), &content)
     }
 
@@ -234,10 +234,6 @@ impl<'a> LocalFiles<'a> {
 
     fn path(&self, name: &str) -> PathBuf {
         self.layout.directory().join(path_of(name))
-    }
-
-    fn directory_prefix(&self) -> Vec<u8> {
-        self.path("").as_os_str().as_bytes().to_vec()
     }
 
     fn instance_names(&self) -> impl Iterator<Item = String> {
@@ -298,6 +294,16 @@ fn list(folder: &Path) -> Result<BTreeSet<String>> {
     entries
         .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
         .collect()
+}
+
+/// The shared form of a settings file of this host.
+pub(super) fn to_shared(layout: &Layout, text: &[u8]) -> Vec<u8> {
+    replace_paths(text, layout.directory().join("").as_os_str().as_bytes(), DIRECTORY_MARK)
+}
+
+/// The reverse of [`to_shared`].
+pub(super) fn to_local(layout: &Layout, text: &[u8]) -> Vec<u8> {
+    replace_paths(text, DIRECTORY_MARK, layout.directory().join("").as_os_str().as_bytes())
 }
 
 /// Replaces `from` wherever a path can begin.

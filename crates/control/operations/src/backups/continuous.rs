@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use archive::Catalog;
 use backup_service::protocol::{Request, ask};
-use backup_service::{NAME, config, explain, report, repository};
+use backup_service::{NAME, config, explain, report, repository, shared_folder};
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::backup::BackupSettings;
 use cluster_config::layout::{Cluster, Layout};
@@ -22,7 +22,7 @@ use supervision::Process;
 
 use super::repository::backed_up;
 use crate::context::{Change, Context, Query, block_on};
-use crate::stores;
+use crate::{propagation, stores};
 
 const KEEP_SECONDS_DEFAULT: u64 = 7 * 86_400;
 const EVERY_SECONDS_DEFAULT: u64 = 30;
@@ -55,6 +55,11 @@ impl Query for DescribeBackup {
     fn run(self, context: &Context<'_>) -> Result<Option<Backup>> {
         let layout = context.layout()?;
         Cluster::load(&layout)?;
+        if let Some(config) = config::load(&layout)?
+            && let Some(warning) = shared_folder::warning(&layout, &config.settings.location)?
+        {
+            context.warn(warning);
+        }
         describe(&layout)
     }
 }
@@ -93,6 +98,7 @@ impl Change for ConfigureBackup {
         if let Some(warning) = agent_protocol::ask::<Option<String>>(&layout, request)? {
             context.warn(warning);
         }
+        propagation::distribute(context, &layout)?;
         let report = first_report(&layout)?;
         report
             .omitted_files
@@ -134,6 +140,7 @@ impl Change for DisableBackup {
     fn apply(self, context: &Context<'_>) -> Result<BackupDisabled> {
         let (layout, url) = backup_to_disable(context)?;
         agent_protocol::ask::<()>(&layout, AgentRequest::BackupOff)?;
+        propagation::distribute(context, &layout)?;
         let cluster = layout.name().to_owned();
         Ok(BackupDisabled { cluster, url })
     }

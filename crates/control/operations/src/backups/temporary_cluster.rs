@@ -4,8 +4,9 @@ use anyhow::{Context as _, Result};
 use backup_service::random;
 use control_api::backups::StoreOptions;
 use control_api::clusters::{ClusterOptions, RemoveCluster, RestoreCluster, RestoreSource, StopCluster};
-use control_api::{Notice, Observer};
+use control_api::{Notice, Observer, require};
 
+use crate::clusters::has_endpoints;
 use crate::context::{Change, Context};
 
 /// Restores the snapshot, runs `work` in the context of the new cluster, and removes that cluster.
@@ -14,6 +15,7 @@ pub(super) fn with_restored<T>(
     snapshot: &str,
     work: impl FnOnce(&Context<'_>) -> Result<T>,
 ) -> Result<T> {
+    require!(has_endpoints(context.home)?, Unsupported, "this host serves no endpoints"; "run the command on a host with the endpoint or compute role");
     let name = format!("export-{:08x}", random()? as u32);
     context.note(format!(
         "restoring the snapshot as the cluster {name}, which is removed afterwards"

@@ -20,6 +20,7 @@ use units::{ByteCount, Lsn};
 use volume::VolumeDescriptor;
 
 use super::jobs::{self, OwnedJob, Progress, Task};
+use super::lifecycle::absent_daemons;
 use super::timelines::{ForkPoint, Target, Timelines, explain};
 use crate::context::{Change, Context, Query, block_on};
 use crate::times::{age, of_micros, shown};
@@ -178,7 +179,8 @@ impl BacktrackTask {
         }
         let cluster = Cluster::load(&layout)?;
         let writer = writer_of(&cluster)?;
-        let (is_pending, mut notices) = (cluster.stopped.contains(&writer), vec![pending_changes(cluster.engine)]);
+        let is_pending = absent_daemons(&layout, &cluster)?.contains(&writer);
+        let mut notices = vec![pending_changes(cluster.engine)];
         if !is_pending {
             // The writer looks for the request at once while this lives. One that does not answer looks within a second.
             let _alert = Pin::take(&layout.feed_socket(&writer)).await.ok();

@@ -7,13 +7,15 @@ use archive::{ArchiveError, Catalog, Wanted};
 use backup_service::protocol::{self, Request};
 use backup_service::restore::VolumeRestore;
 use backup_service::{config, error_code, explain, random};
-use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::backup::{self, BackupSource};
 use cluster_config::engines::{self, Files};
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 use compute::fork::Forking;
 use control_api::clusters::{JobProgress, RestoreSource};
 use control_api::engine::EngineName;
+use control_api::membership::HostRole;
 use control_api::time::{RecoveryTarget, Time};
 use control_api::{Error, error, require};
 use jiff::SignedDuration;
@@ -23,8 +25,8 @@ use timeline::Doubt;
 use units::Lsn;
 
 use crate::context::Context;
-use crate::stores;
 use crate::times::{of_micros, shown, shown_from, warn_of_doubt};
+use crate::{propagation, stores};
 
 /// Names a state of a backup so that another process finds it again. It holds credentials.
 #[derive(Clone, Serialize, Deserialize)]
@@ -241,13 +243,35 @@ impl BackupState {
             source,
             object,
         });
-        let offered = ask::<()>(context.home, AgentRequest::Restore { way }).inspect_err(|error| {
+        let offered = offer_to_storage_hosts(context.home, AgentRequest::Restore { way }).inspect_err(|error| {
             context.warn(format!(
                 "everything is fetched first, since the storage nodes cannot rely on the store: {error:#}"
             ));
         });
         Ok(offered.ok().map(|()| archive))
     }
+}
+
+/// Each host with storage nodes proves that it can read the source, and takes a lease of its own.
+fn offer_to_storage_hosts(home: &Layout, offer: AgentRequest) -> Result<()> {
+    let Some(hosts) = Hosts::load(home)? else {
+        return ask(home, offer);
+    };
+    for (name, _) in hosts
+        .members
+        .iter()
+        .filter(|(_, host)| host.roles.contains(&HostRole::Storage))
+    {
+        // In this order, no host receives the source's file from the store while it writes that file itself.
+        for request in [
+            AgentRequest::SynchronizeSettings,
+            offer.clone(),
+            AgentRequest::SynchronizeSettings,
+        ] {
+            ask_host::<()>(home, name, request).with_context(|| name.clone())?;
+        }
+    }
+    propagation::synchronize(home)
 }
 
 /// Has the cluster's backup process upload what is new, unless the store has the target. A restore does without that process.

@@ -26,6 +26,7 @@ use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal};
 use super::timelines::{ForkPoint, Timelines};
 use crate::context::{Change, Context, block_on};
+use crate::propagation;
 use crate::stores::report_outages;
 use crate::times::shown;
 
@@ -134,6 +135,7 @@ async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<
         .from
         .as_ref()
         .map_or_else(|| context.layout(), |name| context.named(name))?;
+    propagation::synchronize(&original)?;
     additional::check(context.home, &request.options.name, request.options.port)?;
     let (now, timelines) = (Timestamp::now(), Timelines::of(&original).await?);
     let target = match request.at {
@@ -260,7 +262,8 @@ impl Creation {
         let name = self.name.clone();
         let warnings: Vec<String> = ask(context.home, AgentRequest::ClusterAdd { name, new })?;
         warnings.into_iter().for_each(|warning| context.warn(warning));
-        Ok(())
+        // From the next step on, another host can complete the job.
+        propagation::distribute(context, &self.layout(context)?).map(drop)
     }
 
     /// The new cluster. Another one may have its name if it was removed meanwhile.

@@ -7,6 +7,7 @@
 //! - Every step can be repeated, and the next one begins only after it has been recorded.
 //! - An error while the agent or the control process was lost fails no job: the step is repeated.
 
+mod owner;
 mod record;
 
 use std::time::{Duration, Instant};
@@ -25,9 +26,10 @@ use super::backtrack::BacktrackTask;
 use super::creation::{Creation, Source};
 use super::lifecycle::Removal;
 use crate::context::{Context, block_on};
+pub(crate) use owner::Owner;
 use record::Found;
 pub use record::OwnedJob;
-pub(crate) use record::{Owner, RETENTION, expire, list, of_key};
+pub(crate) use record::{RETENTION, expire, list, of_key};
 
 /// How long a job's owner waits for the agent and the control process to return.
 const OUTAGE_MAX: Duration = Duration::from_secs(10);
@@ -74,7 +76,7 @@ pub(super) async fn submit<T: serde::de::DeserializeOwned>(
 /// Returns the result of a job that another process has submitted, and completes the job if that process has died.
 pub(crate) fn follow(context: &Context<'_>, id: &str) -> Result<Value> {
     loop {
-        match record::find(context.home, id)? {
+        match record::find(context.home, id, &|_| false)? {
             Found::Ended(outcome) => return Ok(outcome?),
             Found::Claimed(mut job) => return block_on(drive(context, &mut job, None)),
             Found::Owned => std::thread::sleep(POLL),
@@ -82,11 +84,11 @@ pub(crate) fn follow(context: &Context<'_>, id: &str) -> Result<Value> {
     }
 }
 
-/// Makes this process the owner of all jobs whose owner has died.
-pub fn claim_interrupted(home: &Layout) -> Result<Vec<OwnedJob>> {
+/// Makes this process the owner of all jobs whose owner has died on this host, or is on a host that `is_lost`.
+pub fn claim_interrupted(home: &Layout, is_lost: &dyn Fn(&str) -> bool) -> Result<Vec<OwnedJob>> {
     let mut claimed = Vec::new();
     for id in record::running_ids(home)? {
-        if let Found::Claimed(job) = record::find(home, &id)? {
+        if let Found::Claimed(job) = record::find(home, &id, is_lost)? {
             claimed.push(*job);
         }
     }

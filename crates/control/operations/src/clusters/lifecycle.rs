@@ -4,11 +4,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask};
-use cluster_config::engines;
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status_blocking;
+use cluster_config::{daemon, engines};
 use compute::status::InstanceState;
 use control_api::clusters::{ClusterName, ClusterState, RemoveCluster, StartCluster, StartedCluster, StopCluster};
+use control_api::membership::HostRole;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use serde::{Deserialize, Serialize};
 use supervision::Process;
@@ -96,6 +98,12 @@ impl Removal {
                 removed?;
             }
         }
+        // If another host has removed it, its name is free here once this host's agent has followed.
+        let began = Instant::now();
+        while with_id(context.home, &self.id)?.is_some() {
+            require!(began.elapsed() < READY_TIMEOUT, Timeout, "{name} is removed, but this host still has its folder"; "`borealis logs agent` shows why");
+            std::thread::sleep(POLL.max(began.elapsed() / 32));
+        }
         Ok(Progress::Done(serde_json::to_value(ClusterName { name })?))
     }
 }
@@ -117,9 +125,8 @@ pub(super) fn start_writer(layout: &Layout) -> Result<Cluster> {
 /// Waits for the readers of a cluster whose writer answers.
 pub(super) fn wait_for_endpoints(layout: &Layout) -> Result<StartedCluster> {
     let cluster = Cluster::load(layout)?;
-    let started = cluster
-        .readers()
-        .filter(|reader| !cluster.stopped.contains(&reader.name));
+    let absent = absent_daemons(layout, &cluster)?;
+    let started = cluster.readers().filter(|reader| !absent.contains(&reader.name));
     wait_for_readers(layout, started.map(|reader| reader.name.as_str()))?;
     Ok(StartedCluster {
         name: layout.name().to_owned(),
@@ -127,6 +134,27 @@ pub(super) fn wait_for_endpoints(layout: &Layout) -> Result<StartedCluster> {
         reader_endpoint: cluster.reader_port.map(|port| layout.url(port)).transpose()?,
         notices: start_notices(layout, &cluster),
     })
+}
+
+/// The daemons that an operation does not wait for: those that are stopped, or whose host does not answer.
+pub(super) fn absent_daemons(layout: &Layout, cluster: &Cluster) -> Result<Vec<String>> {
+    if Hosts::load(layout)?.is_none() {
+        return Ok(cluster.stopped.clone());
+    }
+    let is_absent = |one: &daemon::Listed| one.stopped || (one.pid.is_none() && one.unresponsive.is_some());
+    Ok(daemon::list(layout)?
+        .into_iter()
+        .filter(is_absent)
+        .map(|one| one.name)
+        .collect())
+}
+
+/// Whether this host serves the endpoints.
+pub(crate) fn has_endpoints(layout: &Layout) -> Result<bool> {
+    Ok(
+        Hosts::load(layout)?
+            .is_none_or(|hosts| hosts.has_role(HostRole::Endpoint) || hosts.has_role(HostRole::Compute)),
+    )
 }
 
 /// What the writer had to change in order to start.
@@ -167,7 +195,8 @@ fn wait_until(layout: &Layout, wanted: ClusterState) -> Result<Cluster> {
             // It is stopped all the same while too few storage nodes answer.
             ClusterState::Stopped => status.state == InstanceState::Stopped || KEEPER_TIMEOUT < began.elapsed(),
             _ => {
-                state_of(&cluster, Some(status.state)) == wanted && engines::of(cluster.engine).answers(cluster.port)?
+                state_of(&cluster, Some(status.state)) == wanted
+                    && (!has_endpoints(layout)? || engines::of(cluster.engine).answers(cluster.port)?)
             }
         };
         if is_there {

@@ -8,9 +8,10 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::network::Network;
 use cluster_config::setup::{self, configuration};
@@ -28,6 +29,7 @@ use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
 
 use super::{network, processes};
 use crate::context::{Change, Context, Query, block_on};
+use crate::propagation;
 
 const _: () = assert!(RETENTION_SECONDS_MAX == WINDOW_MAX.as_secs());
 /// The largest value that the library accepts (`pg_settings::library::CACHE_DISK_MIB`).
@@ -91,6 +93,12 @@ impl Change for SetConfig {
         let key = self.setting.key();
         let (layout, cluster) = subject(context, key)?;
         let _lock = lock(context.home)?;
+        // A host that is down publishes the change when it starts.
+        let is_shared = !matches!(key, SettingKey::Listen | SettingKey::Advertise | SettingKey::Retention)
+            && processes::find(context.home, "agent").is_some();
+        if is_shared {
+            propagation::synchronize(&layout).context("the setting is unchanged")?;
+        }
         let before = Stored::load(&layout, &cluster, key)?;
         match &self.setting {
             Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
@@ -104,6 +112,9 @@ impl Change for SetConfig {
         }
         let mut entry = entry(Stored::load(&layout, &cluster, key)?.setting(key));
         let is_changed = entry.setting != before.setting(key);
+        if is_shared {
+            apply_on_other_hosts(context, &layout, is_changed && is_of_control(&self.setting))?;
+        }
         if processes::find(context.home, "agent").is_none()
             || (is_changed && is_of_control(&self.setting) && !restart_control(context.home)?)
         {
@@ -299,6 +310,24 @@ fn configure_proxy(layout: &Layout, change: impl FnOnce(&mut ProxyConfig)) -> Re
     let mut settings = configuration::read(layout, "proxy")?;
     change(&mut settings);
     configuration::store(layout, "proxy", &settings)
+}
+
+fn apply_on_other_hosts(context: &Context<'_>, layout: &Layout, restarts_control: bool) -> Result<()> {
+    let missed = propagation::distribute(context, layout).context("only this host has the setting so far")?;
+    let hosts = Hosts::load(layout)?.filter(|_| restarts_control);
+    for (host, _) in hosts
+        .iter()
+        .flat_map(Hosts::others)
+        .filter(|(host, _)| !missed.contains(*host))
+    {
+        let name = "control".to_owned();
+        if let Err(error) = ask_host::<IgnoredAny>(context.home, host, AgentRequest::Restart { name }) {
+            context.warn(format!(
+                "{host} applies the setting when its control process starts again: {error:#}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Restarts the control process, which no client notices, and waits for it. Returns `false` if an operator has stopped or paused it.

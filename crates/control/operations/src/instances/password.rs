@@ -10,6 +10,7 @@ use control_api::instances::{NewPassword, PASSWORD_BYTES_MAX, ResetPassword};
 use control_api::{Plan, require};
 
 use crate::context::{Change, Context};
+use crate::propagation;
 
 impl Change for ResetPassword {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
@@ -30,12 +31,14 @@ impl Change for ResetPassword {
     fn apply(self, context: &Context<'_>) -> Result<ConnectionString> {
         let layout = context.layout()?;
         let port = Cluster::load(&layout)?.port;
+        propagation::synchronize(&layout)?;
         let password = match self.password {
             NewPassword::Random => setup::random_password()?,
             NewPassword::Stored => layout.password()?,
             NewPassword::Given(password) => check(&password).map(|()| password)?,
         };
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordReset { password })?;
+        propagation::distribute(context, &layout)?;
         Ok(ConnectionString {
             endpoint: "cluster".to_owned(),
             url: layout.url(port)?,

@@ -1,11 +1,13 @@
 //! Applies changed settings by a restart or a reload. Both check the settings before they change anything.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use backup_service::protocol;
 use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::daemon::{self, Kind, Listed};
+use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration;
@@ -17,6 +19,7 @@ use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use super::daemons::owner;
 use super::waiting::{PROXY_DELAY, start_failure};
 use crate::context::{Change, Context, block_on};
+use crate::propagation;
 
 /// How long the operation waits for a daemon. The daemon itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -24,7 +27,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 impl Change for ReloadSettings {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let chosen = block_on(prepare_reload(&context.layout()?))?;
+        let chosen = block_on(prepare_reload(context, &context.layout()?))?;
         Ok(Plan::new(format!(
             "reload the settings on {}",
             chosen.reloaded.join(", ")
@@ -34,7 +37,7 @@ impl Change for ReloadSettings {
     fn apply(self, context: &Context<'_>) -> Result<Reloaded> {
         let layout = context.layout()?;
         block_on(async {
-            let mut outcome = prepare_reload(&layout).await?;
+            let mut outcome = prepare_reload(context, &layout).await?;
             for name in &outcome.reloaded {
                 let reloaded = maintenance::ask::<()>(&layout, name, Request::Reload).await;
                 reloaded.with_context(|| format!("reload {name}"))?;
@@ -68,10 +71,11 @@ impl Change for RestartDaemons {
 }
 
 /// Chooses the instances to reload, and checks the settings files.
-async fn prepare_reload(layout: &Layout) -> Result<Reloaded> {
+async fn prepare_reload(context: &Context<'_>, layout: &Layout) -> Result<Reloaded> {
     let mut chosen = Reloaded::default();
+    let outdated = distribute_settings(context, layout).context("nothing was reloaded")?;
     for name in instances(&Cluster::load(layout)?) {
-        match is_available(layout, &name).await {
+        match !outdated.contains(&name) && is_available(layout, &name).await {
             true => chosen.reloaded.push(name),
             false => chosen.skipped.push(name),
         }
@@ -93,11 +97,29 @@ async fn prepare_restart(context: &Context<'_>, name: Option<&str>) -> Result<(L
         Some("writer") => vec![validation::writer(&cluster)?.name.clone()],
         Some(name) => vec![name.to_owned()],
     };
-    let chosen = choose(names, &daemons)?;
+    let mut chosen = choose(names, &daemons)?;
     let kind = kind_of(&cluster, &chosen.restarted[0]);
+    if kind == Kind::Instance {
+        let outdated = distribute_settings(context, &layout).context("nothing was restarted")?;
+        let first = &chosen.restarted[0];
+        require!(!outdated.contains(first), Unavailable, "the host of {first} has not received the settings"; "`borealis host list` shows the state of the hosts");
+        chosen
+            .skipped
+            .extend(chosen.restarted.extract_if(.., |name| outdated.contains(name)));
+    }
     let checked = check(&layout, &cluster, kind, &chosen.restarted).await;
     checked.context("nothing was restarted")?;
     Ok((layout, kind, chosen))
+}
+
+/// Brings the latest settings to all hosts, and returns the instances whose hosts have not received them.
+fn distribute_settings(context: &Context<'_>, layout: &Layout) -> Result<BTreeSet<String>> {
+    let missed = propagation::converge(context, layout)?;
+    let instances = Cluster::load(layout)?.instances.into_iter();
+    Ok(instances
+        .filter(|one| missed.contains(hosts::name_of(&one.host)))
+        .map(|one| one.name)
+        .collect())
 }
 
 /// The writer comes first, because a reader takes limits such as `max_connections` from it.
@@ -136,7 +158,15 @@ async fn check(layout: &Layout, cluster: &Cluster, kind: Kind, names: &[String])
         let name = layout.name();
         fail!(InvalidState, "{name} is stopped"; "`borealis cluster start {name}` starts it");
     }
-    for name in names {
+    // Only its own host has the configuration of a storage node.
+    let hosts = Hosts::load(layout)?;
+    let is_remote_node = |name: &String| {
+        cluster
+            .storage
+            .iter()
+            .any(|node| node.name == *name && !hosts::is_local(hosts.as_ref(), &node.host))
+    };
+    for name in names.iter().filter(|name| !is_remote_node(name)) {
         read_configuration(layout, cluster, kind, name).map_err(|error| match Error::from(error) {
             untyped if untyped.code == ErrorCode::Internal => Error {
                 code: ErrorCode::InvalidConfiguration,

@@ -9,6 +9,7 @@
 //!
 //! Source: guc.c (`AlterSystemSetConfigFile`) of PostgreSQL 15.
 
+use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::os::unix::fs::symlink;
@@ -19,6 +20,7 @@ use ::io::{Access, replace_file};
 use pgrx::PgSqlErrorCode;
 use pgrx::pg_sys::{self, Oid};
 
+use crate::configuration::shared_settings;
 use crate::configuration::trial_start::{self, AUTO_SETTINGS as FILE};
 use crate::server::errors;
 
@@ -30,6 +32,11 @@ const KEY_MISMATCH: [&str; 2] = ["key values mismatch", "check of private key fa
 
 /// The cluster's file.
 static KEPT: OnceLock<PathBuf> = OnceLock::new();
+
+thread_local! {
+    /// The cluster's file before the running statement read it.
+    static PREVIOUS: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Remembers where the link points; in the postmaster. Without a link (tests) PostgreSQL's file stays where it is.
 pub fn install() {
@@ -49,6 +56,8 @@ pub fn lock() {
             pg_sys::ExclusiveLock as pg_sys::LOCKMODE,
         )
     };
+    // PostgreSQL reports a file that cannot be read, and takes a missing one as empty.
+    PREVIOUS.set(fs::read(FILE).unwrap_or_default());
 }
 
 /// Keeps what `ALTER SYSTEM` just wrote. If that fails, so does the statement, and the settings are those from before.
@@ -82,7 +91,17 @@ fn check_and_keep(kept: &Path) -> io::Result<()> {
         }
         errors::warn(message);
     }
-    replace_file(kept, &written, Access::OwnerOnly)
+    if !shared_settings::has_hosts(kept)? {
+        return replace_file(kept, &written, Access::OwnerOnly);
+    }
+    if let Err(error) = shared_settings::replace(kept, &PREVIOUS.take(), &written) {
+        errors::raise(
+            PgSqlErrorCode::ERRCODE_SYSTEM_ERROR,
+            format!("cannot record the settings in the metadata store: {error}"),
+            "Repeat the statement when `borealis status` shows that the store is available.",
+        );
+    }
+    Ok(())
 }
 
 /// Puts the link where PostgreSQL's file is.

@@ -11,19 +11,15 @@ use jiff::SignedDuration;
 use metadata_store::{Connection, Store, Transaction};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use supervision::Process;
 
 use super::Task;
+use super::owner::Owner;
 
 const ALL: &str = "jobs/";
 const RUNNING: &str = "jobs/running/";
 const ENDED: &str = "jobs/ended/";
 /// How long ended jobs and idempotency keys are kept.
 pub(crate) const RETENTION: SignedDuration = SignedDuration::from_hours(24);
-
-/// The process that carries something out.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Owner(String);
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Record {
@@ -55,17 +51,6 @@ pub(super) enum Found {
 
 /// The outcome of a job, once it has ended.
 type Ending = Option<Result<Value, Error>>;
-
-impl Owner {
-    pub(crate) fn this_process(home: &Layout) -> Result<Owner> {
-        let own = Process::of(std::process::id()).context("find the own process")?;
-        Ok(Owner(own.token(home.directory())?))
-    }
-
-    pub(crate) fn is_alive(&self, home: &Layout) -> bool {
-        Process::from_token(&self.0, home.directory()).is_some()
-    }
-}
 
 impl Record {
     fn event(&self, kind: &str, what: &str) -> Event {
@@ -197,12 +182,12 @@ impl OwnedJob {
 }
 
 /// Looks a job up, and claims it if its owner has died.
-pub(super) fn find(home: &Layout, id: &str) -> Result<Found> {
+pub(super) fn find(home: &Layout, id: &str, is_lost: &dyn Fn(&str) -> bool) -> Result<Found> {
     let store = home.store()?;
     let Some((mut record, revision)) = records::get::<Record>(&store, &format!("{RUNNING}{id}"))? else {
         return outcome_of(&store, id).map(Found::Ended);
     };
-    if record.owner.is_alive(home) {
+    if !record.owner.is_gone(home, is_lost)? {
         return Ok(Found::Owned);
     }
     record.owner = Owner::this_process(home)?;

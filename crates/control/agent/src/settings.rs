@@ -1,0 +1,55 @@
+//! Exchanges the clusters' settings files with the metadata store, once there are several hosts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use cluster_config::desired::settings;
+use cluster_config::layout::{Cluster, Layout, Stage};
+
+use super::blocking;
+use super::requests::Shared;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs for as long as the agent does.
+pub(super) async fn run(first: Shared) {
+    let mut errors = BTreeMap::new();
+    loop {
+        let previous = std::mem::take(&mut errors);
+        for agent in super::all(&first) {
+            if let Err(error) = exchange(&agent).await {
+                let (cluster, error) = (agent.borrow().layout.name().to_owned(), format!("{error:#}"));
+                if previous.get(&cluster) != Some(&error) {
+                    tracing::warn!(cluster, "settings.synchronize: {error}");
+                }
+                errors.insert(cluster, error);
+            }
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Whether this host can start the cluster's daemons without an exchange. An error keeps no storage node from starting.
+pub(super) fn are_complete(layout: &Layout, cluster: &Cluster) -> bool {
+    settings::is_complete(layout, cluster).unwrap_or_else(|error| {
+        tracing::error!(cluster = layout.name(), "settings.read: {error:#}");
+        false
+    })
+}
+
+/// Publishes the files that were changed here, and writes those that were changed elsewhere.
+pub(super) async fn exchange(agent: &Shared) -> Result<()> {
+    let (layout, cluster) = {
+        let agent = agent.borrow();
+        let is_being_removed = agent.cluster.exists() && agent.cluster.stage() == Stage::Removed;
+        if !agent.layout.hosts_file().try_exists()? || agent.going_down || is_being_removed {
+            return Ok(());
+        }
+        (agent.layout.clone(), agent.cluster.clone())
+    };
+    let is_complete = blocking::run(move || settings::synchronize(&layout, &cluster)).await?;
+    agent.borrow_mut().has_settings |= is_complete;
+    super::look(agent);
+    Ok(())
+}
