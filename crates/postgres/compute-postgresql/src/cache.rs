@@ -70,6 +70,11 @@ impl Cache {
         })
     }
 
+    /// A promoted reader that keeps its own memory may use all of it.
+    pub(crate) fn lift_limit(&mut self) {
+        self.ways_max = WAYS;
+    }
+
     /// Gives back memory that PostgreSQL has mapped and uses no more. The kernel takes its time for gigabytes.
     pub(crate) fn discard(self) -> io::Result<()> {
         let Some(history) = self.history else { return Ok(()) };
@@ -196,6 +201,23 @@ fn take(kept: Option<&Path>) -> io::Result<History<File>> {
         }
     };
     history_in(memory)
+}
+
+/// The last writer epoch that has used the agent's memory. Memory that none has used is empty, and cannot be read.
+pub(crate) fn epoch_of(memory: &File) -> Option<Epoch> {
+    History::new(memory.try_clone().ok()?).epoch().ok()?
+}
+
+/// Releases the agent's memory if the writer of `epoch` runs on another host. No later writer could take its pages over.
+pub(crate) fn release_outdated(path: &Path, epoch: Epoch) -> io::Result<()> {
+    let memory = open(path)?;
+    let is_outdated = || epoch_of(&memory).is_some_and(|last| last < epoch);
+    // A writer of this host may begin until the lock is taken.
+    if is_outdated() && memory.try_lock().is_ok() && is_outdated() {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        fallocate(&memory, flags, 0, memory.metadata()?.len())?;
+    }
+    Ok(())
 }
 
 fn history_in(memory: File) -> io::Result<History<File>> {

@@ -92,6 +92,9 @@ pub struct InstanceConfig {
     /// Which instances are readers. Not a setting.
     #[serde(skip)]
     pub readers: Readers,
+    /// Those of them that share this host's memory. Not a setting.
+    #[serde(skip)]
+    pub local_readers: Readers,
     /// The file that lists the hosts. Not a setting.
     #[serde(skip)]
     pub hosts: HostsFile,

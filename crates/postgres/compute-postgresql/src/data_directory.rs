@@ -44,7 +44,7 @@ pub(crate) fn write_for_reader<'a>(
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
 ) -> Result<(), DirectoryError> {
     inheritance::take_as_reader(config)?;
-    let readers = config.readers.names().map_err(at(&config.directory))?;
+    let readers = config.local_readers.names().map_err(at(&config.directory))?;
     fill(
         config,
         bootstrap,

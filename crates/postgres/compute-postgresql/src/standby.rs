@@ -109,6 +109,14 @@ impl HotStandby {
         let running = state.running.into_iter().map(Vec::from).collect();
         let mut bootstrap =
             BootstrapDirectory::of_standby(inputs, running, state.oldest_running).map_err(|error| unfit(&error))?;
+        if let Some(path) = config.cache_memory.clone().filter(|_| config.hosts.0.exists()) {
+            let epoch = start.epoch;
+            tokio::task::spawn_blocking(move || {
+                if let Err(error) = cache::release_outdated(&path, epoch) {
+                    tracing::info!(%error, "cache.release: the last writer's memory stays as it is");
+                }
+            });
+        }
         // It is gone with the agent that started this process.
         let writers_cache = config.cache_memory.as_deref().and_then(|path| cache::open(path).ok());
         let path = writers_cache.as_ref().map(cache::path_of).unwrap_or_default();
@@ -123,7 +131,7 @@ impl HotStandby {
         let feed = Rc::new(StandbyFeed::new(facts, marks.end));
         let feeding = feed.clone();
         let readers = config
-            .readers
+            .local_readers
             .names()
             .map_err(|error| broken("count the readers", &error))?;
         let cache = Cache::of_reader(readers.len(), start.volume, Position::new(start.epoch, marks.end));
@@ -160,15 +168,18 @@ impl HotStandby {
         })
     }
 
-    /// Goes on with the last writer's page cache, unless that one only sleeps. Gives the reader's own.
+    /// Goes on with the last writer's page cache, unless that one only sleeps or ran on another host. Gives the reader's own.
     async fn adopt_cache(&self, promotion: &Promotion) -> Option<Cache> {
-        let adopted = Cache::adopt(
-            self.writers_cache.take()?,
-            promotion.volume,
-            promotion.epoch,
-            promotion.base,
-        )
-        .await;
+        let (config, writers) = (self.launched.borrow().config.clone(), self.writers_cache.take());
+        let was_elsewhere =
+            config.hosts.0.exists() && writers.as_ref().and_then(cache::epoch_of) != Some(promotion.base.epoch);
+        // A reader's cache has no disk tier, which matters more in the long run than its present contents.
+        if was_elsewhere && config.cache_disk_bytes == 0 {
+            tracing::info!("cache.adopt: the reader keeps its own, because the last writer ran on another host");
+            self.launched.borrow().cache.borrow_mut().lift_limit();
+            return None;
+        }
+        let adopted = Cache::adopt(writers?, promotion.volume, promotion.epoch, promotion.base).await;
         let adopted = adopted.inspect_err(|error| tracing::info!(%error, "cache.adopt: the reader keeps its own"));
         Some(self.launched.borrow().cache.replace(adopted.ok()?))
     }

@@ -48,6 +48,12 @@ impl<M: Memory> History<M> {
         Ok(std::array::from_fn(|at| u64::from_le_bytes(words[at])))
     }
 
+    /// The last writer epoch that has used the memory, if any has.
+    pub fn epoch(&self) -> io::Result<Option<Epoch>> {
+        let words = self.words()?;
+        Ok((words[Word::Magic as usize] == MAGIC).then(|| Epoch::from_raw(words[Word::Epoch as usize])))
+    }
+
     /// A writer epoch begins behind `base`, before anything of its own log exists. Says whether it may take pages over: only if they
     /// are those of the very writer epoch whose log it goes on with.
     pub fn begin(&mut self, volume: VolumeId, epoch: Epoch, base: Position) -> io::Result<bool> {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::engine_name::EngineFacts;
 use anyhow::{Context, Result};
+use compute::config::Readers;
 use compute::config::StorageAddress;
 use compute_postgresql::config::{CACHE_DISK, CACHE_MEMORY, InstanceConfig};
 use metadata_store::ControlConfig;
@@ -94,11 +95,23 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         storage: first_nodes(&Cluster::load(&layout.home())?.storage),
         addresses: layout.addresses(Role::Instance),
         readers: layout.readers(),
+        local_readers: local_readers(layout.clone()),
         hosts: compute::config::HostsFile(layout.hosts_file()),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),
         ..settings
     })
+}
+
+fn local_readers(layout: Layout) -> Readers {
+    let names = move || -> Result<Vec<String>> {
+        let (cluster, hosts) = (Cluster::load(&layout)?, crate::hosts::Hosts::load(&layout)?);
+        let local = cluster
+            .readers()
+            .filter(|reader| crate::hosts::is_local(hosts.as_ref(), &reader.host));
+        Ok(local.map(|reader| reader.name.clone()).collect())
+    };
+    Readers::known_to(move || names().map_err(|error| std::io::Error::other(format!("{error:#}"))))
 }
 
 /// The folder that the user named, unless this machine has no PostgreSQL there.
