@@ -3,5 +3,6 @@
 mod failures;
 mod faults;
 mod lease;
+mod operations;
 mod sessions;
 mod upgrades;
