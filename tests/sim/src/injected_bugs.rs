@@ -18,6 +18,7 @@ pub(crate) enum Focus {
     Window,
     Archive,
     Planner,
+    Hosts,
 }
 
 macro_rules! injected_bugs {

@@ -15,6 +15,7 @@ mod archives;
 mod broken;
 mod checker;
 mod disk;
+mod hosts;
 mod injected_bugs;
 mod layout;
 mod metadata;
@@ -48,6 +49,8 @@ pub const OF_ARCHIVE: u64 = 1 << 42;
 pub const WITH_WINDOW: u64 = 1 << 43;
 /// In the history of a seed with this bit the planner supervises the instances.
 pub const OF_PLANNER: u64 = 1 << 44;
+/// In the history of a seed with this bit the nodes are on several hosts, over which the segments spread.
+pub const ON_HOSTS: u64 = 1 << 45;
 
 /// A promise of `docs/internals/protocol.md` that did not hold.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -82,6 +85,7 @@ impl std::error::Error for Failure {}
 pub fn run(seed: u64, broken: Option<Broken>) -> Result<Report, Failure> {
     let usual = match (seed & OF_ARCHIVE, seed & WITH_WINDOW, seed & WITH_FORKS) {
         _ if seed & OF_PLANNER != 0 => Focus::Planner,
+        _ if seed & ON_HOSTS != 0 => Focus::Hosts,
         (0, 0, 0) => Focus::Anything,
         (0, 0, _) => Focus::Forks,
         (0, _, _) => Focus::Window,

@@ -6,8 +6,10 @@
 use std::time::Duration;
 
 use volume::SegmentKinds;
+use volume::placement::Location;
 use volume::stripes::Geometry;
 
+use crate::hosts::draw_locations;
 use crate::injected_bugs::Focus;
 use crate::random::Random;
 use crate::tally::Fault;
@@ -49,6 +51,8 @@ pub(crate) struct Weather {
     pub(crate) replace_after: Duration,
     /// Nodes look for what they have lost, and take it from others.
     pub(crate) repairs: bool,
+    /// Where each node is. It is empty on a single host.
+    pub(crate) locations: Vec<Location>,
 }
 
 impl Weather {
@@ -100,11 +104,12 @@ impl Weather {
         };
         let segments = match focus {
             Focus::Anything | Focus::Forks | Focus::Window if random.fork().chance(250) => SegmentKinds::FullAndTail,
+            Focus::Hosts => SegmentKinds::FullAndTail,
             _ => SegmentKinds::Full,
         };
         let spares = match focus {
             Focus::OneGroup => false,
-            Focus::Replacements => true,
+            Focus::Replacements | Focus::Hosts => true,
             _ => random.chance(450),
         };
         let worst = worst || spares && random.fork().chance(WORST_REPLACED);
@@ -124,6 +129,10 @@ impl Weather {
             crowded: random.chance(500),
             losses_max: LOSSES_MAX + u64::from(worst),
             calm_from,
+            locations: match focus {
+                Focus::Hosts => draw_locations(random),
+                _ => Vec::new(),
+            },
         }
     }
 

@@ -60,6 +60,13 @@ fn an_archive_gives_what_users_saw_whatever_its_store_does() {
 }
 
 #[test]
+fn segments_spread_over_hosts_and_become_full_despite_faults() {
+    let run = |seed| sim::run(sim::ON_HOSTS | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
+    let replaced: u64 = (0..30).map(|seed| run(seed).replaced).sum();
+    assert!(60 < replaced, "only {replaced} segments were replaced");
+}
+
+#[test]
 fn one_seed_is_one_history() {
     for seed in [1, 2, 77, sim::OF_ARCHIVE | 3] {
         assert_eq!(sim::run(seed, None), sim::run(seed, None));

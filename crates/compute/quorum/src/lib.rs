@@ -1,6 +1,6 @@
 //! When log is durable, and when an old writer is stopped: which of the six copies that takes.
 //!
-//! The six are full (log and pages), or three of them are tails (log only). Log is durable on four of six, or on every full
+//! The six are full (log and pages), or up to three of them are tails (log only). Log is durable on four of six, or on every full
 //! copy if some are tails. A promise counts on three of six of which one is full: pages can be made only there. While a
 //! membership changes, both lists count (`docs/internals/protocol.md`). The rules stand in one place: code that asks [`Membership`] hears
 //! of sets, never of numbers.

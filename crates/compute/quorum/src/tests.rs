@@ -88,15 +88,32 @@ fn a_lost_zone_leaves_writes_and_one_more_copy_leaves_reads() {
     }
 }
 
-/// Full copies, tails, and one of either kind that takes another's place: `g` for `c`, `G` for `C`.
-fn mixed_changes() -> [(&'static str, Membership, Membership, Membership); 2] {
+/// Lists with three, two and one tail, in which a full segment (`g`) or a tail (`G`) takes another's place.
+fn mixed_changes() -> [(&'static str, Membership, Membership, Membership); 7] {
     let tails = ids("ABCG");
-    let change = |all, new: &str| {
-        let old = Membership::new(ids("abcABC")).with_tails(tails.clone());
-        let joint = Membership::joint(ids("abcABC"), ids(new)).with_tails(tails.clone());
+    let change = |all: &'static str, new: &str| {
+        let old = Membership::new(ids(&all[..6])).with_tails(tails.clone());
+        let joint = Membership::joint(ids(&all[..6]), ids(new)).with_tails(tails.clone());
         (all, old, joint, Membership::new(ids(new)).with_tails(tails.clone()))
     };
-    [change("abcABCg", "abgABC"), change("abcABCG", "abcABG")]
+    [
+        change("abcABCg", "abgABC"),
+        change("abcABCG", "abcABG"),
+        change("abcABCg", "abcABg"),
+        change("abcABfg", "abgABf"),
+        change("abcABfG", "abcAGf"),
+        change("abcABfg", "abcAgf"),
+        change("abcAefg", "abcgef"),
+    ]
+}
+
+#[test]
+fn what_was_durable_stays_so_once_the_new_segment_has_it() {
+    for (all, old, _, new) in mixed_changes() {
+        for holders in subsets(all).filter(|present| old.writable(present)) {
+            assert!(new.writable(&(&holders | &set(&all[6..]))), "{all}: {holders:?}");
+        }
+    }
 }
 
 /// All pairs of sets of seven copies, for every step of a change of either kind and its neighbours: what promised meets what

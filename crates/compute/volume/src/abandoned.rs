@@ -80,6 +80,17 @@ fn joiner(group: &GroupDescriptor) -> Option<(usize, &MemberDescriptor)> {
     places.find(|(_, copy)| !group.members.contains(copy))
 }
 
+/// The present volume's segment that the one at `place` follows. Two segments of a zone cannot exchange their nodes, so a tail
+/// segment that is to become full stays on its node if the present volume has a full segment there.
+fn model<'a>(group: &GroupDescriptor, wanted: &'a GroupDescriptor, place: usize) -> Option<&'a MemberDescriptor> {
+    let (copy, there) = (group.members.get(place)?, wanted.members.get(place)?);
+    let beside = wanted
+        .members
+        .iter()
+        .find(|other| other.node == copy.node && other.kind == there.kind);
+    Some(beside.filter(|_| copy.kind != there.kind).unwrap_or(there))
+}
+
 /// What the nodes say, as far as it counts in the volume's history.
 struct View<'a> {
     path: Path,
@@ -126,7 +137,8 @@ impl View<'_> {
             true => copy.kind != there.kind || self.status(copy).is_none() || self.is_damaged(copy),
             false => group.members.iter().all(|other| other.node != there.node),
         };
-        let places = group.members.iter().zip(&wanted.members);
+        let places = group.members.iter().enumerate();
+        let places = places.filter_map(|(place, copy)| Some((copy, model(group, wanted, place)?)));
         let due = places.filter(|(_, there)| self.is_whole(there)).filter(has_to_move);
         let (leaving, there) = due.min_by_key(|(copy, _)| copy.kind == SegmentKind::Tail)?;
         let new = MemberDescriptor {
@@ -143,7 +155,7 @@ impl View<'_> {
         wanted: &GroupDescriptor,
         (place, new): (usize, &MemberDescriptor),
     ) -> Option<GroupDescriptor> {
-        if self.is_damaged(new) || wanted.members.get(place).is_none_or(|there| there.node != new.node) {
+        if self.is_damaged(new) || model(group, wanted, place).is_none_or(|there| there.node != new.node) {
             return Some(group.with_one_list(group.members.clone()));
         }
         let (last, complete) = (group.last_batch(|copy| self.complete(copy))?, self.complete(new)?);

@@ -14,7 +14,8 @@ use crate::rebalancing::RebalancingLimits;
 
 /// An older report of the control process says nothing of how the nodes are now.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(15);
-/// An urgent repair waits this long, so that a node or a control process that merely restarts causes none.
+/// An urgent repair waits this long, so that a node or a control process that merely restarts causes none. It never waits longer than
+/// a quarter of the usual delay.
 const URGENT_AFTER: Duration = Duration::from_secs(3);
 
 /// What the control process reports.
@@ -98,10 +99,11 @@ impl Fleet {
         let urgent = self.find_urgent(now, descriptor).into_iter();
         let urgent = urgent.map(|segment| (segment, self.urgent_since.get(&segment).copied().unwrap_or(now)));
         self.urgent_since = urgent.collect();
+        let urgent_after = replace_after.map_or(URGENT_AFTER, |after| URGENT_AFTER.min(after / 4));
         let urgent = self
             .urgent_since
             .iter()
-            .filter(|(_, since)| **since + URGENT_AFTER <= now);
+            .filter(|(_, since)| **since + urgent_after <= now);
         let overdue = self.lost_since.iter();
         let overdue = overdue.filter(|(segment, since)| is_overdue(**since) || is_unmade(**segment));
         Lost {

@@ -11,7 +11,7 @@ use units::GroupId;
 
 use crate::descriptor::{DescriptorError, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
-use crate::nodes::NodeIndex;
+use crate::nodes::{NodeIndex, spans_hosts};
 use crate::outright::{outright, short_groups};
 use crate::recovery::{RecoveryEffect, VolumeRecovery};
 
@@ -74,15 +74,16 @@ impl Rescue {
         let lost = fleet.find_lost(now, &self.descriptor);
         self.has_lost_copies = !lost.copies.is_empty();
         let short = opening.short();
-        if short.is_empty() {
-            self.short_since = None;
-        } else if *self.short_since.get_or_insert(now) + self.pace.answers <= now
-            && let Some(nodes) = fleet.nodes(now)
-        {
-            let plan = outright(&self.descriptor, nodes, &lost, &short, || self.identities.draw());
-            self.without_spare = plan.without_spare.into_iter().map(|(_, node, _)| node).collect();
-            for rebuilt in &plan.rebuilt {
-                opening.replace(rebuilt, effects)?;
+        self.short_since = (!short.is_empty()).then(|| self.short_since.unwrap_or(now));
+        if let Some((since, nodes)) = self.short_since.zip(fleet.nodes(now)) {
+            let is_due = since + self.pace.answers <= now;
+            if is_due || spans_hosts(nodes) {
+                let plan = outright(&self.descriptor, nodes, &lost, &short, || self.identities.draw());
+                self.without_spare = plan.without_spare.into_iter().map(|(_, node, _)| node).collect();
+                // A failover does not wait if ending a membership change is enough for a write quorum.
+                for rebuilt in plan.rebuilt.iter().filter(|rebuilt| is_due || rebuilt.new.is_empty()) {
+                    opening.replace(rebuilt, effects)?;
+                }
             }
         }
         let made = opening.being_made();

@@ -4,6 +4,7 @@ mod abandoned;
 mod gathering;
 mod groups;
 mod holder;
+mod hosts;
 mod marks;
 mod membership;
 mod outright;

@@ -241,7 +241,7 @@ impl Nodes {
                 engine: descriptor.engine.clone(),
                 group_blocks: descriptor.group_blocks,
                 stripe_blocks: descriptor.stripe_blocks,
-                has_tails: descriptor.segments == SegmentKinds::FullAndTail,
+                has_tails: descriptor.segments != SegmentKinds::Full,
                 groups_count: descriptor.groups.len() as u32,
             },
             path,

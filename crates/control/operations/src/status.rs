@@ -207,7 +207,7 @@ fn volume(
         groups: descriptor.map_or(0, |descriptor| descriptor.groups.len()),
         segments: descriptor.map(|descriptor| match descriptor.segments {
             volume::SegmentKinds::Full => SegmentKinds::Full,
-            volume::SegmentKinds::FullAndTail => SegmentKinds::FullAndTail,
+            volume::SegmentKinds::FullAndTail | volume::SegmentKinds::AlwaysFullAndTail => SegmentKinds::FullAndTail,
         }),
         quorum,
         ..writer.map(volume_of_writer).unwrap_or_default()

@@ -9,6 +9,7 @@ use volume::VolumeDescriptor;
 use volume::descriptor::{GroupDescriptor, MemberDescriptor};
 use volume::outright::{outright, short_groups};
 use volume::placement::{self, Lost};
+use volume::spreading;
 
 use crate::checker::Violation;
 use crate::layout::Layout;
@@ -56,7 +57,14 @@ impl World {
         if let Some(joint) = descriptor.groups.iter().find(|group| group.joining.is_some()) {
             return unsettled(format!("a copy of group {} is still being replaced", joint.group));
         }
-        let plan = placement::plan(descriptor, &self.storage_nodes(), &self.lost_in_the_end(descriptor));
+        let (nodes, lost) = (self.storage_nodes(), self.lost_in_the_end(descriptor));
+        if let Some(chosen) = spreading::moves(descriptor, &nodes, &lost.copies).next() {
+            return unsettled(format!(
+                "a segment of {} has not moved, although {}",
+                chosen.group, chosen.why
+            ));
+        }
+        let plan = placement::plan(descriptor, &nodes, &lost);
         if let Some(replacement) = plan.replacements.first() {
             let (group, leaving) = (replacement.group, replacement.leaving);
             let node = self.homes[&leaving].node + 1;

@@ -102,6 +102,7 @@ impl World {
                 is_alive: node.up && node.frozen.is_none() && !node.disk.corruptions(),
                 is_overdue: self.weather.spares && Some(self.weather.replace_after) <= down_for,
                 wish: self.wishes[at].clone(),
+                location: self.weather.locations.get(at).cloned(),
                 ..storage_node(at)
             }
         };

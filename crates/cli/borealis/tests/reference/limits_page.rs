@@ -86,7 +86,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.small_flushes_max",
-        "Flushes below 32 KiB in flight",
+        "Flushes below 32 KiB in flight. Between hosts, the default follows the round trip.",
         "Commits are grouped into the next flush.",
     ),
     (
@@ -131,7 +131,7 @@ const INSTANCE: &[Setting] = &[
     ),
     (
         "limits.hedge_ms",
-        "Time for one segment to return a page",
+        "Time for one segment to return a page. Between hosts, the default follows the round trip.",
         "The read is also sent to a second segment (1 s later if the first is fetching from a backup).",
     ),
     (
@@ -323,9 +323,9 @@ fn fixed() -> String {
             "The file continues in another stripe.",
         ),
         (
-            "Segments of a protection group (`up --segments`, fixed at creation)",
+            "Segments of a protection group (`up --segments`)",
             "3 full and 3 tail segments".to_owned(),
-            "Tail segments store only WAL, and retain it until every full segment has it. With `full`, all six store pages.",
+            "Tail segments store only WAL, and retain it until every full segment has it. With `full`, or by default on six disks, all six store pages.",
         ),
         (
             "Total capacity of the stripes in a protection group",

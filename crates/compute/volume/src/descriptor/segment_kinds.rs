@@ -1,4 +1,4 @@
-//! Which kinds of segments the groups of a volume have: chosen when it is made.
+//! Which kinds of segments the groups of a volume have.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,8 +16,11 @@ pub enum SegmentKinds {
     /// Six full ones: every copy has pages, and commits wait for the fourth fastest.
     #[default]
     Full,
-    /// A full one and a tail in each zone: three copies of the pages, six of the log.
+    /// A full one and a tail in each zone: three copies of the pages, six of the log. The tails become full once several hosts
+    /// have six disks.
     FullAndTail,
+    /// The same on any number of disks, because an operator has asked for it.
+    AlwaysFullAndTail,
 }
 
 impl SegmentKinds {
@@ -49,7 +52,7 @@ impl fmt::Display for SegmentKinds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             SegmentKinds::Full => "full",
-            SegmentKinds::FullAndTail => "full-and-tail",
+            SegmentKinds::FullAndTail | SegmentKinds::AlwaysFullAndTail => "full-and-tail",
         })
     }
 }

@@ -21,7 +21,7 @@ use crate::spreading;
 pub const CHANGES_MAX: usize = 4;
 /// So many looks in a row must find a group hopeless before the reign ends over it.
 const HOPELESS_LOOKS_MIN: u32 = 3;
-/// Spreading pauses for so many looks after one of its changes was undone.
+/// Spreading pauses for so many looks after a change was undone.
 const SPREADING_PAUSE_LOOKS: u32 = 10;
 
 /// A change of members that is under way.
@@ -33,8 +33,8 @@ pub struct RunningChange {
     pub why: Option<String>,
     /// An operator ordered it, and may call it off.
     is_wished: bool,
-    /// It only improves the layout, so it is undone if commits would have to wait for it.
-    is_spreading: bool,
+    /// It is undone if commits would have to wait for its new segment, as happens when another host fails meanwhile.
+    yields_to_commits: bool,
 }
 
 /// Why a change begins.
@@ -67,9 +67,9 @@ impl Holder {
     ) {
         for group in self.changes.keys().copied().collect::<Vec<_>>() {
             let copies = (standing.copies_of)(group);
-            let is_spreading = self.changes[&group].is_spreading;
+            let yields_to_commits = self.changes[&group].yields_to_commits;
             self.step_change(group, fleet, effects, |change, steps| {
-                if is_spreading && change.blocks_writes(&copies) {
+                if yields_to_commits && change.blocks_writes(&copies) {
                     change.abort();
                 }
                 change.tick(now, &copies, steps);
@@ -185,15 +185,14 @@ impl Holder {
             {
                 effects.push(HolderEffect::Notice(Notice::Resumed(change.progress())));
                 effects.push(HolderEffect::Wake(group));
-                // The descriptor does not say why the change began. One that is still needed begins again after it was undone.
-                let is_spreading = placement::spans_hosts(nodes);
+                let yields_to_commits = placement::spans_hosts(nodes);
                 self.changes.insert(
                     group,
                     RunningChange {
                         change,
                         why: None,
                         is_wished: false,
-                        is_spreading,
+                        yields_to_commits,
                     },
                 );
             }
@@ -283,7 +282,7 @@ impl Holder {
             .iter()
             .find(|member| member.segment == leaving)
             .expect(PLANNED);
-        let is_spreading = matches!(cause, Cause::Spreading { .. });
+        let yields_to_commits = to.location.is_some();
         let (why, kind) = match cause {
             Cause::Repair => (None, left.kind),
             Cause::Rebalancing { why } => (Some(why), left.kind),
@@ -306,7 +305,7 @@ impl Holder {
                 change,
                 why,
                 is_wished,
-                is_spreading,
+                yields_to_commits,
             },
         );
     }
@@ -348,10 +347,8 @@ impl Holder {
     }
 
     fn end_change(&mut self, group: GroupId, outcome: Outcome, fleet: &Fleet, effects: &mut Vec<HolderEffect>) {
-        let RunningChange {
-            change, is_spreading, ..
-        } = self.changes.remove(&group).expect("the group has a change");
-        if is_spreading && outcome == Outcome::TakenBack {
+        let change = self.changes.remove(&group).expect("the group has a change").change;
+        if outcome == Outcome::TakenBack {
             self.spreading_pause_looks = SPREADING_PAUSE_LOOKS;
         }
         effects.push(HolderEffect::Notice(Notice::Ended(change.progress(), outcome)));

@@ -171,3 +171,17 @@ fn a_new_copy_that_is_damaged_or_in_the_wrong_place_is_given_up() {
         );
     }
 }
+
+#[test]
+fn a_tail_segment_becomes_full_on_its_node_even_if_the_present_segments_have_changed_places() {
+    for other_place in [0, 1] {
+        let mut directory = Directory::new();
+        directory.left.groups[0].members[0].kind = SegmentKind::Tail;
+        directory.present.groups[0].members.swap(0, other_place);
+        let new = directory.begin();
+        assert_eq!((new.node.as_str(), new.kind), ("storage-1", SegmentKind::Full));
+        assert!(removes_anything(&directory.look()));
+        assert_eq!(directory.left.groups[0].members[0], new);
+        assert_eq!(directory.look().next, None);
+    }
+}

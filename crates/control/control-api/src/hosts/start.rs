@@ -59,6 +59,9 @@ pub struct CreationOptions {
     pub stripe_bytes: Option<u64>,
     /// All six segments of a protection group store pages, and not only three.
     pub has_only_full_segments: bool,
+    /// Three segments of a protection group remain tail segments even when there are six disks.
+    #[serde(default)]
+    pub keeps_tail_segments: bool,
 }
 
 /// A range of ports, including both ends.

@@ -110,14 +110,9 @@ struct CreationArguments {
     /// The size of a stripe, a range of a file that stays in one protection group [default: 8MiB]
     #[arg(long, value_name = "SIZE", value_parser = values::size)]
     stripe_size: Option<u64>,
-    /// Which segments store pages: full-and-tail (three of six) or full (all)
-    #[arg(
-        long,
-        value_name = "KINDS",
-        default_value = "full-and-tail",
-        hide_possible_values = true
-    )]
-    segments: Segments,
+    /// Which segments store pages: full-and-tail (three) or full (six) [default: full from six disks]
+    #[arg(long, value_name = "KINDS", hide_possible_values = true)]
+    segments: Option<Segments>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -155,7 +150,8 @@ impl UpArguments {
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,
                 stripe_bytes: creation.stripe_size,
-                has_only_full_segments: creation.segments == Segments::Full,
+                has_only_full_segments: creation.segments == Some(Segments::Full),
+                keeps_tail_segments: creation.segments == Some(Segments::FullAndTail),
             },
             restore: self.restoring.source()?,
             with_jobs: self.restoring.with_jobs,

@@ -184,6 +184,7 @@ fn new_volume(options: &CreationOptions, engine: EngineName) -> Result<NewVolume
         stripe_bytes: options.stripe_bytes,
         segments: match options.has_only_full_segments {
             true => SegmentKinds::Full,
+            false if options.keeps_tail_segments => SegmentKinds::AlwaysFullAndTail,
             false => SegmentKinds::FullAndTail,
         },
     })
