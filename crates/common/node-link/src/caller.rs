@@ -30,16 +30,20 @@ impl Caller {
         Ok(self.connect_timed(node, recorded).await?.0)
     }
 
-    /// The same, with the duration of one round trip.
-    pub(crate) async fn connect_timed(&self, node: &str, recorded: Option<&str>) -> io::Result<(Stream, Duration)> {
+    /// The same, with the duration of one round trip and the node's distance.
+    pub(crate) async fn connect_timed(
+        &self,
+        node: &str,
+        recorded: Option<&str>,
+    ) -> io::Result<(Stream, Duration, Distance)> {
         let address = match self.addresses.locate(node)? {
             Location::Recorded => recorded.ok_or(io::ErrorKind::NotFound)?.to_owned(),
             Location::Local(address) => address,
-            Location::Remote(link, host) => {
+            Location::Remote(link, host, distance) => {
                 let mut stream = link.dial(&host, &Service::Storage { node: node.to_owned() }).await?;
                 let began = Instant::now();
                 handshake::greet_remote(&mut stream, &self.credentials.name).await?;
-                return Ok((Stream::Remote(stream), began.elapsed()));
+                return Ok((Stream::Remote(stream), began.elapsed(), distance));
             }
         };
         let began = Instant::now();
@@ -47,7 +51,7 @@ impl Caller {
         let round_trip = began.elapsed();
         keepalive::configure(&stream)?;
         handshake::greet(&mut stream, &self.credentials).await?;
-        Ok((Stream::Local(stream), round_trip))
+        Ok((Stream::Local(stream), round_trip, Distance::SameHost))
     }
 }
 
@@ -59,7 +63,19 @@ pub enum Location {
     /// It listens on this loopback address.
     Local(String),
     /// It runs on the host of this name.
-    Remote(HostLink, String),
+    Remote(HostLink, String, Distance),
+}
+
+/// How far a storage node is from its caller. Nearer is less.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub enum Distance {
+    /// It runs on the caller's host.
+    #[default]
+    SameHost,
+    /// It runs on another host of the caller's zone.
+    SameZone,
+    /// It runs in another zone.
+    OtherZone,
 }
 
 type Find = dyn Fn(&str) -> io::Result<Location> + Send + Sync;

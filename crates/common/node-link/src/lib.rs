@@ -13,7 +13,7 @@ mod proof;
 mod round_trip;
 pub mod stream;
 
-pub use caller::{Addresses, Caller, Location};
+pub use caller::{Addresses, Caller, Distance, Location};
 pub use credentials::{Credentials, Secret};
 pub use link::{CallError, LinkEvent, NodeLink};
 pub use outbox::Outbox;

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use wire_format::frame::{call_number, posted_number, posted_tag};
 use wire_format::{Request, Response};
 
-use crate::caller::Caller;
+use crate::caller::{Caller, Distance};
 use crate::handshake::{read_more, request_frame, take_response};
 use crate::keepalive::{self, Action, Keepalive, PING, take_pings};
 use crate::round_trip::RoundTrip;
@@ -64,6 +64,7 @@ pub struct NodeLink {
     outgoing: mpsc::Sender<Outgoing>,
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
+    distance: Rc<Cell<Distance>>,
     in_flight: Rc<Cell<usize>>,
     _open: watch::Sender<()>,
 }
@@ -108,6 +109,7 @@ impl NodeLink {
             outgoing,
             connected: connected.clone(),
             round_trip: Rc::default(),
+            distance: Rc::default(),
             in_flight: Rc::default(),
             _open: open,
         };
@@ -120,6 +122,7 @@ impl NodeLink {
             keepalive: Keepalive::new(),
             connected,
             round_trip: link.round_trip.clone(),
+            distance: link.distance.clone(),
             bytes_sent,
             on_event: Box::new(on_event),
         };
@@ -141,6 +144,16 @@ impl NodeLink {
     /// The network's round-trip time: the shortest of the latest pings. It is `None` before the first connection.
     pub fn round_trip(&self) -> Option<Duration> {
         self.round_trip.borrow().estimate()
+    }
+
+    /// How far away the node was at the latest connection.
+    pub fn distance(&self) -> Distance {
+        self.distance.get()
+    }
+
+    /// The round-trip time, if the node is on another host.
+    pub fn remote_round_trip(&self) -> Option<Duration> {
+        self.round_trip().filter(|_| self.distance() != Distance::SameHost)
     }
 
     /// Calls without an answer so far.
@@ -192,6 +205,7 @@ struct LinkTask {
     keepalive: Keepalive,
     connected: Rc<Cell<bool>>,
     round_trip: Rc<RefCell<RoundTrip>>,
+    distance: Rc<Cell<Distance>>,
     bytes_sent: Rc<Cell<u64>>,
     on_event: Box<dyn Fn(LinkEvent)>,
 }
@@ -231,8 +245,9 @@ impl LinkTask {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let (stream, round_trip) = self.caller.connect_timed(&self.node, Some(&self.recorded)).await?;
+        let (stream, round_trip, distance) = self.caller.connect_timed(&self.node, Some(&self.recorded)).await?;
         self.round_trip.borrow_mut().record(round_trip);
+        self.distance.set(distance);
         Ok(stream)
     }
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use volume::{SegmentKinds, ShipperLimits};
 
 use crate::saved_volume::SavedVolume;
+use crate::latency::Hedge;
 use crate::topology::Topology;
 
 /// Readers of one volume.
@@ -145,6 +146,8 @@ pub struct Limits {
     pub page_read_ms_max: u64,
     /// How long one copy may take for a page before a second copy is asked as well, in milliseconds.
     pub hedge_ms: u64,
+    /// Between hosts, `small_flushes_max` and `hedge_ms` follow the measured round trip while they have their default values.
+    pub follow_round_trip: bool,
     /// How long the writer keeps old versions for a reader that is silent, in milliseconds.
     pub hold_lease_ms: u64,
     /// How far behind a reader may be for the writer to keep them, in bytes of log.
@@ -154,6 +157,17 @@ pub struct Limits {
 }
 
 impl Limits {
+    pub(crate) fn hedge(&self) -> Hedge {
+        Hedge {
+            delay: Duration::from_millis(self.hedge_ms),
+            follows_round_trip: self.follow_round_trip && self.hedge_ms == Limits::default().hedge_ms,
+        }
+    }
+
+    pub(crate) fn flushes_follow_round_trip(&self) -> bool {
+        self.follow_round_trip && self.small_flushes_max == Limits::default().small_flushes_max
+    }
+
     pub(crate) fn of_shipper(&self) -> ShipperLimits {
         ShipperLimits {
             window_bytes_max: self.window_bytes_max,
@@ -178,6 +192,7 @@ impl Default for Limits {
             opening_ms_max: 10_000,
             page_read_ms_max: 60_000,
             hedge_ms: 100,
+            follow_round_trip: true,
             hold_lease_ms: 30_000,
             hold_bytes_max: 4 << 30,
             promotion_ms_max: 5_000,

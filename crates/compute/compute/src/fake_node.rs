@@ -92,6 +92,7 @@ pub(crate) async fn copy(name: &str, node: Node) -> Rc<ReadCopy> {
         node: name.to_owned(),
         link,
         complete: Cell::new(Position::ZERO),
+        late_at: Cell::new(None),
     })
 }
 

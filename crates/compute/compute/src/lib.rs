@@ -52,6 +52,7 @@ mod holding;
 mod idle;
 mod keeping;
 pub mod lease;
+mod latency;
 pub mod log;
 mod log_links;
 pub mod memory;

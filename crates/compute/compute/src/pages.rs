@@ -4,24 +4,27 @@
 //! when all were asked, all are asked again, until one answers or the read's limit is over.
 
 mod asked;
+mod read_copy;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use node_link::NodeLink;
+use node_link::Distance;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentId, SegmentKind};
-use wire_format::{Member, Refusal, Request, Response, SentPage};
+use units::{Epoch, GroupId, Lsn, PageKey, Position, SegmentKind};
+use wire_format::{Refusal, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
 use crate::config::Limits;
 use crate::groups::Groups;
+use crate::latency::Hedge;
 use crate::metrics::{PAGE_READ_SECONDS, PAGES_READ, READS_FAILED, READS_HEDGED, READS_UNDER_WAY};
 use crate::replay::Replay;
-use asked::Asked;
+pub(crate) use asked::Asked;
+pub use read_copy::ReadCopy;
 
 /// Blocks that are read from the same copy while it answers, so that its caches are of use.
 const AFFINITY_BLOCKS: u32 = 128;
@@ -64,36 +67,6 @@ pub enum ReadPagesError {
     },
 }
 
-/// A copy that pages are read from.
-pub struct ReadCopy {
-    /// Its group.
-    pub group: GroupId,
-    /// Its segment.
-    pub segment: SegmentId,
-    /// What it keeps: a tail is never asked.
-    pub kind: SegmentKind,
-    /// The node's name, for messages.
-    pub node: String,
-    /// The connection for reads, apart from the log's.
-    pub link: NodeLink,
-    /// Up to where the copy is complete, as far as acknowledged.
-    pub complete: Cell<Position>,
-}
-
-impl ReadCopy {
-    /// A member of a group, of which it is not known yet how complete it is.
-    pub(crate) fn new(group: GroupId, member: &Member, link: NodeLink) -> Rc<ReadCopy> {
-        Rc::new(ReadCopy {
-            group,
-            segment: member.segment,
-            kind: member.kind,
-            node: member.node.clone(),
-            link,
-            complete: Cell::new(Position::ZERO),
-        })
-    }
-}
-
 /// Reads pages at the durable position; for a reader, at the position that it has replayed.
 pub struct PageSource {
     /// A reader's changes with each writer.
@@ -105,7 +78,7 @@ pub struct PageSource {
     groups: Rc<Groups>,
     durable: watch::Receiver<Lsn>,
     read_limit: Duration,
-    hedge: Duration,
+    hedge: Hedge,
     /// Read points of reads under way, each with how many: the floor stays below them.
     under_way: RefCell<BTreeMap<Lsn, usize>>,
     /// Pages read from storage nodes.
@@ -120,7 +93,7 @@ impl PageSource {
         (catalog, groups): (Rc<RefCell<Catalog>>, Rc<Groups>),
         durable: watch::Receiver<Lsn>,
         read_limit: Duration,
-        hedge: Duration,
+        hedge: Hedge,
     ) -> PageSource {
         let (under_way, pages_read) = (RefCell::default(), Cell::new(0));
         let source = PageSource {
@@ -141,7 +114,7 @@ impl PageSource {
 
     /// A reader's, which has no epoch and no copies yet.
     pub(crate) fn of_reader(replay: Rc<Replay>, groups: Rc<Groups>, limits: &Limits) -> PageSource {
-        let [read_limit, hedge] = [limits.page_read_ms_max, limits.hedge_ms].map(Duration::from_millis);
+        let (read_limit, hedge) = (Duration::from_millis(limits.page_read_ms_max), limits.hedge());
         let places = (replay.catalog.clone(), groups);
         let source = PageSource::new(Epoch::ZERO, Vec::new(), places, replay.positions(), read_limit, hedge);
         PageSource {
@@ -329,12 +302,17 @@ impl PageSource {
         let mut said = "no segment is connected".to_owned();
         let mut asked = Asked::default();
         let mut candidates = self.candidates(attempt).into_iter();
-        let mut pause = self.hedge;
+        let (mut pause, mut has_hedged) = (self.hedge.delay, false);
         loop {
             match candidates.next() {
                 Some(copy) => {
                     if !asked.is_empty() {
                         READS_HEDGED.increment();
+                    }
+                    // Both segments of the own zone may be on one silent host, so another zone is always tried soon.
+                    let may_share_host = copy.link.distance() == Distance::SameZone && 0 < candidates.len();
+                    if !has_hedged || may_share_host {
+                        pause = self.hedge.delay_for(copy.link.remote_round_trip());
                     }
                     let answer = self.ask(copy.clone(), attempt);
                     asked.add(copy, answer);
@@ -353,18 +331,20 @@ impl PageSource {
                 Ok((copy, Err(Failure::Other(what)))) => said = format!("{}: {what}", copy.node),
                 Ok((_, answer)) => return answer,
                 Err(_) => {
+                    asked.note_late();
                     let silent = asked.nodes().join(", ");
                     said = format!("{silent}: no answer in time");
                     if candidates.len() == 0 || attempt.deadline <= Instant::now() {
                         return Err(Failure::Other(said));
                     }
-                    pause = attempt.patience;
+                    (pause, has_hedged) = (attempt.patience, true);
                 }
             }
         }
     }
 
-    /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`.
+    /// The copies to ask, best first: complete enough as far as known, then the others, which may answer `NotComplete`. Among
+    /// those that are about equally busy, the own host comes first, and then the own zone.
     fn candidates(&self, attempt: &ReadAttempt<'_>) -> Vec<Rc<ReadCopy>> {
         let (first, needed) = (attempt.first, attempt.needed);
         let start = (first.block / AFFINITY_BLOCKS) as usize + first.fork.relation.relation as usize;
@@ -375,7 +355,15 @@ impl PageSource {
             .map(|offset| copies[(start + offset) % count].clone())
             .filter(|copy| copy.link.is_connected())
             .collect();
-        connected.sort_by_key(|copy| (copy.complete.get().lsn < needed, copy.link.in_flight() / 8));
+        connected.sort_by_key(|copy| {
+            let is_behind = copy.complete.get().lsn < needed;
+            (
+                copy.is_suspect(),
+                is_behind,
+                copy.link.in_flight() / 8,
+                copy.link.distance(),
+            )
+        });
         connected
     }
 

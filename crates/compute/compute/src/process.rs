@@ -177,7 +177,7 @@ impl<'a, D: Database> Process<'a, D> {
             (catalog.clone(), shipping.groups.clone()),
             shipping.durable(),
             Duration::from_millis(limits.page_read_ms_max),
-            Duration::from_millis(limits.hedge_ms),
+            limits.hedge(),
         ));
         let feed = Feed::start(
             self.instance,

@@ -1,6 +1,6 @@
 //! Connections for reads: one to each storage node, however many of its copies are read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use node_link::{Caller, NodeLink};
@@ -33,7 +33,7 @@ impl ReadLinks {
 
     /// Forgets the nodes that have none of these copies.
     pub(crate) fn keep(&mut self, copies: &[Rc<ReadCopy>]) {
-        self.by_node
-            .retain(|node, _| copies.iter().any(|copy| copy.node == *node));
+        let used: BTreeSet<&String> = copies.iter().map(|copy| &copy.node).collect();
+        self.by_node.retain(|node, _| used.contains(node));
     }
 }

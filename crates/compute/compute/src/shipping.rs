@@ -14,6 +14,7 @@ use wire_format::Member;
 use crate::copies::Copies;
 use crate::ended::{Ended, broken};
 use crate::groups::Groups;
+use crate::latency;
 use crate::log_links::{CopyEvent, LogEvent};
 use crate::metrics::{COMMIT_SECONDS, COPY_REFUSALS, FLUSH_BYTES, FLUSHES_IN_FLIGHT};
 use crate::system::now_us;
@@ -150,6 +151,18 @@ impl Shipping {
                 copy.complete.set(Position::new(epoch, complete));
             }
         }
+    }
+
+    /// Adapts the number of small flushes in flight to the network. Pings on the read connections do not queue behind log.
+    pub(crate) fn follow_round_trip(&mut self) {
+        let lead = self
+            .copies
+            .reads
+            .iter()
+            .filter(|copy| copy.group == GroupId::LEAD && copy.link.is_connected());
+        let round_trips = lead.map(|copy| copy.link.remote_round_trip().unwrap_or_default());
+        self.shipper
+            .limit_small_flushes(latency::small_flushes(round_trips.collect()));
     }
 
     /// Waits for the next answer of a copy, or the next tick, and takes it.

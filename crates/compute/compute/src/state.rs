@@ -10,7 +10,8 @@ use volume::stripes::Geometry;
 use wire_format::{CatalogEntry, CatalogKey, Request, Response, SentPage};
 
 use crate::catalog::Catalog;
-use crate::pages::ReadCopy;
+use crate::latency::reply_time;
+use crate::pages::{Asked, ReadCopy};
 
 /// Pages asked for at once.
 const PAGES_AT_ONCE: u32 = 64;
@@ -19,6 +20,8 @@ const ENTRIES_AT_ONCE: u32 = 5000;
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How long one copy may take for an answer before the next is asked; doubles once all were asked, because all may be slow.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Another host may have failed silently, so the next segment is asked as well after this fraction of the time.
+const REMOTE_PATIENCE_SHARE: u32 = 5;
 
 /// No copy could answer.
 #[derive(Debug, thiserror::Error)]
@@ -53,17 +56,28 @@ impl StateReader {
             let connected = self.copies.iter().filter(|copy| copy.link.is_connected());
             let mut connected: Vec<&Rc<ReadCopy>> = connected.collect();
             // A copy that left a question open comes last.
-            connected.sort_by_key(|copy| copy.link.in_flight());
-            for copy in connected {
-                let limit = deadline.min(Instant::now() + patience);
-                let answer = match timeout_at(limit, copy.link.call(request(copy))).await {
-                    Ok(Ok(response)) => useful(response),
-                    Ok(Err(error)) => Err(error.to_string()),
-                    Err(_) => Err("no answer in time".to_owned()),
-                };
-                match answer {
-                    Ok(answer) => return Ok(answer),
-                    Err(said) => why = format!("{}: {said}", copy.node),
+            connected.sort_by_key(|copy| (copy.is_suspect(), copy.link.in_flight(), copy.link.distance()));
+            let (mut candidates, mut asked) = (connected.into_iter(), Asked::default());
+            while 0 < candidates.len() || !asked.is_empty() {
+                let mut pause = patience;
+                if let Some(copy) = candidates.next() {
+                    asked.add(copy.clone(), copy.link.call(request(copy)));
+                    if let Some(round_trip) = copy.link.remote_round_trip().filter(|_| 0 < candidates.len()) {
+                        pause = reply_time(patience / REMOTE_PATIENCE_SHARE, round_trip);
+                    }
+                }
+                match timeout_at(deadline.min(Instant::now() + pause), asked.answer()).await {
+                    Ok((copy, answer)) => match answer.map_err(|error| error.to_string()).and_then(&useful) {
+                        Ok(answer) => return Ok(answer),
+                        Err(said) => why = format!("{}: {said}", copy.node),
+                    },
+                    Err(_) => {
+                        why = format!("{}: no answer in time", asked.nodes().join(", "));
+                        asked.note_late();
+                        if patience <= pause {
+                            asked = Asked::default();
+                        }
+                    }
                 }
             }
             patience = (2 * patience).min(self.limit);

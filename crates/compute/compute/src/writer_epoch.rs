@@ -280,6 +280,9 @@ impl<D: Database> WriterEpoch<'_, D> {
         let ticks_count = self.shipping.copies.reads.len() / SURVEYED_COPIES_COUNT;
         self.next_survey = Instant::now() + SURVEY_PAUSE_MAX.min(TICK * ticks_count as u32);
         self.shipping.note_completeness();
+        if self.process.instance.limits.flushes_follow_round_trip() {
+            self.shipping.follow_round_trip();
+        }
         let (shipper, status) = (&self.shipping.shipper, &mut *self.process.status.borrow_mut());
         status.copies = shipper.standing();
         let silent = status.copies.iter().filter(|copy| !copy.live);

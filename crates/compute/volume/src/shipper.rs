@@ -289,6 +289,11 @@ impl Shipper {
         self.floor.min(self.durable)
     }
 
+    /// Changes [`ShipperLimits::small_flushes_max`].
+    pub fn limit_small_flushes(&mut self, count: usize) {
+        self.limits.small_flushes_max = count;
+    }
+
     /// Whether there is room above the durable LSN.
     pub fn can_submit(&self) -> bool {
         let above = self.sent_end().raw().saturating_sub(self.durable.raw());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use host_link::HostLink;
 pub use host_link::Role;
-use node_link::{Addresses, Location};
+use node_link::{Addresses, Distance, Location};
 
 use crate::hosts::{self, DEFAULT_PORT, Hosts};
 use crate::layout::{Cluster, Layout};
@@ -74,7 +74,14 @@ fn locate(home: &Layout, node: &str, role: Role) -> Result<Location> {
     let entry = entry?.with_context(|| format!("this host knows no {node}"))?;
     Ok(match hosts::name_of(&entry.host) {
         host if host == hosts.own => Location::Local(entry.address()),
-        host => Location::Remote(home.host_link(role), host.to_owned()),
+        host => {
+            let zone_of = |host: &str| hosts.members.get(host).map(|member| &member.zone);
+            let distance = match zone_of(host) == zone_of(&hosts.own) {
+                true => Distance::SameZone,
+                false => Distance::OtherZone,
+            };
+            Location::Remote(home.host_link(role), host.to_owned(), distance)
+        }
     })
 }
 

@@ -5,10 +5,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use super::ReadCopy;
+use super::read_copy::ReadCopy;
 
 /// Copies that were asked and have not answered.
-pub(super) struct Asked<F> {
+pub(crate) struct Asked<F> {
     waiting: Vec<(Rc<ReadCopy>, Pin<Box<F>>)>,
 }
 
@@ -19,20 +19,25 @@ impl<F> Default for Asked<F> {
 }
 
 impl<F: Future> Asked<F> {
-    pub(super) fn add(&mut self, copy: Rc<ReadCopy>, answer: F) {
+    pub(crate) fn add(&mut self, copy: Rc<ReadCopy>, answer: F) {
         self.waiting.push((copy, Box::pin(answer)));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    pub(super) fn nodes(&self) -> Vec<&str> {
+    pub(crate) fn nodes(&self) -> Vec<&str> {
         self.waiting.iter().map(|(copy, _)| copy.node.as_str()).collect()
     }
 
+    /// All of them are overdue.
+    pub(crate) fn note_late(&self) {
+        self.waiting.iter().for_each(|(copy, _)| copy.note_late());
+    }
+
     /// The next answer of any of them; never, if there are none. Cancel-safe.
-    pub(super) async fn answer(&mut self) -> (Rc<ReadCopy>, F::Output) {
+    pub(crate) async fn answer(&mut self) -> (Rc<ReadCopy>, F::Output) {
         poll_fn(|context| {
             let polled = self.waiting.iter_mut().enumerate();
             let ready = polled

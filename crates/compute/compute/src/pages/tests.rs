@@ -11,7 +11,10 @@ const FORK: ForkKey = ForkKey {
     },
     fork: 0,
 };
-const HEDGE: Duration = Duration::from_millis(10);
+const HEDGE: Hedge = Hedge {
+    delay: Duration::from_millis(10),
+    follows_round_trip: true,
+};
 
 fn source(copies: &[Rc<ReadCopy>], limit: Duration) -> (PageSource, watch::Sender<Lsn>) {
     let (keep, durable) = watch::channel(Lsn::from_raw(5000));
@@ -90,7 +93,7 @@ fn a_copy_that_fetches_is_waited_for_but_not_for_ever() {
                 copy("storage-2", Node::Tells(tell)).await,
             ];
             let (mut source, _keep) = source(&copies, Duration::from_secs(20));
-            source.hedge = 5 * RETRY_PAUSE;
+            source.hedge.delay = 5 * RETRY_PAUSE;
             source.read(block_of(0), 1, Lsn::from_raw(300)).await.expect("a page");
             assert_eq!(!asked.is_empty(), asks_second);
         });
@@ -122,7 +125,7 @@ fn a_read_that_is_given_up_does_not_hold_the_floor() {
         let copies = [copy("storage-1", Node::Hangs).await];
         let (source, _keep) = source(&copies, Duration::from_secs(20));
         let read = source.read(block_of(0), 1, Lsn::from_raw(300));
-        assert!(timeout_at(Instant::now() + HEDGE, read).await.is_err());
+        assert!(timeout_at(Instant::now() + HEDGE.delay, read).await.is_err());
         assert!(source.under_way.borrow().is_empty());
     });
 }

@@ -1,0 +1,58 @@
+//! A segment as a source of reads.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use node_link::{Distance, NodeLink};
+use tokio::time::Instant;
+use units::{GroupId, Position, SegmentId, SegmentKind};
+use wire_format::Member;
+
+/// How long a late segment is avoided at most. By then its link has noticed if the host is silent.
+const AVOIDED_MAX: Duration = Duration::from_secs(4);
+
+/// A copy that pages are read from.
+pub struct ReadCopy {
+    /// Its group.
+    pub group: GroupId,
+    /// Its segment.
+    pub segment: SegmentId,
+    /// What it keeps: a tail is never asked.
+    pub kind: SegmentKind,
+    /// The node's name, for messages.
+    pub node: String,
+    /// The connection for reads, apart from the log's.
+    pub link: NodeLink,
+    /// Up to where the copy is complete, as far as acknowledged.
+    pub complete: Cell<Position>,
+    /// When a reply was last overdue.
+    pub(crate) late_at: Cell<Option<Instant>>,
+}
+
+impl ReadCopy {
+    /// A member of a group, of which it is not known yet how complete it is.
+    pub(crate) fn new(group: GroupId, member: &Member, link: NodeLink) -> Rc<ReadCopy> {
+        Rc::new(ReadCopy {
+            group,
+            segment: member.segment,
+            kind: member.kind,
+            node: member.node.clone(),
+            link,
+            complete: Cell::new(Position::ZERO),
+            late_at: Cell::new(None),
+        })
+    }
+
+    /// A reply is overdue. If the segment is on another host, that host may have failed without closing the connection.
+    pub(crate) fn note_late(&self) {
+        if self.link.distance() != Distance::SameHost {
+            self.late_at.set(Some(Instant::now()));
+        }
+    }
+
+    /// Whether it was late just now and its node still owes a reply.
+    pub(crate) fn is_suspect(&self) -> bool {
+        0 < self.link.in_flight() && self.late_at.get().is_some_and(|at| at.elapsed() < AVOIDED_MAX)
+    }
+}
