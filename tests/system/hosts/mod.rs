@@ -6,3 +6,4 @@ mod lease;
 mod operations;
 mod sessions;
 mod upgrades;
+mod placement;
