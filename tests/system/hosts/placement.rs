@@ -11,7 +11,9 @@ const ROWS_COUNT: &str = "5000";
 fn start(network: &Network) -> Result<(Host, Ledger)> {
     let first = network.add_host("a")?;
     first.up(&["--readers", "0"])?;
-    first.sql(&format!("CREATE TABLE cold AS SELECT generate_series(1, {ROWS_COUNT}) AS id"))?;
+    first.sql(&format!(
+        "CREATE TABLE cold AS SELECT generate_series(1, {ROWS_COUNT}) AS id"
+    ))?;
     Ok((first, Ledger::start(network, CLIENTS_COUNT)?))
 }
 
@@ -25,9 +27,14 @@ fn wait_until_spread(network: &Network, loss: &str) -> Result<()> {
     network.wait_for("six full segments in their final places", || {
         let status = network.status()?;
         let (tolerance, volume) = (&status["fault_tolerance"], &status["volume"]);
-        let survived = tolerance["data"].as_array().context("the losses that the data survives")?;
+        let survived = tolerance["data"]
+            .as_array()
+            .context("the losses that the data survives")?;
         let is_settled = tolerance["moving"] == false && volume["segments"] == "full";
-        ensure!(is_settled && survived.iter().any(|one| one == loss), "{tolerance} {volume}");
+        ensure!(
+            is_settled && survived.iter().any(|one| one == loss),
+            "{tolerance} {volume}"
+        );
         Ok(true)
     })
 }
@@ -48,7 +55,11 @@ fn six_hosts_become_full_and_are_repaired_after_losing_a_zone_and_one_host() -> 
         network.wait_until_redundant()?;
         join(network, &first, "c", &[])?;
         // Only the first of these has a vote in the metadata store, which therefore keeps its majority.
-        let lost = [first, join(network, &survivor, "a", &[])?, join(network, &survivor, "b", &[])?];
+        let lost = [
+            first,
+            join(network, &survivor, "a", &[])?,
+            join(network, &survivor, "b", &[])?,
+        ];
         wait_until_spread(network, "zone-and-host")?;
         ledger.wait_for_more(COMMITS_COUNT)?;
 
@@ -56,7 +67,9 @@ fn six_hosts_become_full_and_are_repaired_after_losing_a_zone_and_one_host() -> 
         lost.iter().try_for_each(Host::destroy)?;
         for host in &lost {
             let arguments = ["host", "remove", &host.name()?, "--yes"];
-            network.wait_for("the removal of a lost host", || survivor.borealis(&arguments).map(|_| true))?;
+            network.wait_for("the removal of a lost host", || {
+                survivor.borealis(&arguments).map(|_| true)
+            })?;
         }
         // The survivor's second node completes a write quorum before any host is replaced.
         ledger.wait_for_more(COMMITS_COUNT)?;

@@ -441,7 +441,7 @@ mod tests {
                 Default::default(),
                 durable_now,
                 limit,
-                limit,
+                crate::config::Limits::default().hedge(),
             );
             let broker = Broker::new(
                 Rc::new(source),

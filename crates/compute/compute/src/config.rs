@@ -11,8 +11,8 @@ use node_link::Caller;
 use serde::{Deserialize, Serialize};
 use volume::{SegmentKinds, ShipperLimits};
 
-use crate::saved_volume::SavedVolume;
 use crate::latency::Hedge;
+use crate::saved_volume::SavedVolume;
 use crate::topology::Topology;
 
 /// Readers of one volume.

@@ -7,13 +7,36 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use units::GroupId;
+use units::{GroupId, SegmentId};
 
 use crate::descriptor::{DescriptorError, VolumeDescriptor};
 use crate::fleet::{Fleet, Identities, Pace};
-use crate::nodes::{NodeIndex, spans_hosts};
+use crate::nodes::{NodeIndex, StorageNode, spans_hosts};
 use crate::outright::{outright, short_groups};
+use crate::placement::Lost;
 use crate::recovery::{RecoveryEffect, VolumeRecovery};
+
+/// Whether a volume recovery would give every group a write quorum, if only the `voting` segments answer it.
+///
+/// Only nodes that are overdue, drained or removed are given up. An urgent repair is no reason to replace the writer, which may still
+/// hold its read lease on the other side of a partition.
+pub fn can_recover(descriptor: &VolumeDescriptor, nodes: &[StorageNode], voting: &BTreeSet<SegmentId>) -> bool {
+    let index = NodeIndex::new(nodes);
+    let removed = descriptor.listed().filter(|member| index.of(member).is_none());
+    let lost = Lost {
+        overdue: removed.map(|member| member.segment).collect(),
+        ..Lost::default()
+    };
+    let short = short_groups(descriptor, |member| voting.contains(&member.segment));
+    // These segments are never created.
+    let mut identities = Identities::from_seed([0; 16]);
+    let plan = outright(descriptor, nodes, &lost, &short, || identities.draw());
+    let writable = descriptor
+        .groups
+        .iter()
+        .filter(|group| group.membership().writable(voting));
+    writable.count() + plan.rebuilt.len() == descriptor.groups.len()
+}
 
 /// What one opening does for groups without a write quorum.
 #[derive(Debug)]

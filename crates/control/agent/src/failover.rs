@@ -164,7 +164,11 @@ impl Execution<'_> {
 
     async fn confirm_quorum(&self) -> Result<Input> {
         let layout = self.agent.borrow().layout.clone();
-        let verdict = write_quorum::confirm(&layout).await;
+        let has_hosts = self.agent.borrow().hosts.is_some();
+        let verdict = match self.is_automatic && has_hosts {
+            true => write_quorum::confirm_recoverable(&layout).await,
+            false => write_quorum::confirm(&layout).await,
+        };
         if self.is_automatic && !matches!(verdict, Ok(Ok(()))) {
             PROMOTIONS_WITHHELD.increment();
         }

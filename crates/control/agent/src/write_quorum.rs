@@ -6,10 +6,12 @@ use std::time::Instant;
 use anyhow::Result;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::probe::{ask_node, caller, descriptor, volumes};
+use compute::fleet::storage_node;
 use planner::failover::{STORE_RETRY_PAUSE, STORE_TIMEOUT};
 use planner::{Desired, QuorumSurvey, Refusal};
 use tokio::task::JoinSet;
 use units::SegmentId;
+use volume::rescue::can_recover;
 use wire_format::Request;
 use wire_format::message::NodeStatus;
 
@@ -29,15 +31,39 @@ pub(super) async fn confirm(layout: &Layout) -> Result<Result<(), Refusal>> {
     let host = Cluster::load(&layout.home())?;
     let nodes = host.storage.iter().map(|node| node.name.clone());
     let request = Request::VolumeStatus { volume: volume.volume };
-    conduct(layout, &host, QuorumSurvey::new(&[volume], nodes), request).await
+    conduct(layout, &host, &mut QuorumSurvey::new(&[volume], nodes), request).await
+}
+
+/// Like [`confirm`], for a writer that was lost with its host. Only a writer changes members, so it is enough that its successor
+/// could regain the write quorum: by undoing a membership change, or by rebuilding the segments of nodes that were given up.
+pub(super) async fn confirm_recoverable(layout: &Layout) -> Result<Result<(), Refusal>> {
+    let volume = match read_store(async || descriptor(&layout.control()).await).await {
+        Ok(Some(volume)) => volume,
+        other => return Ok(other.map(drop)),
+    };
+    let mut undone = volume.clone();
+    undone.groups.iter_mut().for_each(|group| group.joining = None);
+    let host = Cluster::load(&layout.home())?;
+    let mut survey = QuorumSurvey::new(&[undone], host.storage.iter().map(|node| node.name.clone()));
+    let request = Request::VolumeStatus { volume: volume.volume };
+    let Err(refusal) = conduct(layout, &host, &mut survey, request).await? else {
+        return Ok(Ok(()));
+    };
+    let roster = read_store(async || Ok(layout.control().storage().await?)).await;
+    Ok(roster.and_then(|roster| {
+        let nodes = Vec::from_iter(roster.nodes.iter().filter_map(storage_node));
+        can_recover(&volume, &nodes, survey.voting())
+            .then_some(())
+            .ok_or(refusal)
+    }))
 }
 
 /// Fails unless the volumes of all clusters keep their write quorums without this storage node.
 pub(super) async fn require_without(layout: &Layout, desired: &Desired, node: &str) -> Result<()> {
     let volumes = read_store(async || volumes(layout).await).await.map_err(explain)?;
     let volumes: Vec<_> = volumes.into_iter().map(|(_, volume)| volume).collect();
-    let survey = planner::restart::survey_without(desired, &volumes, node);
-    let verdict = conduct(layout, &Cluster::load(&layout.home())?, survey, Request::Status).await?;
+    let mut survey = planner::restart::survey_without(desired, &volumes, node);
+    let verdict = conduct(layout, &Cluster::load(&layout.home())?, &mut survey, Request::Status).await?;
     Ok(verdict.map_err(explain)?)
 }
 
@@ -45,7 +71,7 @@ pub(super) async fn require_without(layout: &Layout, desired: &Desired, node: &s
 async fn conduct(
     layout: &Layout,
     host: &Cluster,
-    mut survey: QuorumSurvey,
+    survey: &mut QuorumSurvey,
     request: Request,
 ) -> Result<Result<(), Refusal>> {
     let caller = caller(layout)?;

@@ -48,6 +48,11 @@ impl QuorumSurvey {
         self.pending.iter().map(String::as_str)
     }
 
+    /// The segments that are known to acknowledge writes.
+    pub fn voting(&self) -> &BTreeSet<SegmentId> {
+        &self.voting
+    }
+
     /// Records which of a node's segments can acknowledge writes. `None` means that the node did not answer.
     pub fn note_answer(&mut self, node: &str, voting: Option<BTreeSet<SegmentId>>) {
         assert!(self.pending.remove(node), "each node is asked once");

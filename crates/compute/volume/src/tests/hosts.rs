@@ -10,10 +10,9 @@ use crate::descriptor::MemberDescriptor;
 use crate::fleet::{ControlReport, Fleet, Identities, Pace, SegmentReport};
 use crate::growth::GroupPlacer;
 use crate::holder::{Holder, HolderEffect, WriterStanding};
-use crate::nodes::NodeIndex;
-use crate::outright::{outright, short_groups};
 use crate::placement::{DesiredState, Location, Lost, StorageNode, plan};
 use crate::rebalancing::{Rebalancer, RebalancingLimits};
+use crate::rescue::can_recover;
 use crate::tolerance::{Survives, Tolerance, assess, without_hosts};
 use crate::{CopyStanding, SegmentKinds, VolumeDescriptor, creation, spreading};
 
@@ -216,21 +215,23 @@ fn a_host_that_is_down_uses_up_the_tolerance_and_stops_spreading_and_growth() {
 }
 
 #[test]
-fn drained_dead_hosts_are_rebuilt_from_a_read_quorum() {
-    let mut deployment = Deployment::of_hosts(6);
-    deployment.change_hosts(&["host-1", "host-4", "host-2"], |node| {
+fn dead_hosts_are_rebuilt_from_a_read_quorum_once_they_are_drained_or_removed() {
+    let is_recoverable = |deployment: &Deployment| {
+        let fleet = deployment.fleet();
+        let voting = fleet.segments.values().flat_map(BTreeMap::keys).copied().collect();
+        can_recover(&deployment.descriptor, &deployment.nodes, &voting)
+    };
+    let (mut deployment, lost) = (Deployment::of_hosts(6), ["host-1", "host-4", "host-2"]);
+    deployment.change_hosts(&lost, |node| node.is_alive = false);
+    assert!(!is_recoverable(&deployment));
+    deployment.change_hosts(&lost, |node| node.wish = DesiredState::Drain);
+    assert!(is_recoverable(&deployment));
+    deployment.nodes.retain(|node| node.is_alive);
+    assert!(is_recoverable(&deployment));
+    deployment.change_hosts(&["host-3"], |node| {
         (node.is_alive, node.wish) = (false, DesiredState::Drain)
     });
-    let Deployment {
-        descriptor,
-        nodes,
-        mut identities,
-        ..
-    } = deployment;
-    let (index, lost) = (NodeIndex::new(&nodes), Lost::default());
-    let short = short_groups(&descriptor, |member| index.is_available(member, &lost.copies));
-    let plan = outright(&descriptor, &nodes, &lost, &short, || identities.draw());
-    assert_eq!((plan.rebuilt[0].new.len(), plan.without_spare.len()), (1, 2));
+    assert!(!is_recoverable(&deployment), "two segments are no read quorum");
 }
 
 #[test]

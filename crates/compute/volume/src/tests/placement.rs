@@ -18,6 +18,7 @@ fn zone(number: u8) -> Zone {
 
 fn node(number: u8) -> StorageNode {
     StorageNode {
+        location: None,
         name: format!("storage-{number}"),
         zone: zone(number),
         address: format!("127.0.0.1:{number}"),

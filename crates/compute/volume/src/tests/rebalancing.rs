@@ -39,6 +39,7 @@ struct Fleet {
 impl Fleet {
     fn new(free_gib: &[u64], groups_count: u32, copy_gib: u64) -> Fleet {
         let node = |(at, free_gib): (usize, &u64)| StorageNode {
+            location: None,
             name: format!("storage-{at}"),
             zone: Zone::ALL[at % 3],
             address: String::new(),
