@@ -13,7 +13,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use wire_format::Request;
-use wire_format::frame::encode_response;
 use wire_format::message::Response;
 
 use crate::answers::Answers;
@@ -261,17 +260,18 @@ async fn answer_all(
     let mut next = Some(first);
     loop {
         while let Some((number, request)) = next {
-            if let Some(role) = remote_role.filter(|role| !role.may_send(&request)) {
-                let reason = format!("the role {role} may not send this request");
-                let refusal = wire_format::Refusal::Malformed { what: reason.clone() };
-                answers.write(encode_response(number, &Response::Refused(refusal)));
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
-            }
             let reply = ReplyTo {
                 connection,
                 number,
                 answers: answers.clone(),
             };
+            if let Some(role) = remote_role.filter(|role| !role.may_send(&request)) {
+                let what = format!("the role {role} may not send this request");
+                tracing::warn!(connection, "request.refuse: {what}");
+                reply.send(&Response::Refused(wire_format::Refusal::Malformed { what }));
+                next = next_request(&mut buffer, &answers)?;
+                continue;
+            }
             let taken = match request {
                 Request::Status => {
                     reply.send(&Response::Status(served.node.status()));
