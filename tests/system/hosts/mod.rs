@@ -2,6 +2,7 @@
 
 mod failures;
 mod faults;
+mod identities;
 mod lease;
 mod operations;
 mod sessions;

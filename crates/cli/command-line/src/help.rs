@@ -14,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Monitor", &["status", "logs", "events", "jobs"]),
     ("Instances and storage", &["reader", "failover", "storage"]),
-    ("Hosts", &["host", "join"]),
+    ("Hosts", &["host", "join", "ca"]),
     (
         "Clusters and recovery",
         &[

@@ -57,6 +57,12 @@ enum Command {
         #[command(subcommand)]
         what: command::host::HostCommand,
     },
+    /// Rotate the certificate authority that the hosts use among themselves.
+    #[command(after_help = command::ca::HELP)]
+    Ca {
+        #[command(subcommand)]
+        what: command::ca::CaCommand,
+    },
     /// Stop all daemons, and keep the data.
     #[command(after_help = command::down::HELP)]
     Down,
@@ -239,6 +245,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Up(arguments) => command::up::run(&session, *arguments),
         Command::Join(arguments) => command::join::run(&session, *arguments),
         Command::Host { what } => command::host::run(&session, what),
+        Command::Ca { what } => command::ca::run(&session, what),
         Command::Down => command::down::run(&session),
         Command::Config { what } => command::config::run(&session, what),
         Command::Status { check } => command::status::run(&session, check),

@@ -154,3 +154,45 @@ fn installed(layout: &Layout) -> Result<Option<Installed>> {
 fn copy_file(layout: &Layout) -> PathBuf {
     certificates_folder(layout).join("authority.json")
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use metadata_store::MemoryStore;
+
+    use super::*;
+
+    #[test]
+    fn renewal_needs_no_store_and_a_rotation_survives_an_older_store() -> Result<()> {
+        let layout = Layout::new(std::env::temp_dir().join(format!("borealis-authority-{}", std::process::id())));
+        let certificate = || std::fs::read(certificates_folder(&layout).join("agent.pem"));
+        let (store, old) = (
+            MemoryStore::default(),
+            AuthorityRecord::new(Authority::generate("0123")?),
+        );
+        replace(&store, 0, &old)?;
+        synchronize(&layout, FIRST_HOST, &store)?;
+        let first = certificate()?;
+        for (days, is_renewed) in [(29, false), (31, true)] {
+            renew(
+                &layout,
+                FIRST_HOST,
+                SystemTime::now() + Duration::from_secs(days * 86_400),
+            )?;
+            assert_eq!(certificate()? != first, is_renewed);
+        }
+
+        let settle = || {
+            (0..3)
+                .try_for_each(|_| synchronize(&layout, FIRST_HOST, &store))
+                .and_then(|()| read(&store))
+        };
+        begin_rotation(&store)?;
+        let (new, revision) = settle()?;
+        assert!(!new.is_rotating() && new.signer != old.signer);
+        replace(&store, revision, &old)?;
+        assert_eq!(settle()?.0, new);
+        Ok(std::fs::remove_dir_all(layout.directory())?)
+    }
+}

@@ -15,6 +15,7 @@ operations! {
     MembershipRequest {
         Change InviteHost -> Invitation;
         Change RevokeTokens -> TokensRevoked;
+        Change RotateAuthority -> AuthorityRotated;
         Query ListHosts -> Vec<ListedHost>;
         Change DrainHost -> Relocation;
         Change KeepHost -> ChangedHost;
@@ -144,4 +145,17 @@ pub struct ChangedHost {
     pub name: String,
     /// The number of segments that are still assigned to it.
     pub segments: usize,
+}
+
+/// Replaces the hosts' certificate authority and all their certificates, or waits for a rotation that is in progress.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RotateAuthority;
+
+/// The result of [`RotateAuthority`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AuthorityRotated {
+    /// The SHA-256 hash of the new authority's certificate.
+    pub fingerprint: String,
+    /// The hosts, all of which now trust only this authority.
+    pub hosts: Vec<String>,
 }

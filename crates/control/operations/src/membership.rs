@@ -6,6 +6,7 @@ mod invitation;
 pub(crate) mod listing;
 pub(crate) mod protocol;
 mod record;
+mod rotation;
 pub(crate) mod survival;
 pub(crate) mod token;
 pub mod upkeep;
@@ -21,6 +22,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: MembershipRequest) -> Res
     match request {
         MembershipRequest::InviteHost(request) => context.change(*request),
         MembershipRequest::RevokeTokens(request) => context.change(*request),
+        MembershipRequest::RotateAuthority(request) => context.change(*request),
         MembershipRequest::ListHosts(request) => context.query(*request),
         MembershipRequest::DrainHost(request) => context.change(*request),
         MembershipRequest::KeepHost(request) => context.change(*request),

@@ -2,6 +2,7 @@
 
 pub mod backtrack;
 pub mod backup;
+pub mod ca;
 pub mod clients;
 pub mod clone;
 pub mod cluster;

@@ -1,0 +1,54 @@
+//! Begins a rotation of the hosts' certificate authority, and follows the agents as they complete it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster_config::authority::{self, Phase};
+use cluster_config::{daemon, hosts};
+use control_api::membership::{AuthorityRotated, RotateAuthority};
+use control_api::{Plan, require};
+
+use crate::context::{Change, Context};
+
+const POLL: Duration = Duration::from_millis(200);
+/// How long the operation waits for the hosts to install one phase. The rotation continues after that.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Change for RotateAuthority {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (record, _) = authority::read(&context.home.store()?)?;
+        daemon::list(context.home)?;
+        Ok(Plan::new(match record.is_rotating() {
+            true => "wait for the rotation that is in progress",
+            false => "replace the hosts' certificate authority and all their certificates",
+        }))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<AuthorityRotated> {
+        self.plan(context)?;
+        let store = context.home.store()?;
+        authority::begin_rotation(&store)?;
+        let (mut reported, mut reported_at) = (None, Instant::now());
+        loop {
+            let (record, _) = authority::read(&store)?;
+            let mut hosts = Vec::from_iter(hosts::read_members(&store)?.into_keys());
+            let step = match record.phase {
+                Phase::Trusting(_) => "distributing the new certificate authority",
+                Phase::Reissuing(_) => "replacing the certificates",
+                Phase::Retiring => "removing the old certificate authority",
+                Phase::Stable => {
+                    let fingerprint = record.signer.fingerprint()?;
+                    return Ok(AuthorityRotated { fingerprint, hosts });
+                }
+            };
+            if reported != Some(step) {
+                context.step(step);
+                (reported, reported_at) = (Some(step), Instant::now());
+            }
+            hosts.retain(|host| !record.confirmed.contains(host));
+            require!(reported_at.elapsed() < PHASE_TIMEOUT, Timeout, "the rotation is waiting for {}", hosts.join(", ");
+                "it continues by itself when these hosts are running again or have been removed");
+            std::thread::sleep(POLL);
+        }
+    }
+}
