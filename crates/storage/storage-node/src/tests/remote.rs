@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use host_link::{Authority, HostLink, Keys, Members, Role, Route};
-use node_link::{Addresses, Caller, Location, NodeLink};
+use node_link::{Addresses, Caller, Distance, Location, NodeLink};
 use tokio::net::TcpListener;
 use units::{Epoch, SegmentId};
 use wire_format::{Request, Response};
@@ -54,7 +54,9 @@ async fn a_remote_caller_is_served_within_its_role_until_its_host_is_removed() {
         let link = link_of("host-2", role);
         let caller = Caller {
             credentials: config.credentials().unwrap(),
-            addresses: Addresses::known_to(move |_| Ok(Location::Remote(link.clone(), "host-1".to_owned()))),
+            addresses: Addresses::known_to(move |_| {
+                Ok(Location::Remote(link.clone(), "host-1".to_owned(), Distance::OtherZone))
+            }),
         };
         let link = NodeLink::start(&caller, &config.name, "", Rc::default(), drop);
         wait_until(|| link.is_connected()).await;
