@@ -170,6 +170,10 @@ fn set_stage(agent: &Shared, stage: Stage) -> Result<()> {
 
 /// Stops a cluster or starts it. Its writer ends either way: it reads at its start whether it is to run a server.
 async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
+    if !is_stopped {
+        // The host that has begun to create the cluster may have been lost since.
+        place_first_instance(&mut agent.borrow_mut())?;
+    }
     let (layout, cluster) = (agent.borrow().layout.clone(), agent.borrow().cluster.clone());
     let name = layout.name();
     match cluster.stage() {
