@@ -31,6 +31,7 @@ pub fn descriptor(volume: VolumeId, engine: EngineId, members: Vec<MemberDescrip
         }],
         retention_seconds: 0,
         first_start: None,
+        is_unverified: false,
         group_blocks: geometry.group_blocks,
         stripe_blocks: geometry.stripe_blocks,
         segments: SegmentKinds::Full,

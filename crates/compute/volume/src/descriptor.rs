@@ -289,6 +289,10 @@ pub struct VolumeDescriptor {
     /// Present while this is a fork on which no server has completed a start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_start: Option<FirstStart>,
+    /// The metadata store was recovered, and the segments could not confirm this descriptor. Unlisted segments may be newer than
+    /// the listed ones, so none is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unverified: bool,
 }
 
 /// A copy that may never have been made.

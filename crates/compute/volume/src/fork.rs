@@ -131,6 +131,7 @@ impl Fork {
             timelines: like.timelines.iter().filter(is_inherited).copied().collect(),
             groups: groups.collect(),
             unmade: Vec::new(),
+            is_unverified: false,
             ..like.clone()
         };
         let descriptor = inherited.opened_by(epoch, cut.lsn);

@@ -26,6 +26,7 @@ pub mod outright;
 pub mod placement;
 pub mod read_quorum;
 pub mod rebalancing;
+pub mod reconciliation;
 mod recovered;
 mod recovery;
 pub mod rescue;

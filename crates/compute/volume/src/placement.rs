@@ -57,7 +57,7 @@ pub fn strays<Node>(
 ) -> Vec<(Node, SegmentId)> {
     let listed: BTreeSet<SegmentId> = descriptor.listed().map(|member| member.segment).collect();
     let held = held.into_iter();
-    held.filter(|(_, segment)| !listed.contains(segment) && !is_made(*segment))
+    held.filter(|(_, segment)| !descriptor.is_unverified && !listed.contains(segment) && !is_made(*segment))
         .collect()
 }
 

@@ -74,7 +74,8 @@ pub enum RecoveryError {
     /// A copy knows a timeline that the descriptor does not.
     #[error(
         "a storage node knows the timeline of epoch {found}, but the metadata store ends with epoch {recorded}: the store \
-         went back in time; put its newest file back (DIR/control/metadata.redb)"
+         went back in time; put its newest file back (DIR/control/metadata.redb), or with several hosts run \
+         `borealis metadata recover --force`"
     )]
     DescriptorOutdated {
         /// What the copy knows.
