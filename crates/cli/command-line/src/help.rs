@@ -14,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Monitor", &["status", "logs", "events", "jobs"]),
     ("Instances and storage", &["reader", "failover", "storage"]),
-    ("Hosts", &["host", "join", "ca"]),
+    ("Hosts", &["host", "join", "metadata", "ca"]),
     (
         "Clusters and recovery",
         &[

@@ -133,6 +133,8 @@ enum Command {
         #[command(subcommand)]
         what: command::log::LogCommand,
     },
+    /// Show the metadata store's members, or recover a lost store.
+    Metadata(command::metadata::MetadataArguments),
     /// Show or change the retention period for backtracks and clones.
     #[command(after_help = command::retention::HELP)]
     Retention {
@@ -261,6 +263,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Az { what } => command::daemon::zone(&session, what),
         Command::Storage { what } => command::storage::run(&session, what),
         Command::Log { what } => command::log::run(&session, what),
+        Command::Metadata(arguments) => command::metadata::run(&session, arguments),
         Command::Retention { time } => command::retention::run(&session, time),
         Command::Backtrack(arguments) => command::backtrack::run(&session, arguments),
         Command::Clone(arguments) => command::clone::run(&session, arguments),

@@ -26,6 +26,10 @@ pub const DEFAULT_ZONE: &str = "a";
 pub const FIRST_HOST: &str = "host-1";
 /// The prefix of the hosts' keys in the metadata store. The host's name follows.
 pub const MEMBERS: &str = "hosts/members/";
+/// The prefix of a key for each host that has ever joined, so that no name is used twice. The value identifies its attempt.
+pub const ADMISSIONS: &str = "hosts/admissions/";
+/// The prefix of the invitations' keys.
+pub const TOKENS: &str = "hosts/tokens/";
 
 /// One host's record. Unknown fields are ignored, because adjacent releases run side by side during an upgrade.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

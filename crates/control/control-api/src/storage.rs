@@ -1,9 +1,11 @@
 //! Operations on storage nodes and volumes.
 
+mod metadata;
 mod nodes;
 mod retention;
 mod scrub;
 
+pub use metadata::{DescribeMetadata, MetadataMember, MetadataRecovery, MetadataStore, RecoverMetadata};
 pub use nodes::{
     AddStorageNode, DesiredState, DrainStorageNode, KeepStorageNode, ListStorageNodes, ListedNode, Rebalancing,
     Relocation, RelocationState, RemoveStorageNode, ReplaceStorageNode, StorageList, StorageNode, ZONES,
@@ -21,6 +23,8 @@ operations! {
         Change KeepStorageNode -> StorageNode;
         Change RemoveStorageNode -> StorageNode;
         Change ScrubStorage -> ScrubReport;
+        Query DescribeMetadata -> MetadataStore;
+        Change RecoverMetadata -> MetadataRecovery;
         Query GetRetention -> Retention;
         Change SetRetention -> Retention;
     }

@@ -1,5 +1,6 @@
 //! Operations on storage nodes and volumes.
 
+mod metadata;
 mod nodes;
 mod relocation;
 mod retention;
@@ -22,6 +23,8 @@ pub(crate) fn dispatch(context: &Context<'_>, request: StorageRequest) -> Result
         StorageRequest::KeepStorageNode(request) => context.change(*request),
         StorageRequest::RemoveStorageNode(request) => context.change(*request),
         StorageRequest::ScrubStorage(request) => context.change(*request),
+        StorageRequest::DescribeMetadata(request) => context.query(*request),
+        StorageRequest::RecoverMetadata(request) => context.change(*request),
         StorageRequest::GetRetention(request) => context.query(*request),
         StorageRequest::SetRetention(request) => context.change(*request),
     }

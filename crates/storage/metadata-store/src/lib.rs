@@ -13,6 +13,7 @@
 //! | `cluster`, `discarded`, `registry` | the rules for epochs, writers, volumes and storage nodes |
 //! | [`message`], `requests`, `server`, [`config`] | the control process, which serves one line of JSON for each request |
 //! | `routing`, `replication`, `incarnation`, `report` | several hosts: forwarding, the move to etcd, its members, and snapshots |
+//! | [`recovery`] | the content of a store that replaces a lost one |
 //! | [`metrics`], `sampling` | its metrics |
 //! | [`client`] | the asynchronous client for clusters and storage nodes |
 
@@ -36,6 +37,7 @@ pub mod metrics;
 mod migration;
 mod parts;
 mod records;
+pub mod recovery;
 mod registry;
 mod replication;
 mod report;

@@ -16,6 +16,7 @@ pub mod host;
 pub mod join;
 pub mod log;
 pub mod logs;
+pub mod metadata;
 pub mod password;
 pub mod reader;
 pub mod recovery_target;

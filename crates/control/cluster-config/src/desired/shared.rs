@@ -60,7 +60,8 @@ pub fn record_removal(store: &dyn Store, id: &str) -> Result<()> {
     records::commit(store, &transaction).map(drop)
 }
 
-pub(super) fn update_in<T>(
+/// The same as [`update`], in this store and with this host's file.
+pub fn update_in<T>(
     store: &dyn Store,
     layout: &Layout,
     file: &Cluster,

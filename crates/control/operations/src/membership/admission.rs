@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
-use cluster_config::hosts::{self, Host, Hosts};
+use cluster_config::hosts::{self, ADMISSIONS, Host, Hosts};
 use cluster_config::layout::{FIRST_NAME, FORMAT_VERSION, Layout, StorageEntry};
 use cluster_config::setup::{certificates, ports};
 use cluster_config::{authority, desired, events, records};
@@ -24,8 +24,6 @@ use super::protocol::{Admitted, DISKS_MAX, JoinReply, JoinRequest};
 use super::record;
 use super::token::{self, INVITE_AGAIN, TokenRecord};
 
-/// The prefix of a key for each host that has ever joined, so that no name is used twice. The value identifies its attempt.
-const ADMISSIONS: &str = "hosts/admissions/";
 const HOSTS_MAX: usize = 100;
 /// A zone has two segments of each protection group, and a node at most one.
 pub(super) const NODES_PER_ZONE: usize = 2;
