@@ -6,5 +6,6 @@ mod identities;
 mod lease;
 mod operations;
 mod sessions;
+mod metadata;
 mod upgrades;
 mod placement;
