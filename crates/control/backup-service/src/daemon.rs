@@ -47,6 +47,7 @@ struct Desk {
 pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::Receiver<bool>) -> Result<()> {
     let (config, began) = (config::require(layout)?, Timestamp::now());
     let backlog_bytes = config.settings.backlog_bytes;
+    let settings = serde_json::to_vec(&config.settings)?;
     let ((jobs, queue), (tell, told)) = (mpsc::sync_channel(JOBS_MAX), watch::channel(Told::default()));
     let ((note, durable), (end, ended)) = (watch::channel(None), oneshot::channel());
     let (own, noted) = (layout.clone(), durable.clone());
@@ -57,12 +58,13 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
     let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
     let measure = |scrape: &mut Scrape| look_up(&desk.report(), (began, backlog_bytes), scrape);
     tokio::select! {
-        never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
-        () = watch_writer(layout, note) => {}
-        accepted = accept(&listener, &desk) => accepted?,
-        ended = ended => ended.context("the thread that writes the archive has ended")??,
-        _ = stop.wait_for(|stop| *stop) => {}
-    }
+            never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
+            () = watch_writer(layout, note) => {}
+    changed = settings_change(layout, &settings) => changed?,
+            accepted = accept(&listener, &desk) => accepted?,
+            ended = ended => ended.context("the thread that writes the archive has ended")??,
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
     let last = timeout(LAST_INCREMENT_LIMIT, desk.answer(Request::Upload)).await;
     let last = last.unwrap_or_else(|_| Err(error!(Timeout, "the upload takes too long")));
     if let Err(error) = last {
@@ -72,6 +74,19 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
         );
     }
     Ok(())
+}
+
+/// Returns when other settings have arrived from another host, so that the agent starts the process again with them.
+async fn settings_change(layout: &Layout, in_use: &[u8]) -> Result<()> {
+    loop {
+        tokio::time::sleep(LOOK_PAUSE).await;
+        if layout.hosts_file().exists()
+            && let Some(config) = config::load(layout)?
+            && serde_json::to_vec(&config.settings)? != in_use
+        {
+            return Ok(());
+        }
+    }
 }
 
 async fn watch_writer(layout: &Layout, note: watch::Sender<Option<Lsn>>) {
