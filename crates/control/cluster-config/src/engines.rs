@@ -19,7 +19,6 @@ use units::Lsn;
 
 use crate::engine_name::EngineName;
 use crate::layout::{Cluster, Layout};
-use crate::maintenance::Maintenance;
 use crate::network::Network;
 pub use crate::settings_bundle::Files;
 use crate::settings_bundle::syntax::DATA_DIRECTORY;
@@ -103,6 +102,27 @@ pub trait Engine: Sync {
 
     /// A hint for a user whose client has exited with this code, if it could not connect.
     fn client_hint(&self, port: u16, code: i32) -> Result<Option<&'static str>>;
+}
+
+/// What an engine does for the maintenance requests to an instance. Every method may block.
+pub trait Maintenance: Send {
+    /// Fails if the server would not start with the settings files as they are now.
+    fn check_settings(&mut self) -> Result<()>;
+
+    /// Applies the settings that can change while the server runs.
+    fn reload(&mut self) -> Result<()>;
+
+    /// The names of the changed settings that only a restart applies.
+    fn pending_restart(&mut self) -> Result<Vec<String>>;
+
+    /// Gives running transactions a few seconds to end.
+    fn drain(&mut self) -> Result<()>;
+
+    /// Changes the administrator's password and nothing else. Returns whether that account exists.
+    fn set_password(&mut self, password: &str) -> Result<bool>;
+
+    /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
+    fn restore_account(&mut self, password: &str) -> Result<()>;
 }
 
 /// The engine of this name.

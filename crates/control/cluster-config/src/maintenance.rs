@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, to_value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::engines::Maintenance;
 use crate::files::remove_file;
 use crate::layout::Layout;
 use crate::{broadcast, shared_files};
@@ -33,27 +34,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a failed connection, for example when file descriptors have run out.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-
-/// What an engine does for these requests. Every method may block.
-pub trait Maintenance: Send {
-    /// Fails if the server would not start with the settings files as they are now.
-    fn check_settings(&mut self) -> Result<()>;
-
-    /// Applies the settings that can change while the server runs.
-    fn reload(&mut self) -> Result<()>;
-
-    /// The names of the changed settings that only a restart applies.
-    fn pending_restart(&mut self) -> Result<Vec<String>>;
-
-    /// Gives running transactions a few seconds to end.
-    fn drain(&mut self) -> Result<()>;
-
-    /// Changes the administrator's password and nothing else. Returns whether that account exists.
-    fn set_password(&mut self, password: &str) -> Result<bool>;
-
-    /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
-    fn restore_account(&mut self, password: &str) -> Result<()>;
-}
 
 /// Calls a method of [`Maintenance`]. It is not `Debug`, because it may hold a password.
 #[derive(Serialize, Deserialize)]

@@ -18,9 +18,8 @@ use control_api::{Error, ErrorCode, fail, require};
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Engine, Files, GREETING_LIMIT, NO_SERVER, Running, environment_text, variables};
+use super::{Engine, Files, GREETING_LIMIT, Maintenance, NO_SERVER, Running, environment_text, variables};
 use crate::layout::{Cluster, Layout, Stage};
-use crate::maintenance::Maintenance;
 use crate::network::Network;
 use crate::settings_bundle::{Bundle, Purpose};
 use references::ROOTS;

@@ -17,9 +17,8 @@ use control_api::hosts::{ClientCommand, CredentialsPath};
 use tokio::sync::watch;
 use units::Lsn;
 
-use super::{Engine, Files, NO_SERVER, Running};
+use super::{Engine, Files, Maintenance, NO_SERVER, Running};
 use crate::layout::{Cluster, Layout};
-use crate::maintenance::Maintenance;
 use crate::network::Network;
 use crate::settings_bundle::{Bundle, Purpose};
 pub use inheritance::inherited_hba;

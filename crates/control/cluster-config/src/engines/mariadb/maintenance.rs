@@ -4,7 +4,7 @@ use anyhow::Result;
 use compute_mariadb::maintenance::{self, LiveSettings, Session, account};
 use compute_postgresql::config::InstanceConfig;
 
-use crate::maintenance::Maintenance;
+use crate::engines::Maintenance;
 
 pub(super) struct Instance {
     session: Session,

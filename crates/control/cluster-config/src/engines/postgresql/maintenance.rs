@@ -7,7 +7,7 @@ use compute_postgresql::settings_check::SettingsError;
 use control_api::error;
 use postgres_protocol::password::scram_sha_256;
 
-use crate::maintenance::Maintenance;
+use crate::engines::Maintenance;
 
 pub(super) struct Instance {
     pub(super) config: InstanceConfig,
