@@ -109,7 +109,8 @@ impl Endpoint {
                     Err(error) => return Ok(End::Failed(error)),
                 },
                 reason = &mut abandoned => return Ok(End::Failed(io::Error::other(reason))),
-                () = &mut stopping, if !is_recalled => {
+                // Only a session can be handed on, so a login finishes first.
+                () = &mut stopping, if !is_recalled && mirror.has_session() => {
                     is_recalled = true;
                     link.queue(&Frame::Recall);
                 }

@@ -61,6 +61,10 @@ impl Mirror {
         }
     }
 
+    pub(crate) fn has_session(&self) -> bool {
+        self.notes.is_some()
+    }
+
     pub(crate) fn has_room(&self) -> bool {
         self.input.len() < WINDOW_BYTES
     }
