@@ -140,6 +140,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
             }
             Kind::Control => {
                 let config = configuration::of_control(layout, &cluster)?;
+                peer_proxies::keep_clients_during_upgrade(layout)?;
                 metadata_store::run(
                     cluster_config::metadata::site(layout),
                     &layout.control_socket(),

@@ -5,8 +5,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cluster_config::hosts::Hosts;
 use cluster_config::layout::Layout;
 use cluster_config::links::direct_socket;
+use cluster_config::programs::Programs;
 use host_link::{Role, Service};
 use proxy::{Dialling, Incoming, Network, Topology};
 use rustix::net::sockopt;
@@ -34,6 +36,7 @@ pub(crate) fn connect(
             topology,
             dial: Box::new(dial),
             keeper_socket: keeper_socket(layout),
+            upgrade_marker: Programs::of(&layout.home()).previous,
         },
         incoming,
     )
@@ -44,6 +47,14 @@ pub(crate) async fn keep_clients(layout: Layout) {
     if let Err(error) = proxy::keeper::serve(&keeper_socket(&layout)).await {
         tracing::error!(%error, "keeper.listen: a proxy that restarts will close its forwarded clients");
     }
+}
+
+/// A single host has no gateway. During an upgrade its control process, which restarts before the proxies, holds their clients.
+pub(crate) fn keep_clients_during_upgrade(layout: &Layout) -> anyhow::Result<()> {
+    if Programs::of(&layout.home()).previous.exists() && Hosts::load(layout)?.is_none() {
+        tokio::task::spawn_local(keep_clients(layout.clone()));
+    }
+    Ok(())
 }
 
 fn keeper_socket(layout: &Layout) -> PathBuf {

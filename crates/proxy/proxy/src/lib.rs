@@ -257,7 +257,7 @@ async fn serve(
         _ = stop.wait_for(|stop| *stop) => {}
     }
     checking.abort();
-    if peers.exist() && config.protocol == Protocol::Postgresql {
+    if peers.have_keeper() && config.protocol == Protocol::Postgresql {
         shutdown.drain().await;
     }
     [following, handing, retiring, monitoring, answering, collecting]
@@ -268,7 +268,7 @@ async fn serve(
 
 /// Goes on with the clients that the previous proxy has left with the keeper.
 async fn collect_clients(peers: Arc<Peers>, shutdown: Arc<Shutdown>) {
-    if !peers.exist() {
+    if !peers.have_keeper() {
         return;
     }
     let mut deliveries = JoinSet::new();

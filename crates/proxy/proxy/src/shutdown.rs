@@ -1,4 +1,4 @@
-//! The graceful stop of a proxy whose cluster spans hosts.
+//! The graceful stop of a proxy whose cluster spans hosts or is being upgraded.
 //!
 //! A client that is attached to a local backend stays there. A client of another host returns to its endpoint's proxy. Every other
 //! session goes to the [keeper](crate::keeper), from which the next proxy collects it.

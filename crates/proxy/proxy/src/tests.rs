@@ -97,6 +97,7 @@ fn no_peers() -> Arc<crate::Peers> {
         topology: watch::channel(None).1,
         dial: Box::new(|_| unreachable!("there is one host")),
         keeper_socket: PathBuf::new(),
+        upgrade_marker: PathBuf::new(),
     };
     crate::Peers::new(network, watch::channel(None).1)
 }

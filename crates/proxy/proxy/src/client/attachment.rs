@@ -279,7 +279,7 @@ impl Endpoint {
             &Deposit { client, state },
         )
         .await
-        .inspect_err(|error| tracing::warn!(%error, "proxy.stop: closing a client that the gateway cannot keep"))
+        .inspect_err(|error| tracing::warn!(%error, "proxy.stop: closing a client that the keeper does not take"))
     }
 
     /// Returns when this instance was replaced, and none of its backends should have a client any more.

@@ -40,6 +40,8 @@ pub struct Network {
     pub dial: Box<dyn Fn(&str) -> Dialling + Send + Sync>,
     /// Where [`keeper::serve`](super::keeper::serve) listens.
     pub keeper_socket: PathBuf,
+    /// A file that exists during a rolling upgrade, in which a single host has a keeper, too.
+    pub upgrade_marker: PathBuf,
 }
 
 /// A connection from the proxy of another host.
@@ -110,6 +112,11 @@ impl Peers {
     /// Whether the cluster spans hosts.
     pub(crate) fn exist(&self) -> bool {
         self.network.topology.borrow().is_some()
+    }
+
+    /// Whether another process holds this proxy's clients while it restarts.
+    pub(crate) fn have_keeper(&self) -> bool {
+        self.exist() || self.network.upgrade_marker.exists()
     }
 
     /// `None` if the instance runs here.
