@@ -35,7 +35,8 @@ struct Report {
     daemons: BTreeMap<String, Vec<Listed>>,
     /// The hosts that it cannot reach.
     unreachable: BTreeSet<String>,
-    is_shutting_down: bool,
+    /// It has received its settings after joining, and is not shutting down.
+    is_ready: bool,
 }
 
 struct Peer {
@@ -136,7 +137,7 @@ fn report(first: &Shared) -> Report {
             .filter(|host| !agent.reaches(host))
             .map(str::to_owned)
             .collect(),
-        is_shutting_down: agent.going_down,
+        is_ready: agent.has_settings && !agent.going_down,
     }
 }
 
@@ -175,11 +176,11 @@ impl Agent {
         self.silence_of(host) < SILENCE_MAX
     }
 
-    /// Whether a host has answered recently, and is not shutting down.
+    /// Whether a host has answered recently, and can start an instance.
     pub(crate) fn is_up(&self, host: &str) -> bool {
         match host == self.own_host() {
             true => !self.going_down,
-            false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_shutting_down)) == Some(false),
+            false => self.reaches(host) && self.peers.read(host, |report| Some(report.is_ready)) == Some(true),
         }
     }
 

@@ -172,8 +172,10 @@ pub fn of_control(layout: &Layout, cluster: &Cluster) -> Result<ControlConfig> {
             format!("{}:{}", settings.listen_address, entry.port),
         ))
     };
+    // On several hosts the writer records its own address, and its settings may not have arrived here.
+    let writer = cluster.writer().filter(|_| !layout.hosts_file().exists());
     Ok(ControlConfig {
-        instances: cluster.writer().map(address).into_iter().collect::<Result<_>>()?,
+        instances: writer.map(address).into_iter().collect::<Result<_>>()?,
         ..settings
     })
 }
