@@ -4,6 +4,7 @@ mod failures;
 mod faults;
 mod identities;
 mod lease;
+mod membership;
 mod metadata;
 mod operations;
 mod placement;

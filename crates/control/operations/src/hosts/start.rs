@@ -105,7 +105,7 @@ impl Change for StartHost {
             return join_start(context, &self, &checked).map(HostStart::Running);
         }
         checks::require_unprivileged()?;
-        if self.join.is_some() || Hosts::load(home)?.is_some() {
+        if self.join.is_some() || home.hosts_file().exists() {
             return start_member(context, &self, checked.network);
         }
         let restoring = self
