@@ -1,34 +1,31 @@
 //! `borealis upgrade` under load. The new builds are copies of this one with other bytes.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 use harness::hosts::{self, DIRECTORY, DISK, Host, Ledger, Network};
 use harness::{Lines, POSTGRESQL_BIN, SOON, Session, end_of};
 use serde_json::Value;
 
-/// Changes bytes of the program: what to find, and what to write in its place.
-type Defect = Option<(&'static [u8], &'static [u8])>;
 /// The agent cannot create its lock file.
-const BROKEN_AGENT: Defect = Some((b"run/agent.lock", b"run/agent/lock"));
+const BROKEN_AGENT: Option<&str> = Some(r"s|run/agent\.lock|run/agent/lock|g");
 /// The embedded libraries claim to have 32 bits, so the upgrade fails late, at the first reader.
-const BROKEN_LIBRARIES: Defect = Some((b"\x7fELF\x02\x01\x01", b"\x7fELF\x01\x01\x01"));
+const BROKEN_LIBRARIES: Option<&str> = Some(r"s|(?<!^)\x7fELF\x02\x01\x01|\x7fELF\x01\x01\x01|g");
 
-/// Installs another build where every host sees it.
-fn build(network: &Network, name: &str, defect: Defect) -> Result<PathBuf> {
+/// Installs another build where every host sees it. A defect is a substitution in the program's bytes.
+fn build(network: &Network, name: &str, defect: Option<&str>) -> Result<PathBuf> {
     let path = network.shared_folder().join(name);
-    let mut bytes = std::fs::read(harness::program())?;
-    if let Some((found, replacement)) = defect {
-        for at in 1..bytes.len() {
-            if bytes[at] == found[0] && bytes[at..].starts_with(found) {
-                bytes[at..][..found.len()].copy_from_slice(replacement);
-            }
-        }
-    }
-    bytes.extend(name.bytes());
-    std::fs::write(&path, bytes)?;
-    std::fs::set_permissions(&path, harness::program().metadata()?.permissions())?;
+    let copied = Command::new("strip")
+        .arg("-o")
+        .args([&path, &harness::program()])
+        .status()?;
+    let script = format!("{}; $_ .= '{name}'", defect.unwrap_or_default());
+    let changed = Command::new("perl")
+        .args(["-0777", "-pi", "-e", &script])
+        .arg(&path)
+        .status()?;
+    assert!(copied.success() && changed.success());
     Ok(path)
 }
 
@@ -50,8 +47,8 @@ fn assert_runs(host: &Host, program: &Path) -> Result<()> {
         program.display()
     ))?;
     assert_eq!(files.trim(), "borealis");
-    let running = host.shell("ls -l /proc/[0-9]*/exe || true")?;
-    assert!(!running.contains("(deleted)"), "{running}");
+    let running = host.shell("stat -L -c '%n has %h links' /proc/[0-9]*/exe || true")?;
+    assert!(!running.contains("has 0 links"), "{running}");
     Ok(())
 }
 

@@ -35,6 +35,8 @@ pub enum UpgradeRequest {
 pub struct Program {
     /// Where it is installed.
     pub path: PathBuf,
+    /// Its size, which tells most builds apart without reading them.
+    pub size_bytes: u64,
     /// Its SHA-256, in hexadecimal.
     pub checksum: String,
 }

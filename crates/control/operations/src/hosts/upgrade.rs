@@ -27,6 +27,8 @@ use local::Inventory;
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long they may take before the first step.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a new proxy needs to collect its sessions and to find the other proxies.
+const PROXY_REJOIN_DELAY: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(200);
 const OFFLINE_HINT: &str = "upgrade with an outage: run `borealis down` on every host, and then `borealis up`";
 
@@ -81,9 +83,11 @@ impl<'a> Rollout<'a> {
                 .collect(),
             None => vec![FIRST_HOST.to_owned()],
         };
+        let own = local::executable(std::process::id());
         let program = Program {
             path: std::env::current_exe().context("the program's own path")?,
-            checksum: local::checksum(&local::executable(std::process::id()))?,
+            size_bytes: own.metadata()?.len(),
+            checksum: local::checksum(&own)?,
         };
         Ok(Rollout {
             context,
@@ -259,6 +263,8 @@ impl<'a> Rollout<'a> {
             Step::Restart(daemon, role) => {
                 if matches!(role, Role::Storage | Role::Reader | Role::Writer) {
                     self.settle(direction)?;
+                } else if *role == Role::Proxy && 1 < self.hosts.len() {
+                    std::thread::sleep(PROXY_REJOIN_DELAY);
                 }
                 let name = daemon.name.clone();
                 ask_host::<IgnoredAny>(&self.layout_of(daemon)?, &daemon.host, AgentRequest::Restart { name }).map(drop)

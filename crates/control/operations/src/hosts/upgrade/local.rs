@@ -1,7 +1,7 @@
 //! One host's part of a rolling upgrade, which runs in its agent.
 
 use std::fs::{File, TryLockError};
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -17,9 +17,9 @@ use cluster_config::upgrade::{Compatibility, Program, UpgradeRequest};
 use compute::status::{InstanceState, InstanceStatus};
 use control_api::{Error, error, require};
 use planner::upgrade::{Condition, Daemon, DaemonId, Host, Role};
+use ring::digest;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::context::block_on;
 use crate::hosts::processes;
@@ -41,12 +41,16 @@ pub struct Inventory {
 /// Carries out a request, except that the caller runs [`replace_agent`] for `Install`. It blocks, and sends requests to the agent.
 pub fn serve(home: &Layout, request: UpgradeRequest) -> Result<Inventory> {
     let programs = Programs::of(home);
-    let is_new = |program: &Program| anyhow::Ok(checksum(&programs.installed)? != program.checksum);
+    let is_new = |program: &Program| {
+        let has_other_size = programs.installed.metadata()?.len() != program.size_bytes;
+        anyhow::Ok(has_other_size || checksum(&programs.installed)? != program.checksum)
+    };
     match request {
-        UpgradeRequest::Check(program) => {
+        UpgradeRequest::Check(program) if is_new(&program)? => {
             verify(&program, &program.path)?;
-            return inspect(home, is_new(&program)?);
+            return inspect(home, true);
         }
+        UpgradeRequest::Check(_) => return inspect(home, false),
         UpgradeRequest::Stage(program) if is_new(&program)? => {
             programs.stage(&program.path, |copy| verify(&program, copy))?
         }
@@ -90,8 +94,17 @@ pub(super) fn compatibility() -> Compatibility {
 }
 
 pub(super) fn checksum(path: &Path) -> Result<String> {
-    let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    Ok(Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect())
+    let mut file = File::open(path).with_context(|| format!("open {}", path.display()))?;
+    let (mut digest, mut buffer) = (digest::Context::new(&digest::SHA256), vec![0; 128 << 10]);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        digest.update(&buffer[..count]);
+    }
+    Ok(digest
+        .finish()
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect())
 }
 
 /// Takes the lock that `borealis upgrade` holds while it runs, unless another process has it.
