@@ -310,7 +310,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn spreading_ends_with_a_layout_as_good_as_a_new_one(
+    fn spreading_ends_and_survives_a_zone_once_each_has_a_host(
         first in 0..3_usize,
         joins in prop::collection::vec((0..3_usize, 1..4_usize), 1..7),
     ) {
@@ -321,11 +321,8 @@ proptest! {
             deployment.grow(1).unwrap();
             prop_assert_eq!(deployment.settle(), 0, "a new group needs no move");
         }
-        let all = deployment.tolerance();
-        deployment.descriptor.groups.clear();
-        deployment.grow(1).unwrap();
-        let new = deployment.tolerance();
-        prop_assert_eq!((all.writes, all.data.any_host), (new.writes, new.data.any_host));
+        let zones: BTreeSet<Zone> = deployment.nodes.iter().map(|node| node.location.as_ref().unwrap().zone).collect();
+        prop_assert_eq!(deployment.tolerance().writes.any_zone, zones.len() == 3);
     }
 }
 
