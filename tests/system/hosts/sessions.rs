@@ -35,6 +35,8 @@ impl Sessions {
             let what = format!("session {index} after {after}");
             assert_eq!(all_answers(wire).context(what.clone())?, *answers, "{what}");
             assert_eq!(wire.sql("SELECT inet_client_addr()")?, row("192.0.2.254"), "{what}");
+            // That query has dropped the unnamed statement, which this prepares again.
+            all_answers(wire)?;
         }
         Ok(())
     }
