@@ -107,6 +107,14 @@ fn mariadb_settings_reach_all_hosts_and_survive_the_writers() -> Result<()> {
 fn history_is_usable_from_any_host(network: &Network, engine: &str) -> Result<()> {
     let [a, b, c] = network.three_hosts(&["--engine", engine])?;
     a.sql("CREATE SCHEMA shop; CREATE TABLE shop.orders (n int); INSERT INTO shop.orders VALUES (1)")?;
+    let numbers = if engine == "mariadb" {
+        "shop.seq_1_to_100000"
+    } else {
+        "generate_series(1, 100000) seq"
+    };
+    a.sql(&format!(
+        "CREATE TABLE shop.filler AS SELECT md5(concat(seq)) AS hash FROM {numbers}"
+    ))?;
     a.shell(&format!("mkdir -m 777 {}/private", hosts::DISK))?;
     let refusal = b.refusal(&["backup", "to", &format!("file://{}/private", hosts::DISK)])?;
     ensure!(refusal.contains("is not shared with host-2, host-3"), "{refusal}");
@@ -120,8 +128,14 @@ fn history_is_usable_from_any_host(network: &Network, engine: &str) -> Result<()
     wait_for_answer(network, &c, "copy", SUM, "1")?;
     run(&c, "cluster stop copy")?;
     run(&c, "cluster remove copy --yes")?;
-    run(&c, "restore copy --snapshot first")?;
+    let restored: Value = serde_json::from_str(&run(&c, "restore copy --snapshot first --json")?)?;
+    ensure!(restored["unfetched_bytes"].is_u64(), "the restore did not load lazily");
     wait_for_answer(network, &a, "copy", SUM, "1")?;
+    network.wait_for("the credentials of the restore to be deleted", || {
+        Ok(!b
+            .shell(&format!("ls {}/secrets", hosts::DIRECTORY))?
+            .contains("restore-"))
+    })?;
 
     let status = a.status()?;
     let lsn = status["volume"]["durable_lsn"]
