@@ -5,8 +5,6 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::storage::Relocation;
-
 /// The environment variable that may hold a join token.
 pub const TOKEN_VARIABLE: &str = "BOREALIS_JOIN_TOKEN";
 
@@ -17,7 +15,7 @@ operations! {
         Change RevokeTokens -> TokensRevoked;
         Change RotateAuthority -> AuthorityRotated;
         Query ListHosts -> Vec<ListedHost>;
-        Change DrainHost -> Relocation;
+        Change DrainHost -> HostDrain;
         Change KeepHost -> ChangedHost;
         Change RemoveHost -> ChangedHost;
     }
@@ -122,6 +120,27 @@ pub struct DrainHost {
     pub name: String,
     /// Waits until the host is empty.
     pub waits: bool,
+}
+
+/// The result of [`DrainHost`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct HostDrain {
+    /// The host.
+    pub name: String,
+    /// How far its draining is.
+    pub state: DrainState,
+}
+
+/// How far the draining of a host is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DrainState {
+    /// It continues in the background.
+    InProgress,
+    /// The host has no segments and no instances.
+    Completed,
+    /// Another request has kept or removed the host.
+    Cancelled,
 }
 
 /// Cancels the draining of a host.

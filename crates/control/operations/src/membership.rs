@@ -16,7 +16,7 @@ use control_api::membership::MembershipRequest;
 use serde_json::Value;
 
 use crate::context::Context;
-pub use admission::answer_join;
+pub use admission::{HOSTS_MAX, answer_join};
 
 pub(crate) fn dispatch(context: &Context<'_>, request: MembershipRequest) -> Result<Value> {
     match request {

@@ -342,6 +342,11 @@ fn fixed() -> String {
             size(volume::placement::DISK_FREE_BYTES_MIN),
             "The segment is placed on another node.",
         ),
+        (
+            "Hosts",
+            operations::membership::HOSTS_MAX.to_string(),
+            "The join is refused.",
+        ),
         ("Readers", READERS_MAX.to_string(), "The request is refused."),
         (
             "Additional clusters in a directory",

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Subcommand;
 use control_api::membership::{
-    ChangedHost, DrainHost, Invitation, InviteHost, KeepHost, ListHosts, ListedHost, RemoveHost, RevokeTokens,
+    ChangedHost, DrainHost, DrainState, HostDrain, Invitation, InviteHost, KeepHost, ListHosts, ListedHost, RemoveHost,
+    RevokeTokens,
 };
-use control_api::storage::{Relocation, RelocationState};
 use control_api::word;
 
 use super::values::{self, Timeout};
@@ -139,11 +139,11 @@ fn print_invitation(invitation: &Invitation) {
     println!("{}", invitation.command);
 }
 
-fn print_drain(Relocation { name, state }: &Relocation) {
+fn print_drain(HostDrain { name, state }: &HostDrain) {
     match state {
-        RelocationState::InProgress => println!("{name} is being drained; `borealis status` shows the progress"),
-        RelocationState::Cancelled => println!("the draining of {name} was cancelled"),
-        _ => println!("{name} is empty; `borealis host remove {name}` removes it"),
+        DrainState::InProgress => println!("{name} is being drained; `borealis status` shows the progress"),
+        DrainState::Cancelled => println!("the draining of {name} was cancelled"),
+        DrainState::Completed => println!("{name} is empty; `borealis host remove {name}` removes it"),
     }
 }
 

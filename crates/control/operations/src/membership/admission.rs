@@ -24,7 +24,8 @@ use super::protocol::{Admitted, DISKS_MAX, JoinReply, JoinRequest};
 use super::record;
 use super::token::{self, INVITE_AGAIN, TokenRecord};
 
-const HOSTS_MAX: usize = 100;
+/// The hosts that can share their clusters. A removal checks all their records in one transaction.
+pub const HOSTS_MAX: usize = 100;
 /// A zone has two segments of each protection group, and a node at most one.
 pub(super) const NODES_PER_ZONE: usize = 2;
 

@@ -12,8 +12,9 @@ use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::hosts::{self, Hosts, MEMBERS};
 use cluster_config::layout::{Cluster, Layout, StorageEntry};
 use cluster_config::{daemon, probe, records};
-use control_api::membership::{ChangedHost, DrainHost, HostRole, KeepHost, ListedHost, RemoveHost};
-use control_api::storage::{Relocation, RelocationState};
+use control_api::membership::{
+    ChangedHost, DrainHost, DrainState, HostDrain, HostRole, KeepHost, ListedHost, RemoveHost,
+};
 use control_api::{Plan, error, fail, require};
 use metadata_store::Transaction;
 use metadata_store::message::DesiredNodeState;
@@ -42,7 +43,7 @@ impl Change for DrainHost {
         Ok(Plan::new(format!("move {load} away from {}", self.name)))
     }
 
-    fn apply(self, context: &Context<'_>) -> Result<Relocation> {
+    fn apply(self, context: &Context<'_>) -> Result<HostDrain> {
         let (home, subject) = (context.home, Subject::load(context, &self.name)?);
         subject.check_drain(home)?;
         record::update(&home.store()?, &self.name, |host| host.is_draining = true)?;
@@ -50,9 +51,9 @@ impl Change for DrainHost {
         refresh(home)?;
         let state = match self.waits {
             true => wait_until_empty(context, &subject.host)?,
-            false => RelocationState::InProgress,
+            false => DrainState::InProgress,
         };
-        Ok(Relocation { name: self.name, state })
+        Ok(HostDrain { name: self.name, state })
     }
 }
 
@@ -207,16 +208,16 @@ impl Subject {
 }
 
 /// The store may not answer for a moment, while its own member leaves the host.
-fn wait_until_empty(context: &Context<'_>, host: &ListedHost) -> Result<RelocationState> {
+fn wait_until_empty(context: &Context<'_>, host: &ListedHost) -> Result<DrainState> {
     let (home, mut reported) = (context.home, String::new());
     loop {
         daemon::list(home)?;
         if !Hosts::load(home)?.is_some_and(|hosts| hosts.members.get(&host.name).is_some_and(|host| host.is_draining)) {
-            return Ok(RelocationState::Cancelled);
+            return Ok(DrainState::Cancelled);
         }
         let instances = listing::instances_on(&home.clusters()?, &host.name);
         let line = match block_on(probe::kept_volumes(home)).map(|volumes| segments_on(host, &volumes)) {
-            Ok(0) if instances.is_empty() => return Ok(RelocationState::Completed),
+            Ok(0) if instances.is_empty() => return Ok(DrainState::Completed),
             Ok(count) => format!("  {} still has {}", host.name, describe_load(count, &instances)),
             Err(error) => format!("  waiting for the metadata store: {}", error.root_cause()),
         };
