@@ -46,7 +46,8 @@ fn admit(home: &Layout, request: &[u8]) -> Result<JoinReply> {
     let (store, mut clusters) = (home.store()?, home.clusters()?);
     clusters.retain(|(_, cluster)| cluster.exists());
     let engines = Vec::from_iter(clusters.iter().map(|(_, cluster)| cluster.engine));
-    let name = register(&store, &own, &request, &engines)?;
+    let fingerprint = authority::read(&store)?.0.signer.fingerprint()?;
+    let name = register(&store, &own, &fingerprint, &request, &engines)?;
     let Some(keys) = &request.keys else {
         let all = clusters
             .iter()
@@ -79,8 +80,14 @@ fn admit(home: &Layout, request: &[u8]) -> Result<JoinReply> {
 }
 
 /// Checks the request, and returns the host's name. If the request has keys, the host is a member afterwards.
-fn register(store: &dyn Store, own: &str, request: &JoinRequest, engines: &[EngineName]) -> Result<String> {
-    let token_key = token::key_of(&request.secret);
+fn register(
+    store: &dyn Store,
+    own: &str,
+    fingerprint: &str,
+    request: &JoinRequest,
+    engines: &[EngineName],
+) -> Result<String> {
+    let token_key = token::key_of(fingerprint, &request.secret);
     let attempt = serde_json::to_string(&request.attempt.as_deref().map(token::hash))?;
     for _ in 0..record::ATTEMPTS_MAX {
         let Some((mut token, revision)) = records::get::<TokenRecord>(store, &token_key)? else {
@@ -203,14 +210,14 @@ mod tests {
         let (store, mut transaction) = (MemoryStore::default(), Transaction::default());
         for (secret, is_reusable) in [("single", false), ("reusable", true)] {
             let record = serde_json::json!({"issuer": "host-1", "is_reusable": is_reusable});
-            transaction.put.push((token::key_of(secret), record.to_string()));
+            transaction.put.push((token::key_of("ca", secret), record.to_string()));
         }
         records::commit(&store, &transaction).unwrap();
         store
     }
 
     fn outcome(store: &MemoryStore, request: &JoinRequest) -> String {
-        register(store, "host-1", request, &[EngineName::Postgresql]).unwrap_or_else(|error| error.to_string())
+        register(store, "host-1", "ca", request, &[EngineName::Postgresql]).unwrap_or_else(|error| error.to_string())
     }
 
     #[test]
@@ -238,6 +245,11 @@ mod tests {
         assert!(outcome(&store, &other).contains("glibc has version 2.41 instead of 2.36"));
         other.host.roles.remove(&HostRole::Compute);
         assert_eq!(outcome(&store, &other), "host-3");
+    }
+
+    #[test]
+    fn another_certificate_authority_invalidates_the_secret() {
+        assert!(register(&store(), "host-1", "rotated", &request("reusable", "x"), &[]).is_err());
     }
 
     #[test]

@@ -73,7 +73,10 @@ impl Change for InviteHost {
             is_reusable: self.is_reusable,
             used_by: None,
         };
-        let put = vec![(token::key_of(&token.secret), serde_json::to_string(&stored)?)];
+        let put = vec![(
+            token::key_of(&token.fingerprint, &token.secret),
+            serde_json::to_string(&stored)?,
+        )];
         records::commit(
             &store,
             &Transaction {

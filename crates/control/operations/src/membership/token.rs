@@ -55,8 +55,9 @@ impl TokenRecord {
     }
 }
 
-pub(super) fn key_of(secret: &str) -> String {
-    format!("{PREFIX}{}", hash(secret))
+/// The key depends on the certificate authority, so a rotation invalidates every token.
+pub(super) fn key_of(fingerprint: &str, secret: &str) -> String {
+    format!("{PREFIX}{}", hash(&format!("{fingerprint}.{secret}")))
 }
 
 pub(super) fn hash(secret: &str) -> String {
