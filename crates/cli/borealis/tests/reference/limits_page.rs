@@ -333,6 +333,11 @@ fn fixed() -> String {
             "Further stripes are placed in another protection group.",
         ),
         (
+            "Term of the writer's read lease, on several hosts",
+            format!("{} s", wire_format::lease::LEASE_TERM.as_secs_f64()),
+            "Statements wait until a read quorum renews it, and another host may replace the writer.",
+        ),
+        (
             "Concurrent segment rebuilds",
             volume::holder::CHANGES_MAX.to_string(),
             "Further rebuilds wait.",
