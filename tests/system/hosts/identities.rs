@@ -116,7 +116,7 @@ fn hosts_connect_over_ipv6_by_name_and_through_nat() -> Result<()> {
                   add rule ip moved inbound tcp dport 5480 drop'",
         )?;
         ensure!(forwarded.read(&mut [0])? == 0);
-        println!("the forwarded connection ended after {:?}", began.elapsed());
+        eprintln!("the forwarded connection ended after {:?}", began.elapsed());
         network.wait_for("that the gateway reports the loss", || Ok(losses_before < losses()?))?;
         publish("2001:db8::2")?;
         wait_until_all_connect(network)?;

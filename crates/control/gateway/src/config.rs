@@ -7,10 +7,10 @@ pub(crate) const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after `accept` has failed, usually for a lack of file descriptors.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that are not yet routed or authenticated.
-pub(crate) const HANDSHAKES_MAX: usize = 1024;
+pub const HANDSHAKES_MAX: usize = 1024;
 
 /// Joining hosts that are relayed at a time.
-pub(crate) const JOINS_MAX: usize = 16;
+pub const JOINS_MAX: usize = 16;
 /// The bytes that a joining host may send.
 pub(crate) const JOIN_BYTES_MAX: u64 = 1 << 20;
 pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,10 +18,10 @@ pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a heartbeat is sent, and how soon an unreachable host is dialled again.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// A host whose kernel does not acknowledge a heartbeat for this long is unreachable.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(2);
+pub const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Connections through one forwarded socket. More wait in its backlog.
-pub(crate) const FORWARDS_MAX: usize = 512;
+pub const FORWARDS_MAX: usize = 512;
 /// Connections that the gateway of one other host may have open. More are closed.
 pub(crate) const INCOMING_MAX: usize = 4096;
 /// Idle tunnels that are kept for each host.

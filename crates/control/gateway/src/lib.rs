@@ -8,7 +8,7 @@
 //! - Another host can reach only the sockets in the routing table. No path is built from what a peer sends.
 //! - A forwarded connection is never forwarded again.
 
-mod config;
+pub mod config;
 mod forward;
 mod incoming;
 pub mod metrics;

@@ -370,6 +370,26 @@ fn fixed() -> String {
             "The reader is not promoted.",
         ),
         (
+            "Unfinished handshakes at a gateway",
+            gateway::config::HANDSHAKES_MAX.to_string(),
+            "The address with the most loses its oldest one.",
+        ),
+        (
+            "Concurrent join requests at a gateway",
+            gateway::config::JOINS_MAX.to_string(),
+            "The address with the most loses its oldest one.",
+        ),
+        (
+            "Connections through one forwarded socket",
+            gateway::config::FORWARDS_MAX.to_string(),
+            "Further connections wait.",
+        ),
+        (
+            "Silence of another host's gateway",
+            time(gateway::config::SILENCE_MAX),
+            "Forwarded connections to that host are closed.",
+        ),
+        (
             "Retention period",
             time(volume::retention::WINDOW_MAX),
             "The request is refused.",
