@@ -132,7 +132,7 @@ async fn place_on_hosts(mut plan: VolumeDescriptor, control: &Client) -> Result<
     if !spans_hosts(&nodes) {
         return Ok(plan);
     }
-    // The import needs all six segments, so it cannot wait for a zone that is down. The segments move there when it returns.
+    // The import needs all six segments, so nodes that are down do not count for their zone.
     nodes.retain(|node| node.is_alive);
     plan.groups.clear();
     let identities = (0..quorum::COPIES_COUNT).map(|_| random_bytes().map(SegmentId::from_bytes));

@@ -142,12 +142,9 @@ impl Holder {
             self.spreading_pause_looks -= 1;
             return;
         }
-        // The control process may hear a node that this instance cannot reach.
-        let as_reached = |node: &StorageNode| StorageNode {
-            is_alive: node.is_alive && fleet.segments.contains_key(&node.name),
-            ..node.clone()
-        };
-        let nodes: Vec<StorageNode> = nodes.iter().map(as_reached).collect();
+        // The control process may hear a node that this instance has not reached. It is no target, and its disk does not count yet.
+        let mut nodes = nodes.to_vec();
+        nodes.retain(|node| !node.is_alive || fleet.segments.contains_key(&node.name));
         let moves: Vec<_> = spreading::moves(&self.descriptor, &nodes, &lost.copies)
             .filter(|chosen| !self.changes.contains_key(&chosen.group))
             .take((CHANGES_MAX - 1).saturating_sub(self.changes.len()))
