@@ -102,14 +102,6 @@ const HOSTS: &[Need] = &[
         package: "nftables",
     },
     Need {
-        what: "libfaketime, which shifts a host's clock",
-        files: &[
-            "/usr/lib/x86_64-linux-gnu/faketime",
-            "/usr/lib/aarch64-linux-gnu/faketime",
-        ],
-        package: "libfaketime",
-    },
-    Need {
         what: "ip, with which tests connect from another network namespace",
         files: &["/usr/bin/ip", "/bin/ip"],
         package: "iproute2",

@@ -1,6 +1,6 @@
 //! What can go wrong with one host: its link, its clock, its power and its disk.
 
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -76,21 +76,17 @@ impl Host {
     }
 
     /// Shifts the wall clock of the programs that start from now on. Monotonic clocks are not affected, nor are etcd and
-    /// MariaDB's server, which do not load libfaketime.
+    /// MariaDB's server, which do not use the preloaded library.
     pub fn set_clock_offset(&self, seconds: i64) -> Result<()> {
-        let library = format!(
-            "/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1",
-            std::env::consts::ARCH
-        );
-        ensure!(
-            Path::new(&library).exists(),
-            "{library} is missing: install libfaketime"
-        );
-        self.state().clock = vec![
-            format!("LD_PRELOAD={library}"),
-            format!("FAKETIME={seconds:+}"),
-            "FAKETIME_DONT_FAKE_MONOTONIC=1".to_owned(),
-        ];
+        let library = self.lan.root.join(format!("clock{seconds:+}.so"));
+        if !library.exists() {
+            let source = library.with_extension("c");
+            std::fs::write(&source, include_str!("shifted_clock.c"))?;
+            let options = ["-O", "-shared", "-fPIC", &format!("-DOFFSET={seconds}"), "-o"];
+            run_tool(Command::new("cc").args(options).args([&library, &source]))?;
+            std::fs::set_permissions(&library, PermissionsExt::from_mode(0o755))?;
+        }
+        self.state().clock = vec![format!("LD_PRELOAD={}", library.display())];
         Ok(())
     }
 
