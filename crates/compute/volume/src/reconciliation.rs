@@ -88,6 +88,12 @@ fn confirm(stored: &GroupDescriptor, witnesses: &[&Witness]) -> Option<GroupDesc
     if agreed.last().is_some_and(|(_, others)| others.len() == reporters.len()) {
         return None;
     }
+    // So a bare read quorum counts only if no segment hints at a later list, and the stored list has not left it behind.
+    let is_known = |segment: &SegmentId| list.contains(segment) || listed.contains(segment);
+    let is_left_behind = !listed.is_empty() && reporters.iter().all(|one| !listed.contains(&one.segment));
+    if reporters.len() == READ_QUORUM && (is_left_behind || !by_list.keys().flatten().all(is_known)) {
+        return None;
+    }
     let mut members = Vec::from_iter(reporters[0].members.iter().map(describe));
     if *list != listed && COPIES_COUNT < members.len() {
         // A change that has not ended is undone, because everything was counted on the old list too. Three of the reporters must
@@ -202,6 +208,8 @@ mod tests {
         assert_eq!(lists(&[(0, "ACG", "ACDEFG"), (0, "B", "ABCDEF")]).unwrap(), "AGCDEF");
         assert_eq!(lists(&[(0, "ABCG", "ABCGHI"), (0, "DEF", "ABCDEF")]).unwrap(), "ABCGHI");
         assert_eq!(lists(&[(0, "ABC", "ABCGHI"), (0, "DEF", "ABCDEF")]), None);
+        assert_eq!(lists(&[(0, "AG", "ABCGHI"), (0, "DEF", "ABCDEF")]), None);
+        assert_eq!(lists(&[(0, "AB", "ABCDEF"), (0, "XYZ", "ABCXYZ")]), None);
         assert_eq!(lists(&[(0, "ABc", "ABCDEF")]), None);
     }
 
