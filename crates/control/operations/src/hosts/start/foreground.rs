@@ -39,14 +39,10 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
         match agent.try_wait()? {
             None => {}
             Some(_) if processes::find(home, "agent").is_some() => successor_seen_at = Some(Instant::now()),
+            Some(_) if successor_seen_at.is_some_and(|seen| seen.elapsed() < REPLACEMENT_TIMEOUT) => {}
             Some(_) if successor_seen_at.is_some() && home.pid_file("agent").exists() => {
-                if successor_seen_at
-                    .take_if(|seen| REPLACEMENT_TIMEOUT < seen.elapsed())
-                    .is_some()
-                {
-                    context.warn("the agent exited and is restarted");
-                    agent = launch::start_agent(home)?;
-                }
+                context.warn("the agent exited and is restarted");
+                (agent, successor_seen_at) = (launch::start_agent(home)?, None);
             }
             Some(status) if status.success() => {
                 return Ok(HostStopped {
