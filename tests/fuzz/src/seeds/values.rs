@@ -142,6 +142,7 @@ pub(super) fn volume_descriptor() -> Vec<u8> {
         stripe_blocks: 128,
         segments: volume::SegmentKinds::Full,
         unmade: vec![descriptor::Unmade(members()[0].segment)],
+        is_unverified: false,
         first_start: Some(volume::FirstStart::default()),
     };
     descriptor.to_text().into_bytes()
