@@ -92,14 +92,17 @@ impl Instances {
     }
 }
 
-fn no_peers() -> Arc<crate::Peers> {
-    let network = crate::Network {
+fn single_host() -> crate::Network {
+    crate::Network {
         topology: watch::channel(None).1,
         dial: Box::new(|_| unreachable!("there is one host")),
         keeper_socket: PathBuf::new(),
         upgrade_marker: PathBuf::new(),
-    };
-    crate::Peers::new(network, watch::channel(None).1)
+    }
+}
+
+fn no_peers() -> Arc<crate::Peers> {
+    crate::Peers::new(single_host(), watch::channel(None).1)
 }
 
 type Serving = JoinHandle<Result<(), StartupError>>;
@@ -275,8 +278,17 @@ async fn the_last_known_writer_stands_without_the_control_process() {
         readers_fall_back: true,
         writer_file: Some(file),
         handover_socket: None,
+        health_port: None,
     };
-    let running = tokio::spawn(super::serve(config, watch::channel(Vec::new()).1, None, stopping));
+    let (additional, incoming) = (watch::channel(Vec::new()).1, tokio::sync::mpsc::channel(1).1);
+    let running = tokio::spawn(super::serve(
+        config,
+        additional,
+        single_host(),
+        incoming,
+        None,
+        stopping,
+    ));
     let connect = async || loop {
         if let Ok(client) = TcpStream::connect(&address).await {
             return client;
