@@ -102,7 +102,8 @@ fn a_stopping_host_hands_its_writer_over_and_hosts_start_in_any_order() -> Resul
             let mut instances = status["instances"].as_array().into_iter().flatten();
             Ok(instances.any(|one| one["host"] != "host-1" && one["state"] == "available"))
         })?;
-        ensure!(a.borealis(&["down"])?.contains("is the writer of main now"));
+        let stopped = a.shell("borealis down 2>&1")?;
+        ensure!(stopped.contains("is the writer of main now"), "{stopped}");
         ensure!(a.borealis(&["status"])?.starts_with("stopped"));
         ensure!(b.borealis(&["status"])?.contains("host-1 is unreachable"));
         for (host, command) in [(&b, "down"), (&c, "down"), (&b, "up"), (&a, "up"), (&c, "up")] {

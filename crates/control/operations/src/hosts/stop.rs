@@ -24,6 +24,8 @@ use crate::context::{Change, Context};
 const INSTANCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long other daemons may take, and the agent after its reply.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(5);
+/// A failover is refused if busy storage nodes answer late.
+const HANDOVER_ATTEMPTS: usize = 3;
 
 impl Change for StopHost {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
@@ -64,7 +66,20 @@ pub(super) fn hand_over_writers(context: &Context<'_>) {
             return anyhow::Ok(());
         };
         for (layout, cluster) in context.home.clusters()? {
-            match hand_over_writer(&layout, &cluster, &hosts) {
+            let mut outcome = hand_over_writer(&layout, &cluster, &hosts);
+            for _ in 1..HANDOVER_ATTEMPTS {
+                outcome = outcome.or_else(|error| match Cluster::load(&layout)? {
+                    latest
+                        if latest
+                            .writer()
+                            .is_some_and(|writer| hosts::is_local(Some(&hosts), &writer.host)) =>
+                    {
+                        hand_over_writer(&layout, &latest, &hosts)
+                    }
+                    _ => Err(error),
+                });
+            }
+            match outcome {
                 Ok(Some(writer)) => context.step(format!("{writer} is the writer of {} now", layout.name())),
                 Ok(None) => {}
                 Err(error) => context.warn(format!(
