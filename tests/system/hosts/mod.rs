@@ -8,5 +8,6 @@ mod membership;
 mod metadata;
 mod operations;
 mod placement;
+mod read_quorum;
 mod sessions;
 mod upgrades;
