@@ -285,6 +285,13 @@ fn help_teaches() {
         "storage keep",
         "storage scrub",
         "storage remove",
+        "join",
+        "host",
+        "host invite",
+        "ca",
+        "metadata",
+        "metadata recover",
+        "upgrade",
     ];
     for command in commands {
         let mut help = Command::new(sandbox.folder.join("borealis"));

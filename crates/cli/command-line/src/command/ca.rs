@@ -9,8 +9,8 @@ use control_api::membership::RotateAuthority;
 use crate::session::Session;
 
 pub const HELP: &str = "\
-Hosts authenticate each other with certificates, which are renewed automatically. Rotate their certificate authority after you have
-removed a host. No connection is interrupted, and the certificates for clients in DIR/tls do not change. Earlier join tokens stop working.
+Hosts authenticate each other with certificates, which are renewed automatically. Rotate their authority after you have
+removed a host. No connection is interrupted, and the certificates in DIR/tls do not change. Earlier join tokens stop working.
 
 Examples:
   borealis ca rotate";

@@ -15,7 +15,7 @@ use crate::session::Session;
 
 const HELP: &str = "\
 `borealis host invite` on a member prints ADDRESS and the token. The token is taken from --token, or else from the variable
-BOREALIS_JOIN_TOKEN, or else from --token-file. The command can be repeated: on a host that has joined, it acts like `borealis up`.
+BOREALIS_JOIN_TOKEN, or else from --token-file. On a host that has already joined, the command acts like `borealis up`.
 If root runs it, all daemons run as the user postgres.
 
 Examples:
@@ -45,7 +45,7 @@ pub struct JoinArguments {
     /// What this host runs.
     #[arg(long, value_delimiter = ',', value_parser = role, default_value = "storage,compute,endpoint")]
     roles: Vec<HostRole>,
-    /// The absolute path of a directory for a storage node; repeat it for each disk [default: in the data directory]
+    /// The absolute directory of a storage node; repeat it for each disk [default: in the data directory]
     #[arg(long, value_name = "PATH")]
     disk: Vec<PathBuf>,
     /// The port on which other hosts reach this one [default: 5480]

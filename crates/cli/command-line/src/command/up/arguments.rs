@@ -87,7 +87,7 @@ struct NetworkArguments {
     /// One name for the endpoints of all hosts, such as that of a load balancer [default: none]
     #[arg(long, value_name = "NAME")]
     endpoint_name: Option<String>,
-    /// The availability zone of this host, for when other hosts join [default: a]
+    /// The availability zone of this host [default: a]
     #[arg(long, value_parser = ZONES)]
     zone: Option<String>,
     /// The port on which other hosts reach this one [default: 5480]
