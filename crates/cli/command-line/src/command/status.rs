@@ -12,7 +12,8 @@ use crate::session::Session;
 
 /// The help of `status`.
 pub const HELP: &str = "\
-On a terminal, or with several hosts, the first line is the cluster's health: healthy, degraded (commits succeed, but something needs attention),
+On a terminal, or with several hosts, the first line is the cluster's health:
+healthy, degraded (commits succeed, but something needs attention),
 unavailable (new clients cannot commit) or stopped. Settings that wait for `borealis restart` are listed below the instances.
 
 A daemon's state is starting, available, catching-up (a storage node that was unavailable), paused, stopped, failed (it keeps
