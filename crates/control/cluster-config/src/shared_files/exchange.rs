@@ -261,10 +261,11 @@ impl<'a> Exchange<'a> {
     }
 
     fn write(&self, name: &str, version: &Version, contents: &Contents) -> Result<Base> {
-        self.files.write(name, contents.get(name).map(Vec::as_slice))?;
+        let content = contents.get(name).map(Vec::as_slice);
+        self.files.write(name, content)?;
         Ok(Base {
             version: version.clone(),
-            local: self.files.read(name)?.as_deref().map(Digest::of),
+            local: self.files.as_written(name, content)?.as_deref().map(Digest::of),
         })
     }
 

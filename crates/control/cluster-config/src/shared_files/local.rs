@@ -205,6 +205,15 @@ impl<'a> LocalFiles<'a> {
         }
     }
 
+    /// What [`LocalFiles::read`] returns for a file that was just written. A file that operators edit is not read again, because an
+    /// edit in between would pass for the downloaded version and never be published.
+    pub(super) fn as_written(&self, name: &str, content: Option<&[u8]>) -> Result<Option<Vec<u8>>> {
+        match name == network::FILE || name.starts_with("secrets/") {
+            true => self.read(name),
+            false => Ok(content.map(|bytes| to_shared(self.layout, &to_local(self.layout, bytes)))),
+        }
+    }
+
     /// Keeps the content that has lost against the version with this number.
     pub(super) fn keep_conflict(&self, name: &str, number: u64, content: &[u8]) -> Result<()> {
         let copy = format!("{}.{number}", path_of(name).replace('/', "-"));
