@@ -58,13 +58,13 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
     let listener = UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
     let measure = |scrape: &mut Scrape| look_up(&desk.report(), (began, backlog_bytes), scrape);
     tokio::select! {
-            never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
-            () = watch_writer(layout, note) => {}
-    changed = settings_change(layout, &settings) => changed?,
-            accepted = accept(&listener, &desk) => accepted?,
-            ended = ended => ended.context("the thread that writes the archive has ended")??,
-            _ = stop.wait_for(|stop| *stop) => {}
-        }
+        never = telemetry::metrics::serve(address, metrics::BACKUP, measure) => match never {},
+        () = watch_writer(layout, note) => {}
+        changed = settings_change(layout, &settings) => changed?,
+        accepted = accept(&listener, &desk) => accepted?,
+        ended = ended => ended.context("the thread that writes the archive has ended")??,
+        _ = stop.wait_for(|stop| *stop) => {}
+    }
     let last = timeout(LAST_INCREMENT_LIMIT, desk.answer(Request::Upload)).await;
     let last = last.unwrap_or_else(|_| Err(error!(Timeout, "the upload takes too long")));
     if let Err(error) = last {
