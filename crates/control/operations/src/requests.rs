@@ -48,7 +48,11 @@ pub(crate) fn carry_out(
     }
     let encoded = serde_json::to_value(&request)?;
     let is_of_host = matches!(request, Request::Host(_));
-    let is_stop = matches!(request, Request::Host(HostRequest::StopHost(_)));
+    let is_stop = match &request {
+        // A start in the foreground returns when the host has stopped.
+        Request::Host(HostRequest::StartHost(start)) => start.foreground,
+        request => matches!(request, Request::Host(HostRequest::StopHost(_))),
+    };
     let apply = || {
         let result = dispatch(request)?;
         // A job records its own events.
