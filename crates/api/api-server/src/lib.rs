@@ -1,0 +1,1 @@
+//! The API process, which serves the AWS APIs and the console over HTTPS.

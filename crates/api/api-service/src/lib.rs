@@ -1,0 +1,1 @@
+//! What the services of the API process share: the action table and the typed operations.

@@ -1,0 +1,1 @@
+//! The RDS Data API, which runs SQL over HTTP.

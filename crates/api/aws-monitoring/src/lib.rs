@@ -1,0 +1,1 @@
+//! Translates the CloudWatch, Performance Insights and SNS APIs to the typed operations.

@@ -1,0 +1,1 @@
+//! Translates the RDS API to the typed operations.

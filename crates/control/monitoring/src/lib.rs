@@ -1,0 +1,1 @@
+//! Keeps the history of metrics, and evaluates alarms on it.

@@ -1,0 +1,1 @@
+//! SQL connections to a cluster of either engine.
