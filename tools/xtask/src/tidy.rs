@@ -150,6 +150,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("build-version", &[]),
     // What front ends see, and what decides. Neither knows any internals.
     ("control-api", &[]),
+    ("aws-protocol", &[]),
     ("command-line", &["control-api", "units"]),
 ];
 
@@ -158,13 +159,30 @@ const SHELLS: &[(&str, &[&str])] = &[
     ("cluster-config", &["control-api", "planner"]),
     ("backup-service", &["control-api", "cluster-config"]),
     ("gateway", &["cluster-config"]),
+    ("sql-client", &["control-api", "cluster-config"]),
+    ("insights", &["control-api", "cluster-config", "sql-client"]),
+    ("notifications", &["control-api", "cluster-config"]),
+    (
+        "monitoring",
+        &["control-api", "cluster-config", "insights", "notifications"],
+    ),
     (
         "daemons",
         &["control-api", "cluster-config", "backup-service", "gateway"],
     ),
     (
         "operations",
-        &["control-api", "planner", "cluster-config", "backup-service", "daemons"],
+        &[
+            "control-api",
+            "planner",
+            "cluster-config",
+            "backup-service",
+            "daemons",
+            "sql-client",
+            "insights",
+            "notifications",
+            "monitoring",
+        ],
     ),
     (
         "agent",
@@ -177,12 +195,32 @@ const SHELLS: &[(&str, &[&str])] = &[
             "operations",
         ],
     ),
+    ("api-service", &["aws-protocol"]),
+    ("aws-ec2", &["aws-protocol", "api-service"]),
+    ("aws-secrets", &["aws-protocol", "api-service"]),
+    ("aws-rds", &["aws-protocol", "api-service", "aws-ec2", "aws-secrets"]),
+    ("aws-data", &["aws-protocol", "api-service", "aws-rds", "aws-secrets"]),
+    ("aws-monitoring", &["aws-protocol", "api-service", "aws-rds"]),
+    ("console", &["api-service"]),
+    (
+        "api-server",
+        &[
+            "aws-protocol",
+            "api-service",
+            "aws-ec2",
+            "aws-secrets",
+            "aws-rds",
+            "aws-data",
+            "aws-monitoring",
+            "console",
+        ],
+    ),
     ("borealis", &["command-line", "shipped-library", "build-version"]),
 ];
 
 /// The folders of `crates/`. A crate depends only on its own group and on earlier ones.
-const GROUPS: [&str; 9] = [
-    "common", "storage", "compute", "postgres", "mariadb", "proxy", "backup", "control", "cli",
+const GROUPS: [&str; 10] = [
+    "common", "storage", "compute", "postgres", "mariadb", "proxy", "backup", "control", "api", "cli",
 ];
 
 /// The only crates that may hold `unsafe`.

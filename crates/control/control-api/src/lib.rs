@@ -9,14 +9,19 @@
 #[macro_use]
 mod operation;
 
+pub mod access;
 pub mod backups;
 pub mod clusters;
 pub mod engine;
 mod error;
 pub mod hosts;
+pub mod insights;
 pub mod instances;
 pub mod membership;
+pub mod monitoring;
 mod notice;
+pub mod notifications;
+pub mod parameters;
 mod service;
 pub mod status;
 pub mod storage;

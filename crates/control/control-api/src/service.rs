@@ -2,14 +2,19 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessRequest;
 use crate::backups::BackupRequest;
 use crate::clusters::ClusterRequest;
 use crate::error::Error;
 use crate::hosts::HostRequest;
+use crate::insights::InsightRequest;
 use crate::instances::InstanceRequest;
 use crate::membership::MembershipRequest;
+use crate::monitoring::MonitoringRequest;
 use crate::notice::Observer;
+use crate::notifications::NotificationRequest;
 use crate::operation::{Effect, Operation};
+use crate::parameters::ParameterRequest;
 use crate::status::StatusRequest;
 use crate::storage::StorageRequest;
 
@@ -51,6 +56,16 @@ areas! {
     Host(HostRequest),
     /// An operation on the set of hosts.
     Membership(MembershipRequest),
+    /// An operation on access keys and the API process.
+    Access(AccessRequest),
+    /// An operation on managed parameters, instance classes and maintenance.
+    Parameter(ParameterRequest),
+    /// An operation on metric history and alarms.
+    Monitoring(MonitoringRequest),
+    /// An operation on database load and its cost.
+    Insight(InsightRequest),
+    /// An operation on event subscriptions.
+    Notification(NotificationRequest),
     /// A query for the status of a cluster.
     Status(StatusRequest),
 }

@@ -2,17 +2,22 @@
 //!
 //! Invariant: nothing here prints, prompts or reads standard input. Progress goes to the caller's observer.
 
+mod access;
 mod backups;
 mod clusters;
 mod context;
 mod hosts;
 mod instances;
+mod load;
 pub mod membership;
+mod metrics;
+mod parameters;
 mod propagation;
 mod requests;
 mod status;
 mod storage;
 mod stores;
+mod subscriptions;
 mod times;
 
 use std::path::PathBuf;
@@ -62,6 +67,11 @@ impl Service for Operations {
             Request::Backup(request) => backups::dispatch(&context, request),
             Request::Host(request) => hosts::dispatch(&context, request),
             Request::Membership(request) => membership::dispatch(&context, request),
+            Request::Access(request) => access::dispatch(&context, request),
+            Request::Parameter(request) => parameters::dispatch(&context, request),
+            Request::Monitoring(request) => metrics::dispatch(&context, request),
+            Request::Insight(request) => load::dispatch(&context, request),
+            Request::Notification(request) => subscriptions::dispatch(&context, request),
             Request::Status(request) => status::dispatch(&context, request),
         })?)
     }

@@ -10,6 +10,11 @@ pub struct Area {
 }
 
 const AREAS: &[Area] = &[
+    Area::new(
+        "api",
+        "api-server api-service aws-data aws-ec2 aws-monitoring aws-protocol aws-rds aws-secrets console \
+         insights monitoring notifications sql-client",
+    ),
     Area::new("backup", "archive backup-service export object-store"),
     Area::new("chaos", "chaos differential"),
     Area::new("control", "agent cluster-config control-api daemons operations planner"),

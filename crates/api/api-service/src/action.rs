@@ -1,0 +1,148 @@
+//! The description of an action, from which requests are dispatched and the reference page is generated.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use aws_protocol::{ApiError, Input};
+use serde_json::Value;
+
+use crate::errors;
+use crate::host::Host;
+
+/// Carries out an action, and returns its output shape as JSON. [`errors`] says what a client sees of a failure.
+pub type Handler = fn(&Call<'_>) -> Result<Value>;
+
+/// What an action needs, or what a caller has.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Access {
+    /// Reading descriptions and metrics.
+    Read,
+    /// Changing anything, running SQL, or reading a secret.
+    Write,
+}
+
+/// One authenticated request.
+pub struct Call<'a> {
+    /// The directory that the API process serves.
+    pub host: &'a Arc<Host>,
+    /// The name of the access key that signed it.
+    pub key_name: &'a str,
+    /// What that key may do.
+    pub access: Access,
+    /// Its parameters.
+    pub input: Input<'a>,
+}
+
+/// One action of a service.
+pub struct Action {
+    /// Its name.
+    pub name: &'static str,
+    /// What a caller needs.
+    pub access: Access,
+    /// The parameters that the handler acts on, separated by white space.
+    pub parameters: &'static str,
+    /// `None` if the action is refused.
+    pub handler: Option<Handler>,
+    /// How it differs from AWS, or why it is refused, in complete sentences.
+    pub note: Option<&'static str>,
+}
+
+impl Action {
+    /// An action that a read-only key may call.
+    pub const fn read(name: &'static str, handler: Handler, parameters: &'static str) -> Action {
+        Action {
+            name,
+            access: Access::Read,
+            parameters,
+            handler: Some(handler),
+            note: None,
+        }
+    }
+
+    /// An action for administrators.
+    pub const fn write(name: &'static str, handler: Handler, parameters: &'static str) -> Action {
+        Action {
+            access: Access::Write,
+            ..Action::read(name, handler, parameters)
+        }
+    }
+
+    /// An action that is refused with a reason. One that no table lists is refused without one.
+    pub const fn refused(name: &'static str, reason: &'static str) -> Action {
+        Action {
+            name,
+            access: Access::Read,
+            parameters: "",
+            handler: None,
+            note: Some(reason),
+        }
+    }
+
+    /// The same action, which behaves differently from AWS in this way.
+    #[must_use]
+    pub const fn differs(self, note: &'static str) -> Action {
+        Action {
+            note: Some(note),
+            ..self
+        }
+    }
+
+    /// Checks the caller's access and the parameters, and runs the handler.
+    pub fn run(&self, call: &Call<'_>) -> Result<Value, ApiError> {
+        let name = self.name;
+        let Some(handler) = self.handler else {
+            let message = format!("Borealis does not support {name}. {}", self.note.unwrap_or_default());
+            return Err(ApiError::new("UnsupportedOperation", message.trim_end()));
+        };
+        if call.access < self.access {
+            let message = format!(
+                "The key {} is read-only, and is not authorized to perform {name}.",
+                call.key_name
+            );
+            return Err(ApiError::new("AccessDenied", message));
+        }
+        let unhandled = self.unhandled(call.input);
+        if !unhandled.is_empty() {
+            let message = format!("Borealis does not support {} in {name}.", unhandled.join(", "));
+            return Err(ApiError::new("InvalidParameterCombination", message));
+        }
+        handler(call).map_err(errors::for_client)
+    }
+
+    /// Clients send false, zero or nothing for a feature that is off, which is also true of a feature that Borealis lacks.
+    fn unhandled<'a>(&self, input: Input<'a>) -> Vec<&'a str> {
+        let is_handled = |name: &str| self.parameters.split_whitespace().any(|handled| handled == name);
+        let given = input.0.as_object().into_iter().flatten();
+        given
+            .filter(|(name, value)| !is_handled(name) && !is_off(value))
+            .map(|(name, _)| name.as_str())
+            .collect()
+    }
+}
+
+fn is_off(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_on) => !is_on,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.values().all(is_off),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_parameter_without_a_handler_passes_only_if_it_is_off() {
+        let action = Action::write("Create", |_| Ok(Value::Null), "Name Port");
+        let off = json!({"Name": "a", "Encrypted": false, "Interval": 0, "Logs": {"Types": []}});
+        assert!(action.unhandled(Input(&off)).is_empty());
+        let on = json!({"Port": 1, "Encrypted": true, "Logs": {"Types": ["audit"]}, "Nam": "a"});
+        assert_eq!(action.unhandled(Input(&on)), ["Encrypted", "Logs", "Nam"]);
+    }
+}

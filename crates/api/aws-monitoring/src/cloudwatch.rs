@@ -1,0 +1,6 @@
+//! The CloudWatch API.
+
+use api_service::Action;
+
+/// The actions of CloudWatch.
+pub const ACTIONS: &[&[Action]] = &[];

@@ -1,0 +1,6 @@
+//! The SNS API.
+
+use api_service::Action;
+
+/// The actions of SNS.
+pub const ACTIONS: &[&[Action]] = &[];

@@ -1,0 +1,194 @@
+//! Finds the operation and its input in an HTTP request, and wraps results and errors for the response.
+
+use serde_json::{Value, json};
+
+use crate::error::{ApiError, Result, abridged};
+use crate::json::{Converter, Direction};
+use crate::model::{Model, Operation, Protocol};
+use crate::query::Node;
+use crate::xml;
+
+/// An HTTP request.
+#[derive(Clone, Copy)]
+pub struct HttpRequest<'a> {
+    /// Its method.
+    pub method: &'a str,
+    /// Its path, as it was sent.
+    pub path: &'a str,
+    /// Its query string, as it was sent.
+    pub query: &'a str,
+    /// Its headers, with their names in lower case.
+    pub headers: &'a [(&'a str, &'a str)],
+    /// Its body.
+    pub body: &'a [u8],
+}
+
+/// An HTTP response.
+pub struct HttpResponse {
+    /// Its status code.
+    pub status: u16,
+    /// Its headers.
+    pub headers: Vec<(&'static str, String)>,
+    /// Its body.
+    pub body: String,
+}
+
+/// What a request asks for.
+pub struct Invocation {
+    /// The operation.
+    pub operation: &'static Operation,
+    /// Its parameters, which fit its input shape.
+    pub input: Value,
+}
+
+/// The protocol of one request and its response.
+#[derive(Clone, Copy)]
+pub struct Encoding {
+    model: &'static Model,
+    protocol: Protocol,
+}
+
+impl<'a> HttpRequest<'a> {
+    /// The first header of this name.
+    pub fn header(&self, name: &str) -> Option<&'a str> {
+        self.headers
+            .iter()
+            .find(|(own, _)| *own == name)
+            .map(|(_, value)| *value)
+    }
+}
+
+impl Encoding {
+    /// CloudWatch's clients use either JSON or the Query protocol, depending on their age.
+    pub fn of(model: &'static Model, request: &HttpRequest<'_>) -> Encoding {
+        let protocol = request
+            .header("x-amz-target")
+            .map_or(model.protocol, |_| Protocol::Json);
+        Encoding { model, protocol }
+    }
+
+    /// Decodes a request.
+    pub fn decode(self, request: &HttpRequest<'_>) -> Result<Invocation> {
+        let operation = match self.protocol {
+            Protocol::Query(_) | Protocol::Ec2(_) => return self.decode_form(request),
+            Protocol::Json => {
+                self.operation(request.header("x-amz-target").and_then(|name| name.rsplit('.').next()))?
+            }
+            Protocol::Rest => {
+                let routed = self.model.operations().find(|operation| operation.path == request.path);
+                self.operation(Some(routed.map_or(request.path, |operation| operation.name)))?
+            }
+        };
+        let body = if request.body.is_empty() { b"{}" } else { request.body };
+        let value = serde_json::from_slice(body)
+            .map_err(|error| ApiError::new("SerializationException", format!("The body is not JSON: {error}.")))?;
+        let input = Converter::new(self.model, Direction::Request).convert(operation.input, "body", value)?;
+        Ok(Invocation { operation, input })
+    }
+
+    /// Encodes a result. It fails if the result does not fit the operation's output shape.
+    pub fn result(self, operation: &Operation, output: Value, request_id: &str) -> Result<HttpResponse> {
+        let (name, shape) = (operation.name, operation.output);
+        let body = match self.protocol {
+            Protocol::Query(namespace) => {
+                let mut body = format!("<{name}Response xmlns=\"{namespace}\">");
+                xml::element(&mut body, self.model, &format!("{name}Result"), shape, &output)?;
+                body + &format!(
+                    "<ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata></{name}Response>"
+                )
+            }
+            Protocol::Ec2(namespace) => {
+                let mut body = format!("<{name}Response xmlns=\"{namespace}\"><requestId>{request_id}</requestId>");
+                xml::write(&mut body, self.model, shape, &output)?;
+                body + &format!("</{name}Response>")
+            }
+            Protocol::Json | Protocol::Rest => Converter::new(self.model, Direction::Response)
+                .convert(shape, name, output)?
+                .to_string(),
+        };
+        Ok(self.response(200, body, request_id))
+    }
+
+    /// Encodes an error.
+    pub fn error(self, error: &ApiError, request_id: &str) -> HttpResponse {
+        let is_json_only = matches!(self.model.protocol, Protocol::Json | Protocol::Rest);
+        let code = match error.code {
+            "InvalidParameterValue" => self.model.invalid_code,
+            "MissingParameter" | "InvalidParameterCombination" if is_json_only => self.model.invalid_code,
+            "AccessDenied" if is_json_only => "AccessDeniedException",
+            code => code,
+        };
+        let status = common_status(code).or(self.model.status(code)).unwrap_or(400);
+        let party = if status < 500 { "Sender" } else { "Receiver" };
+        let details = format!("<Code>{code}</Code><Message>{}</Message>", xml::escaped(&error.message));
+        let body = match self.protocol {
+            Protocol::Query(namespace) => format!(
+                "<ErrorResponse xmlns=\"{namespace}\"><Error><Type>{party}</Type>{details}</Error>\
+                 <RequestId>{request_id}</RequestId></ErrorResponse>"
+            ),
+            Protocol::Ec2(_) => {
+                format!(
+                    "<Response><Errors><Error>{details}</Error></Errors><RequestID>{request_id}</RequestID></Response>"
+                )
+            }
+            Protocol::Json | Protocol::Rest => json!({"__type": code, "message": error.message}).to_string(),
+        };
+        let mut response = self.response(status, body, request_id);
+        response.headers.push(("x-amzn-errortype", code.to_owned()));
+        if self.protocol != self.model.protocol {
+            response.headers.push(("x-amzn-query-error", format!("{code};{party}")));
+        }
+        response
+    }
+
+    fn decode_form(self, request: &HttpRequest<'_>) -> Result<Invocation> {
+        let mut form = Node::parse([request.query.as_bytes(), request.body])?;
+        let operation = self.operation(form.take("Action").as_deref())?;
+        // Each of these services has had one version for a decade.
+        form.take("Version");
+        let input = form.decode(self.model, operation.input, "")?;
+        Ok(Invocation { operation, input })
+    }
+
+    fn operation(self, name: Option<&str>) -> Result<&'static Operation> {
+        let name = name.ok_or_else(|| ApiError::new("MissingAction", "The request names no action."))?;
+        self.model.operation(name).ok_or_else(|| {
+            let message = format!(
+                "Borealis does not support the action {} of {}.",
+                abridged(name),
+                self.model.title
+            );
+            ApiError::new("InvalidAction", message)
+        })
+    }
+
+    fn response(self, status: u16, body: String, request_id: &str) -> HttpResponse {
+        let content_type = match self.protocol {
+            Protocol::Query(_) | Protocol::Ec2(_) => "text/xml",
+            Protocol::Json if self.model.protocol == Protocol::Json => "application/x-amz-json-1.1",
+            Protocol::Json => "application/x-amz-json-1.0",
+            Protocol::Rest => "application/json",
+        };
+        let headers = vec![
+            ("content-type", content_type.to_owned()),
+            ("x-amzn-requestid", request_id.to_owned()),
+        ];
+        HttpResponse { status, headers, body }
+    }
+}
+
+/// The statuses of the errors that all services share, which no model lists.
+fn common_status(code: &str) -> Option<u16> {
+    match code {
+        "AccessDenied"
+        | "AccessDeniedException"
+        | "InvalidClientTokenId"
+        | "MissingAuthenticationToken"
+        | "SignatureDoesNotMatch" => Some(403),
+        "RequestTimeout" => Some(408),
+        "RequestEntityTooLarge" => Some(413),
+        "InternalFailure" => Some(500),
+        "ServiceUnavailable" => Some(503),
+        _ => None,
+    }
+}

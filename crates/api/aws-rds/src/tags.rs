@@ -1,0 +1,5 @@
+//! The actions on tags.
+
+use api_service::Action;
+
+pub(crate) const ACTIONS: &[Action] = &[];

@@ -1,0 +1,7 @@
+//! Operations on metric history and alarms.
+
+operations! {
+    /// An operation on metric history and alarms.
+    MonitoringRequest {
+    }
+}

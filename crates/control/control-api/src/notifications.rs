@@ -1,0 +1,7 @@
+//! Operations on event subscriptions.
+
+operations! {
+    /// An operation on event subscriptions.
+    NotificationRequest {
+    }
+}
