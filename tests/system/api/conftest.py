@@ -1,0 +1,45 @@
+"""The fixtures. All tests of a run share one directory, and each leaves the shared clusters as it found them."""
+
+import pytest
+from installation import Installation
+
+
+@pytest.fixture(scope="session")
+def borealis():
+    """A directory with the cluster `main`, which has a writer and a reader."""
+    with Installation.running() as installation:
+        yield installation
+
+
+@pytest.fixture(scope="session")
+def rds(borealis):
+    return borealis.client("rds")
+
+
+def create_shared_cluster(borealis, name, engine):
+    rds = borealis.client("rds")
+    rds.create_db_cluster(
+        DBClusterIdentifier=name,
+        Engine=engine,
+        DatabaseName="app",
+        MasterUsername="app",
+        ManageMasterUserPassword=True,
+        EnableHttpEndpoint=True,
+    )
+    rds.create_db_instance(
+        DBInstanceIdentifier=f"{name}-1", DBClusterIdentifier=name, Engine=engine, DBInstanceClass="db.t4g.medium"
+    )
+    borealis.wait("db_instance_available", DBInstanceIdentifier=f"{name}-1")
+    return rds.describe_db_clusters(DBClusterIdentifier=name)["DBClusters"][0]
+
+
+@pytest.fixture(scope="session")
+def postgresql(borealis):
+    """The description of the cluster `pg`, which has the instance `pg-1`."""
+    return create_shared_cluster(borealis, "pg", "aurora-postgresql")
+
+
+@pytest.fixture(scope="session")
+def mysql(borealis):
+    """The description of the cluster `my`, which has the instance `my-1`."""
+    return create_shared_cluster(borealis, "my", "aurora-mysql")

@@ -1,0 +1,121 @@
+"""A running Borealis directory, and the unmodified AWS clients that talk to it."""
+
+import contextlib
+import json
+import os
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import boto3
+import botocore.config
+import botocore.exceptions
+import pytest
+
+PROGRAM = os.environ["BOREALIS_PROGRAM"]
+# How long a test waits for what happens at once on an idle machine.
+SOON_SECONDS = 180
+
+
+def until(what, condition):
+    """Returns the first true value of `condition`."""
+    deadline = time.monotonic() + SOON_SECONDS
+    while not (value := condition()):
+        assert time.monotonic() < deadline, f"timed out waiting until {what}"
+        time.sleep(0.25)
+    return value
+
+
+@contextlib.contextmanager
+def refused(code, text=""):
+    """Expects an API error with this code, whose message contains `text`."""
+    with pytest.raises(botocore.exceptions.ClientError) as raised:
+        yield
+    error = raised.value.response["Error"]
+    assert error["Code"] == code, error
+    assert text in error["Message"], error
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]
+
+
+def checked(command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, **options)
+    assert done.returncode == 0, f"{command} failed:\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+class Installation:
+    """What `borealis up` and `eval "$(borealis api environment)"` give a user."""
+
+    def __init__(self, directory):
+        self.directory = directory
+        self.environment = {}
+
+    @classmethod
+    @contextlib.contextmanager
+    def running(cls, *arguments):
+        installation = cls(Path(tempfile.mkdtemp(prefix="borealis-test-api-")))
+        installation.directory.chmod(0o755)
+        try:
+            installation.run("up", "--port", free_port(), *arguments)
+            installation.read_environment()
+            yield installation
+        finally:
+            installation.run("down")
+            if logs := os.environ.get("BOREALIS_TEST_LOGS"):
+                for folder in installation.directory.glob("**/log"):
+                    shutil.copytree(folder, logs / folder.relative_to(installation.directory.parent))
+            shutil.rmtree(installation.directory)
+
+    def read_environment(self):
+        """The clients get no other credentials, configuration or address, so they cannot reach AWS."""
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")}
+        self.environment |= {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
+        words = shlex.split(self.run("api", "environment"))
+        self.environment |= dict(word.split("=", 1) for word in words if "=" in word)
+        self.url = self.environment["AWS_ENDPOINT_URL"]
+        self.ca_bundle = self.environment["AWS_CA_BUNDLE"]
+
+    def command(self, *arguments):
+        return [PROGRAM, "--dir", str(self.directory), *map(str, arguments)]
+
+    def run(self, *arguments):
+        """Runs a `borealis` command that must succeed, and returns its output."""
+        return checked(self.command(*arguments), stdin=subprocess.DEVNULL)
+
+    def json(self, *arguments):
+        return json.loads(self.run("--json", *arguments))
+
+    def psql(self, cluster, statement):
+        """Runs SQL on a PostgreSQL cluster as its administrator."""
+        return self.run("psql", "--cluster", cluster, "--", "-XAtq", "-c", statement).strip()
+
+    def client(self, service, key_id=None, secret=None):
+        """A boto3 client that does not retry."""
+        return boto3.client(
+            service,
+            endpoint_url=self.url,
+            verify=self.ca_bundle,
+            region_name=self.environment["AWS_REGION"],
+            aws_access_key_id=key_id or self.environment["AWS_ACCESS_KEY_ID"],
+            aws_secret_access_key=secret or self.environment["AWS_SECRET_ACCESS_KEY"],
+            config=botocore.config.Config(retries={"total_max_attempts": 1}, read_timeout=SOON_SECONDS),
+        )
+
+    def aws(self, *arguments):
+        """Runs aws-cli, and returns its JSON output."""
+        output = checked([sys.executable, "-m", "awscli", *map(str, arguments)], env=self.environment)
+        return json.loads(output or "null")
+
+    def wait(self, waiter, **parameters):
+        """Runs one of RDS's waiters, with a shorter interval than its 30 seconds."""
+        interval = {"Delay": 0.25, "MaxAttempts": 4 * SOON_SECONDS}
+        self.client("rds").get_waiter(waiter).wait(**parameters, WaiterConfig=interval)
