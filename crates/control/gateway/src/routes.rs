@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use cluster_config::host_queries::Topic;
 use cluster_config::hosts::{self, Hosts, remote_socket};
 use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::links::direct_socket;
@@ -63,6 +64,9 @@ impl Routes {
         }
         self.add_on_every_host(hosts, home, "agent", home.agent_socket());
         self.add_on_every_host(hosts, home, "control", home.control_socket());
+        for topic in Topic::ALL {
+            self.add_on_every_host(hosts, home, topic.name(), topic.socket(home));
+        }
         for host in hosts.members.keys() {
             self.add(
                 hosts,

@@ -1,0 +1,126 @@
+//! Queries for data that each host keeps in its own files, such as metric history.
+//!
+//! The API process answers on one Unix socket for each topic, which the gateway forwards. A connection carries one line of JSON in each
+//! direction. A caller reads its own host's files directly.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use control_api::{Error, error};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::files::remove_file;
+use crate::hosts::{Hosts, remote_socket};
+use crate::layout::Layout;
+
+/// How long either side waits for the other.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MESSAGE_BYTES_MAX: u64 = 16 << 20;
+/// The pause after `accept` has failed, for example because no file descriptor is free.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// A kind of query. Each has its own socket and thread.
+#[derive(Clone, Copy, Debug)]
+pub enum Topic {
+    /// Metric history, and the daemons' current metrics.
+    Metrics,
+    /// Database load and usage.
+    Insights,
+    /// Log files.
+    Logs,
+}
+
+impl Topic {
+    /// All topics.
+    pub const ALL: [Topic; 3] = [Topic::Metrics, Topic::Insights, Topic::Logs];
+
+    /// The name under which the gateway forwards its socket.
+    pub fn name(self) -> &'static str {
+        match self {
+            Topic::Metrics => "metrics",
+            Topic::Insights => "insights",
+            Topic::Logs => "logs",
+        }
+    }
+
+    /// The socket on which this host answers.
+    pub fn socket(self, home: &Layout) -> PathBuf {
+        home.directory().join(format!("run/api.{}", self.name()))
+    }
+}
+
+/// Answers the queries of other hosts, one at a time, on a new thread.
+pub fn serve<Q: DeserializeOwned, A: Serialize>(
+    home: &Layout,
+    topic: Topic,
+    answer: impl Fn(Q) -> Result<A> + Send + 'static,
+) -> Result<()> {
+    let path = topic.socket(home);
+    remove_file(&path)?;
+    let listener = UnixListener::bind(&path).with_context(|| format!("listen on {}", path.display()))?;
+    let respond = move |stream: UnixStream| send(&stream, &receive(&stream).and_then(&answer).map_err(Error::from));
+    let thread = std::thread::Builder::new().name(format!("{}-queries", topic.name()));
+    thread.spawn(move || {
+        for stream in listener.incoming() {
+            match stream.map(&respond) {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::debug!(?topic, "query.answer: {error:#}"),
+                Err(error) => {
+                    tracing::warn!(?topic, %error, "query.accept");
+                    std::thread::sleep(ACCEPT_PAUSE);
+                }
+            }
+        }
+    })?;
+    Ok(())
+}
+
+/// Asks another host.
+pub fn ask<Q: Serialize, A: DeserializeOwned>(home: &Layout, host: &str, topic: Topic, query: &Q) -> Result<A> {
+    let exchange = || -> Result<Result<A, Error>> {
+        let stream = UnixStream::connect(remote_socket(home, host, topic.name()))?;
+        send(&stream, query)?;
+        receive(&stream)
+    };
+    let silent =
+        || error!(Unavailable, "the API process of {host} does not answer"; "`borealis host list` shows the hosts");
+    Ok(exchange().with_context(silent)??)
+}
+
+/// Asks all other hosts at once, and returns the answer of each.
+pub fn ask_others<Q: Serialize + Sync, A: DeserializeOwned + Send>(
+    home: &Layout,
+    topic: Topic,
+    query: &Q,
+) -> Result<BTreeMap<String, Result<A>>> {
+    let hosts = Hosts::load(home)?;
+    Ok(std::thread::scope(|scope| {
+        let others = hosts.iter().flat_map(Hosts::others);
+        let threads: Vec<_> = others
+            .map(|(host, _)| scope.spawn(move || (host.clone(), ask(home, host, topic, query))))
+            .collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("a query does not panic"))
+            .collect()
+    }))
+}
+
+fn send(mut stream: &UnixStream, message: &impl Serialize) -> Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    Ok(stream.write_all(&line)?)
+}
+
+fn receive<T: DeserializeOwned>(stream: &UnixStream) -> Result<T> {
+    let mut line = Vec::new();
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    Ok(serde_json::from_slice(&line)?)
+}
