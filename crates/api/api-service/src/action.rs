@@ -34,6 +34,7 @@ pub struct Call<'a> {
 }
 
 /// One action of a service.
+#[derive(Clone, Copy)]
 pub struct Action {
     /// Its name.
     pub name: &'static str,

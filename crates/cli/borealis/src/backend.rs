@@ -36,7 +36,9 @@ impl Backend for Local {
             Kind::from_str(kind, false).map_err(|_| error!(InvalidArgument, "{kind:?} is not a kind of daemon"))?;
         let home = Layout::new(directory.to_owned());
         select_log_format(&home);
-        Ok(daemons::run(&home.named(cluster.unwrap_or(FIRST_NAME))?, kind, name))
+        let layout = home.named(cluster.unwrap_or(FIRST_NAME))?;
+        let operations = Box::new(Operations::new(directory.to_owned(), self.libraries));
+        Ok(daemons::run(&layout, kind, name, api_server::daemon(home, operations)))
     }
 }
 

@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Monitor", &["status", "logs", "events", "jobs"]),
     ("Instances and storage", &["reader", "failover", "storage"]),
+    ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts", &["host", "join", "metadata", "ca"]),
     (
         "Clusters and recovery",
@@ -37,7 +38,7 @@ Start with `borealis up`. It creates a cluster in one directory, starts six stor
 connect to. `borealis status` shows the cluster's health, and `borealis down` stops it and keeps the data.
 `borealis COMMAND --help` describes a command.
 
-Daemons are named storage-1, instance-1, reader-1 and so on, control, proxy and backup; `writer` is the instance in that role.
+Daemons are named storage-1, instance-1, reader-1 and so on, control, proxy, backup and api; `writer` is the instance in that role.
 PostgreSQL's settings are in DIR/postgresql.conf, or in BOREALIS_PG_<SETTING> in the environment of `up`, for example
 BOREALIS_PG_SHARED_BUFFERS=1GB. Its programs are in /usr/lib/postgresql/15/bin, or in BOREALIS_POSTGRESQL_BIN.
 MariaDB's settings (`up --engine mariadb`) are in DIR/mariadb.cnf, or in BOREALIS_MARIADB_<SETTING>.

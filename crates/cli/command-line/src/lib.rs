@@ -98,6 +98,21 @@ enum Command {
         #[arg(default_value = "cluster")]
         endpoint: String,
     },
+    /// Print a link that signs a browser in to the web console.
+    #[command(after_help = command::api::CONSOLE_HELP)]
+    Console(command::api::KeyArgument),
+    /// Point aws-cli, boto3 and Terraform at this host.
+    #[command(after_help = command::api::HELP)]
+    Api {
+        #[command(subcommand)]
+        what: command::api::ApiCommand,
+    },
+    /// List, add or revoke the access keys of the API and the console.
+    #[command(after_help = command::key::HELP)]
+    Key {
+        #[command(subcommand)]
+        what: command::key::KeyCommand,
+    },
     /// Reset the administrator's password.
     Password {
         #[command(subcommand)]
@@ -255,6 +270,9 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Reload => command::restart::reload(&session),
         Command::Upgrade => command::upgrade::run(&session),
         Command::ConnectionString { endpoint } => command::connection_string::run(&session, endpoint),
+        Command::Console(key) => command::api::console(&session, key),
+        Command::Api { what } => command::api::run(&session, what),
+        Command::Key { what } => command::key::run(&session, what),
         Command::Password { what } => command::password::run(&session, what),
         Command::Kill(daemon) => command::daemon::kill(&session, daemon),
         Command::Stop(daemon) => command::daemon::stop(&session, daemon),

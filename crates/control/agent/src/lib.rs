@@ -154,6 +154,7 @@ impl Agent {
         };
         if layout.is_home() {
             agent.add(Kind::Control, "control");
+            agent.add(Kind::Api, cluster_config::api::NAME);
             agent.choose_metrics_address("agent");
         }
         if let Some(hosts) = &agent.hosts {

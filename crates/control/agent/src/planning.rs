@@ -238,6 +238,7 @@ pub(crate) fn daemon_kind(kind: Kind) -> DaemonKind {
         Kind::Instance => DaemonKind::Instance,
         Kind::Proxy => DaemonKind::Proxy,
         Kind::Backup => DaemonKind::Backup,
+        Kind::Api => DaemonKind::Api,
         Kind::Gateway => DaemonKind::Gateway,
     }
 }

@@ -11,6 +11,7 @@ use crate::layout::Layout;
 use crate::setup::configuration;
 
 const NAME: &str = "agent";
+const USUAL_REGION: &str = "us-east-1";
 
 /// The agent's settings, for all clusters of the directory.
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,6 +22,9 @@ pub struct AgentConfig {
     /// The format of the logs. Each daemon reads it when it starts.
     #[serde(skip_serializing_if = "is_default")]
     pub log_format: LogFormat,
+    /// The region in the API's ARNs. It is here because all hosts share this file.
+    #[serde(skip_serializing_if = "is_usual_region")]
+    pub api_region: String,
 }
 
 impl Default for AgentConfig {
@@ -28,6 +32,7 @@ impl Default for AgentConfig {
         AgentConfig {
             failure_timeout_seconds: NonZeroU64::new(2),
             log_format: LogFormat::default(),
+            api_region: USUAL_REGION.to_owned(),
         }
     }
 }
@@ -54,4 +59,8 @@ impl AgentConfig {
 
 fn is_default(format: &LogFormat) -> bool {
     *format == LogFormat::default()
+}
+
+fn is_usual_region(region: &str) -> bool {
+    region == USUAL_REGION
 }

@@ -30,11 +30,15 @@ pub enum Kind {
     Backup,
     /// The gateway, through which other hosts reach this one.
     Gateway,
+    /// The API process, which serves the AWS APIs and the console.
+    Api,
 }
 
 impl Kind {
-    /// The writer stops first, so that it can ship its log. The daemons that the others need stop last.
-    pub const IN_ORDER_OF_STOPPING: [Kind; 7] = [
+    /// The API stops first, so that it requests nothing more, and then the writer, so that it can ship its log. The
+    /// daemons that the others need stop last.
+    pub const IN_ORDER_OF_STOPPING: [Kind; 8] = [
+        Kind::Api,
         Kind::Instance,
         Kind::Proxy,
         Kind::Backup,
@@ -107,7 +111,7 @@ pub fn state(listed: Option<&Listed>, reported: Option<State>) -> State {
 
 /// Whether the daemon of this name belongs to the host rather than to one cluster.
 pub fn serves_all_clusters(name: &str) -> bool {
-    ["control", "etcd", "gateway"].contains(&name) || name.starts_with("storage-")
+    ["api", "control", "etcd", "gateway"].contains(&name) || name.starts_with("storage-")
 }
 
 /// Asks the agent for the daemons of a cluster, including those of the host. It fails if the agent is not running.

@@ -1,7 +1,9 @@
 //! A cluster's directory: its layout, its configuration, and how its daemons are reached.
 
+pub mod access_keys;
 pub mod agent_protocol;
 pub mod agent_settings;
+pub mod api;
 pub mod authority;
 pub mod backup;
 pub mod broadcast;

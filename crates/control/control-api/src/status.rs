@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
 use crate::membership::ListedHost;
-pub use daemons::{Agent, Cache, Control, Instance, Proxy, Role, Scrub, Storage};
+pub use daemons::{Agent, Api, Cache, Control, Instance, Proxy, Role, Scrub, Storage};
 pub use volume::{Quorum, Quorums, SegmentKinds, SegmentMove, Volume};
 
 operations! {
@@ -65,6 +65,8 @@ pub struct Status {
     pub control: Control,
     /// The cluster's proxy.
     pub proxy: Option<Proxy>,
+    /// The host's API process.
+    pub api: Api,
     /// The host's agent.
     pub agent: Agent,
     /// All clusters of the host.

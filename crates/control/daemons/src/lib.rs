@@ -6,7 +6,9 @@ pub mod members;
 mod peer_proxies;
 mod statuses;
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
@@ -25,8 +27,11 @@ use cluster_config::setup::configuration;
 /// Exit code of an instance that another one has replaced: nobody shall start it again.
 pub const REPLACED: u8 = 3;
 
+/// Starts the API process, given the address for its metrics. The caller provides it, because the API depends on this crate.
+pub type ServeApi = Box<dyn FnOnce(Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Result<Infallible>>>>>;
+
 /// Runs a daemon to its end.
-pub fn run(layout: &Layout, kind: Kind, name: &str) -> ExitCode {
+pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> ExitCode {
     leave_session();
     if let Err(error) = telemetry::log_to(&layout.log_file(name)) {
         eprintln!("error: {}: {error}", layout.log_file(name).display());
@@ -40,7 +45,7 @@ pub fn run(layout: &Layout, kind: Kind, name: &str) -> ExitCode {
         eprintln!("error: {error:#}");
         return ExitCode::FAILURE;
     }
-    match serve(layout, kind, name) {
+    match serve(layout, kind, name, serve_api) {
         Ok(code) => code,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -114,12 +119,12 @@ async fn apart<T: 'static>(daemon: impl Future<Output = T> + 'static) -> T {
     }
 }
 
-fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
+fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result<ExitCode> {
     // One thread: a server must be started from the main one, and the work of each daemon's network is small.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
     let served = local.block_on(&runtime, async {
-        let stop = stop_signal()?;
+        let mut stop = stop_signal()?;
         let cluster = Cluster::load(layout)?;
         let metrics = metrics_address(&cluster, name)?;
         match kind {
@@ -163,6 +168,11 @@ fn serve(layout: &Layout, kind: Kind, name: &str) -> Result<ExitCode> {
                 tokio::task::spawn_local(peer_proxies::keep_clients(layout.clone()));
                 gateway::run(layout, metrics, stop).await?;
             }
+            // Its work is recorded in the metadata store, and the next process resumes it.
+            Kind::Api => tokio::select! {
+                Err(error) = serve_api(metrics) => return Err(error),
+                changed = stop.changed() => changed?,
+            },
             Kind::Backup => backup_service::daemon::run(layout, metrics, stop).await?,
             Kind::Instance => {
                 let config = configuration::of_instance(layout, &cluster, name)?;

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask_host};
-use cluster_config::daemon;
 use cluster_config::desired::settings;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry};
 use cluster_config::probe::{self, ProbeError};
+use cluster_config::{api, daemon};
 use compute::status::InstanceStatus;
 use control_api::instances::State;
 use control_api::membership::ListedHost;
 use control_api::status::{
-    Agent, Control, Endpoints, GetHealth, GetStatus, Health, Proxy, Quorum, Quorums, Role, SegmentKinds, SegmentMove,
-    Status, StatusRequest, Volume,
+    Agent, Api, Control, Endpoints, GetHealth, GetStatus, Health, Proxy, Quorum, Quorums, Role, SegmentKinds,
+    SegmentMove, Status, StatusRequest, Volume,
 };
 use control_api::{Error, ErrorCode};
 use metadata_store::ControlError;
@@ -154,6 +154,7 @@ async fn collect(survey: &Survey) -> Result<Status> {
         network: layout.network()?.describe(),
         control,
         proxy: cluster.filter(|_| has_proxy).map(|cluster| proxy(survey, cluster)),
+        api: api(survey)?,
         agent: Agent {
             running: survey.observed.agent_error.is_none(),
             probe_error: survey.observed.agent_fault().map(|error| error.message.clone()),
@@ -281,4 +282,14 @@ fn proxy(survey: &Survey, cluster: &Cluster) -> Proxy {
         pid: survey.pid("proxy"),
         metrics: cluster.metrics.get("proxy").cloned(),
     }
+}
+
+fn api(survey: &Survey) -> Result<Api> {
+    let url = api::url(&survey.layout)?;
+    Ok(Api {
+        state: daemon::state(survey.daemon(api::NAME), url.is_some().then_some(State::Available)),
+        pid: survey.pid(api::NAME),
+        url,
+        metrics: survey.host.metrics.get(api::NAME).cloned(),
+    })
 }

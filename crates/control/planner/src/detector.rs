@@ -73,7 +73,7 @@ pub fn is_watched(desired: &Desired, name: &str) -> bool {
 pub fn timeout_for(kind: DaemonKind, configured: Duration) -> Option<Duration> {
     match kind {
         DaemonKind::Instance => Some(configured),
-        DaemonKind::Control | DaemonKind::Proxy | DaemonKind::Backup | DaemonKind::Gateway => {
+        DaemonKind::Control | DaemonKind::Proxy | DaemonKind::Backup | DaemonKind::Gateway | DaemonKind::Api => {
             Some(configured.saturating_mul(NO_STANDBY_FACTOR))
         }
         // The quorum tolerates a silent node, and `--replace-after` decides when its segments are rebuilt.

@@ -27,9 +27,12 @@ pub fn precondition(desired: &Desired, observed: &Observed, name: &str) -> Optio
     match desired.daemons.get(name)?.kind {
         DaemonKind::Instance => Some(Precondition::WriteQuorum),
         DaemonKind::Storage if may_be_alive => Some(Precondition::WriteQuorumsWithoutNode),
-        DaemonKind::Storage | DaemonKind::Control | DaemonKind::Proxy | DaemonKind::Backup | DaemonKind::Gateway => {
-            None
-        }
+        DaemonKind::Storage
+        | DaemonKind::Control
+        | DaemonKind::Proxy
+        | DaemonKind::Backup
+        | DaemonKind::Gateway
+        | DaemonKind::Api => None,
     }
 }
 

@@ -58,6 +58,8 @@ pub enum DaemonKind {
     Backup,
     /// The gateway, through which other hosts reach this one.
     Gateway,
+    /// The API process.
+    Api,
 }
 
 /// Counts the plans that have changed an assignment.

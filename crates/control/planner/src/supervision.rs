@@ -53,7 +53,7 @@ pub fn follow_named_writer(assigned: &Assigned, named: &str) -> Option<Plan> {
 
 fn is_wanted(mode: Mode, assigned: &Assigned, name: &str, kind: DaemonKind) -> bool {
     match kind {
-        DaemonKind::Control | DaemonKind::Storage | DaemonKind::Gateway => mode != Mode::ShuttingDown,
+        DaemonKind::Control | DaemonKind::Storage | DaemonKind::Gateway | DaemonKind::Api => mode != Mode::ShuttingDown,
         DaemonKind::Backup => matches!(mode, Mode::Serving | Mode::Stopped),
         DaemonKind::Instance if assigned.is_writer(name) => {
             matches!(mode, Mode::Serving | Mode::Stopped | Mode::Initializing) && !assigned.is_writer_held

@@ -58,6 +58,7 @@ pub enum Role {
     Writer,
     Backup,
     Proxy,
+    Api,
 }
 
 /// Whether a daemon works.

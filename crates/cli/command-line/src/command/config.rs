@@ -96,6 +96,10 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
             "json" => LogFormat::Json,
             _ => return Err("text or json".to_owned()),
         }),
+        SettingKey::ApiPort if text.trim().eq_ignore_ascii_case("auto") => Setting::ApiPort(None),
+        SettingKey::ApiPort => Setting::ApiPort(Some(text.trim().parse().map_err(|_| "a port, or auto")?)),
+        SettingKey::ApiRemote => Setting::ApiRemote(values::on_or_off(text)?),
+        SettingKey::ApiRegion => Setting::ApiRegion(text.trim().to_lowercase()),
         SettingKey::Listen => Setting::Listen(list()),
         SettingKey::Advertise => Setting::Advertise(list()),
         SettingKey::Allow => Setting::Allow(list()),
@@ -120,6 +124,7 @@ fn shown(setting: &Setting) -> String {
             &[(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")],
         ),
         Setting::Rebalancing(is_on)
+        | Setting::ApiRemote(is_on)
         | Setting::RequireTls(is_on)
         | Setting::Pooling(is_on)
         | Setting::ReaderFallback(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
@@ -127,6 +132,8 @@ fn shown(setting: &Setting) -> String {
             true => "none".to_owned(),
             false => items.join(","),
         },
+        Setting::ApiPort(port) => port.map_or("auto".to_owned(), |port| port.to_string()),
+        Setting::ApiRegion(region) => region.clone(),
         Setting::LogFormat(format) => word(format),
         Setting::MaxClientConnections(count) => count.to_string(),
     }
@@ -153,6 +160,7 @@ fn when(session: &Session, activation: Activation) -> String {
         Activation::Immediately => "immediately".to_owned(),
         Activation::InstanceRestart => format!("after `borealis restart{cluster}`"),
         Activation::ProxyRestart => format!("after `borealis restart proxy{cluster}`"),
+        Activation::ApiRestart => "after `borealis restart api`".to_owned(),
         Activation::NextStart => "when `borealis up` next starts the cluster".to_owned(),
     }
 }

@@ -1,5 +1,6 @@
 //! The commands: each module has the arguments, the help and the text output of one.
 
+pub mod api;
 pub mod backtrack;
 pub mod backup;
 pub mod ca;
@@ -14,6 +15,7 @@ pub mod endpoint;
 pub mod events;
 pub mod host;
 pub mod join;
+pub mod key;
 pub mod log;
 pub mod logs;
 pub mod metadata;

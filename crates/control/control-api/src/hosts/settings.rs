@@ -70,6 +70,12 @@ settings! {
     "allow" Allow(Vec<String>), Host, NextStart;
     /// Require TLS of remote clients.
     "require-tls" RequireTls(bool), Host, NextStart;
+    /// The port of the API and the console, or auto.
+    "api-port" ApiPort(Option<u16>), Host, ApiRestart;
+    /// Serve the API and the console on the endpoints' addresses, to the allowed networks.
+    "api-remote" ApiRemote(bool), Host, ApiRestart;
+    /// The region in the API's ARNs and zone names.
+    "api-region" ApiRegion(String), Host, ApiRestart;
     /// How far back clones and backtracks can go.
     "retention" Retention(u64), Cluster, Immediately;
     /// The disk space for each instance's page cache, in addition to its memory.
@@ -115,6 +121,8 @@ pub enum Activation {
     InstanceRestart,
     /// When the proxy restarts.
     ProxyRestart,
+    /// When the API process restarts.
+    ApiRestart,
     /// When the stopped directory is started.
     NextStart,
 }

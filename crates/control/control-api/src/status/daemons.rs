@@ -177,6 +177,19 @@ pub struct Control {
     pub metrics: Option<String>,
 }
 
+/// The API process, which serves the AWS APIs and the console.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct Api {
+    /// Its state.
+    pub state: State,
+    /// Its process.
+    pub pid: Option<u32>,
+    /// Where it listens.
+    pub url: Option<String>,
+    /// Where it serves its own metrics.
+    pub metrics: Option<String>,
+}
+
 /// The proxy, which serves the endpoints.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub struct Proxy {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use cluster_config::agent_protocol::{AgentRequest, ask, ask_host};
 use cluster_config::agent_settings::AgentConfig;
+use cluster_config::api::ApiConfig;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
@@ -161,6 +162,17 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
                 "{key}: from 1 to {CLIENT_CONNECTIONS_MAX}"
             );
         }
+        Setting::ApiPort(Some(port)) => require!(port != 0, InvalidArgument, "{key}: from 1 to 65535, or auto"),
+        Setting::ApiRegion(ref region) => {
+            let is_plain = region
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+            require!(
+                is_plain && (2..=32).contains(&region.len()),
+                InvalidArgument,
+                "{key}: a name such as eu-west-1"
+            );
+        }
         Setting::Pooling(false) => engine.require(Feature::ConnectionPooling)?,
         Setting::ReaderFallback(false) => engine.require(Feature::Readers)?,
         _ => drop(network::with_setting(Network::default(), setting)?),
@@ -176,6 +188,9 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
             agent.failure_timeout_seconds = seconds.and_then(NonZeroU64::new);
         }),
         Setting::LogFormat(format) => AgentConfig::update(&home, |agent| agent.log_format = format),
+        Setting::ApiRegion(ref region) => AgentConfig::update(&home, |agent| agent.api_region.clone_from(region)),
+        Setting::ApiPort(port) => ApiConfig::update(&home, |api| api.port = port),
+        Setting::ApiRemote(is_on) => ApiConfig::update(&home, |api| api.remote = is_on),
         Setting::ReplaceAfter(seconds) => {
             setup::configure_control(&home, |control| control.replace_after_seconds = seconds)
         }
@@ -204,6 +219,7 @@ pub(super) fn is_of_control(setting: &Setting) -> bool {
 /// The places in which settings are stored.
 struct Stored {
     agent: AgentConfig,
+    api: ApiConfig,
     control: ControlConfig,
     network: Network,
     proxy: ProxyConfig,
@@ -215,6 +231,7 @@ impl Stored {
     fn defaults() -> Result<Stored> {
         Ok(Stored {
             agent: AgentConfig::default(),
+            api: ApiConfig::default(),
             control: ControlConfig::default(),
             network: Network::default(),
             proxy: serde_json::from_str("{}")?,
@@ -227,7 +244,10 @@ impl Stored {
     fn load(layout: &Layout, cluster: &Cluster, key: SettingKey) -> Result<Stored> {
         let (home, mut stored) = (layout.home(), Stored::defaults()?);
         match key {
-            SettingKey::FailureTimeout | SettingKey::LogFormat => stored.agent = AgentConfig::load(&home)?,
+            SettingKey::ApiPort | SettingKey::ApiRemote => stored.api = ApiConfig::load(&home)?,
+            SettingKey::ApiRegion | SettingKey::FailureTimeout | SettingKey::LogFormat => {
+                stored.agent = AgentConfig::load(&home)?
+            }
             SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
                 stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
             }
@@ -254,6 +274,9 @@ impl Stored {
             SettingKey::ReplaceAfter => Setting::ReplaceAfter(self.control.replace_after_seconds),
             SettingKey::Rebalancing => Setting::Rebalancing(self.control.heat.is_some()),
             SettingKey::LogFormat => Setting::LogFormat(self.agent.log_format),
+            SettingKey::ApiPort => Setting::ApiPort(self.api.port),
+            SettingKey::ApiRemote => Setting::ApiRemote(self.api.remote),
+            SettingKey::ApiRegion => Setting::ApiRegion(self.agent.api_region.clone()),
             SettingKey::Listen => Setting::Listen(self.network.listen.iter().map(ToString::to_string).collect()),
             SettingKey::Advertise => Setting::Advertise(self.network.advertise.clone()),
             SettingKey::Allow => Setting::Allow(self.network.allow.iter().map(ToString::to_string).collect()),

@@ -11,7 +11,7 @@ use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::maintenance::{self, Request};
 use cluster_config::setup::configuration;
-use cluster_config::{probe, validation};
+use cluster_config::{api, probe, validation};
 use compute::status::InstanceState;
 use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons, Restarted};
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
@@ -146,6 +146,7 @@ pub(crate) fn kind_of(cluster: &Cluster, name: &str) -> Kind {
         "control" => Kind::Control,
         "etcd" => Kind::Etcd,
         "proxy" => Kind::Proxy,
+        api::NAME => Kind::Api,
         "gateway" => Kind::Gateway,
         backup_service::NAME => Kind::Backup,
         _ if cluster.instances.iter().any(|instance| instance.name == name) => Kind::Instance,
@@ -195,6 +196,7 @@ fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str
         Kind::Gateway => layout.network().map(drop),
         Kind::Backup => backup_service::config::require(layout).map(drop),
         Kind::Storage => configuration::of_storage(layout, cluster, name).map(drop),
+        Kind::Api => api::ApiConfig::load(layout).map(drop),
         Kind::Etcd => Ok(()),
         Kind::Control => configuration::of_control(layout, cluster).map(drop),
     }
@@ -238,6 +240,7 @@ pub(crate) async fn is_ready(layout: &Layout, kind: Kind, name: &str) -> Result<
             status.is_ok()
         }
         Kind::Proxy => std::net::TcpStream::connect(("127.0.0.1", Cluster::load(layout)?.port)).is_ok(),
+        Kind::Api => api::url(layout)?.is_some(),
         Kind::Etcd => cluster_config::metadata::files(layout).is_member_ready().await,
         Kind::Control => layout.control().storage().await.is_ok(),
         Kind::Gateway => cluster_config::links::is_gateway_listening(layout)?,

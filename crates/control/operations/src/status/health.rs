@@ -59,6 +59,10 @@ fn outages(status: &Status) -> Vec<String> {
 /// What reduces redundancy or needs attention, while commits may still succeed.
 fn impairments(status: &Status) -> Vec<String> {
     let (mut reasons, volume) = (host_problems(status), status.volume.as_ref());
+    // An operator may stop the API process for good, but without it no alarm is evaluated.
+    if matches!(status.api.state, State::Failed | State::Unresponsive) {
+        reasons.extend(state_problem("the API process", status.api.state, None));
+    }
     // One reason stands for all daemons of a host that is unreachable or was removed.
     let is_present = |name: &Option<String>| {
         name.iter().all(|name| {

@@ -30,6 +30,7 @@ pub(super) fn of(status: &Status) -> String {
     out.extend(probe_errors(status));
     out.extend(status.settings_differences.iter().map(|line| format!("{line}\n")));
     out.extend(status.endpoints.iter().map(endpoints));
+    out.extend(status.api.url.iter().map(|url| format!("API and console: {url}\n")));
     out.extend(status.network.summary().map(|line| line + "\n"));
     out
 }

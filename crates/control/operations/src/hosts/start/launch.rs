@@ -173,7 +173,11 @@ fn check_daemons(home: &Layout, awaited: &str, failing_since: &mut Option<Instan
     let daemons = daemon::list(home)?;
     require!(!daemons.iter().any(|daemon| daemon.stopped && daemon.name == awaited), InvalidState,
         "{awaited} was stopped and stays down"; "`borealis start {awaited}` starts it");
-    match daemons.iter().find(|daemon| daemon.failing) {
+    // A cluster serves without the API.
+    match daemons
+        .iter()
+        .find(|daemon| daemon.failing && daemon.name != cluster_config::api::NAME)
+    {
         Some(Listed { name, .. }) if FAILING_TIMEOUT < failing_since.get_or_insert_with(Instant::now).elapsed() => {
             return Err(with_log(home, name, ErrorCode::Unavailable, &format!("{name} keeps failing")).into());
         }

@@ -176,8 +176,9 @@ fn role_of(layout: &Layout, cluster: &Cluster, listed: &Listed) -> Option<Role> 
             .map(|_| Role::Writer)?,
         Kind::Backup => Role::Backup,
         Kind::Proxy => Role::Proxy,
+        Kind::Api => Role::Api,
     };
-    let is_of_host = role <= Role::Storage;
+    let is_of_host = role <= Role::Storage || role == Role::Api;
     let is_wanted = listed.pid.is_some() || (!listed.stopped && (is_of_host || cluster.serves()));
     (is_wanted && (layout.is_home() || !is_of_host)).then_some(role)
 }

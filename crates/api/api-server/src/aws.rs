@@ -1,0 +1,150 @@
+//! Authenticates a request to an AWS API, and runs its action. The scope of the signature names the service.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use api_service::{Access, Call, Host, errors};
+use aws_protocol::signature::Claim;
+use aws_protocol::{ApiError, Encoding, HttpRequest, HttpResponse, Input, Invocation, Result, model};
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Redirect, Response};
+use cluster_config::access_keys::{self, AccessKey};
+use cluster_config::identity;
+use control_api::time::Time;
+use tokio::runtime::Handle;
+
+use crate::config::BODY_BYTES_MAX;
+use crate::services::{self, Service};
+use crate::{body, metrics};
+
+/// One request whose headers have arrived.
+struct Exchange<'a> {
+    host: &'a Arc<Host>,
+    request: HttpRequest<'a>,
+    /// `None` if the request is not signed for a service that Borealis has.
+    service: Option<&'static Service>,
+    encoding: Encoding,
+    id: String,
+}
+
+pub(crate) async fn respond(State(host): State<Arc<Host>>, request: Request) -> Response {
+    if request.method() == Method::GET && request.uri() == "/" {
+        return Redirect::to("/console/").into_response();
+    }
+    let (began, (head, body)) = (Instant::now(), request.into_parts());
+    let answered = tokio::task::spawn_blocking(move || answer(&host, &head, body)).await;
+    metrics::REQUEST_SECONDS.observe_duration(began.elapsed());
+    answered.map_err(anyhow::Error::from).flatten().unwrap_or_else(|error| {
+        tracing::error!("request.failed: {error:#}");
+        StatusCode::INTERNAL_SERVER_ERROR.into_response()
+    })
+}
+
+fn answer(host: &Arc<Host>, head: &Parts, body: Body) -> anyhow::Result<Response> {
+    let headers = head.headers.iter();
+    let headers = Vec::from_iter(headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))));
+    let request = HttpRequest {
+        method: head.method.as_str(),
+        path: head.uri.path(),
+        query: head.uri.query().unwrap_or_default(),
+        headers: &headers,
+        body: &[],
+    };
+    let claim = Claim::of(&request);
+    let is_claimed = |service: &&Service| {
+        claim
+            .as_ref()
+            .is_ok_and(|claim| claim.service == service.model.signing_name)
+    };
+    let service = services::ALL.iter().find(is_claimed);
+    let encoding = Encoding::of(service.map_or(&model::RDS, |service| service.model), &request);
+    let exchange = Exchange {
+        host,
+        request,
+        service,
+        encoding,
+        id: identity::new_id()?,
+    };
+    let result = exchange
+        .authenticate(claim, body)
+        .and_then(|(key, body)| exchange.run(&key, &body));
+    let HttpResponse { status, headers, body } = result.unwrap_or_else(|error| exchange.refusal(&error));
+    let response = headers
+        .into_iter()
+        .fold(Response::builder(), |response, (name, value)| {
+            response.header(name, value)
+        });
+    Ok(response.status(status).body(body.into())?)
+}
+
+impl Exchange<'_> {
+    /// Returns the key and the body that it has signed. A body is buffered only for a key that exists.
+    fn authenticate(&self, claim: Result<Claim<'_>>, body: Body) -> Result<(AccessKey, Vec<u8>)> {
+        let identified = claim.and_then(|claim| {
+            let key = access_keys::find(&self.host.home, claim.key_id).map_err(errors::for_client)?;
+            let unknown = || ApiError::new("InvalidClientTokenId", "The access key does not exist, or was revoked.");
+            Ok((claim, key.ok_or_else(unknown)?))
+        });
+        let bytes_max = if identified.is_ok() { BODY_BYTES_MAX } else { 0 };
+        let body = Handle::current().block_on(body::read(body, bytes_max));
+        let ((claim, key), body) = (identified?, body?);
+        claim.verify(
+            &HttpRequest {
+                body: &body,
+                ..self.request
+            },
+            &key.secret,
+            Time::now().0,
+        )?;
+        Ok((key, body))
+    }
+
+    fn run(&self, key: &AccessKey, body: &[u8]) -> Result<HttpResponse> {
+        let service = self.service.ok_or_else(|| {
+            let names = Vec::from_iter(services::ALL.iter().map(|service| service.model.name)).join(", ");
+            ApiError::new(
+                "UnsupportedOperation",
+                format!("Borealis offers only these services: {names}."),
+            )
+        })?;
+        let Invocation { operation, input } = self.encoding.decode(&HttpRequest { body, ..self.request })?;
+        let action = service.action(operation.name);
+        let result = action.run(&Call {
+            host: self.host,
+            key_name: &key.name,
+            access: if key.is_read_only { Access::Read } else { Access::Write },
+            input: Input(&input),
+        });
+        // The statements of the Data API would displace everything else in the log.
+        if action.access == Access::Write && service.model.name != model::RDS_DATA.name {
+            let outcome = result.as_ref().map_or_else(|error| error.code, |_| "ok");
+            tracing::info!(
+                action = action.name,
+                key = key.name,
+                outcome,
+                request = self.id,
+                "request.done"
+            );
+        }
+        self.encoding.result(operation, result?, &self.id)
+    }
+
+    fn refusal(&self, error: &ApiError) -> HttpResponse {
+        let response = self.encoding.error(error, &self.id);
+        if response.status == StatusCode::FORBIDDEN {
+            metrics::DENIED.increment();
+        } else if 500 <= response.status {
+            metrics::FAILED.increment();
+            tracing::warn!(
+                code = error.code,
+                error = error.message,
+                request = self.id,
+                "request.failed"
+            );
+        }
+        response
+    }
+}

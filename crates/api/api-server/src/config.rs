@@ -1,0 +1,21 @@
+//! The limits of the API process.
+
+use std::time::Duration;
+
+/// Open connections. More wait in the listener's backlog.
+pub const CONNECTIONS_MAX: usize = 256;
+/// How long a TLS handshake may take.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a connection may wait for the headers of its next request, and then for the body.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause after `accept` has failed, usually for a lack of file descriptors.
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The request line and the headers.
+pub(crate) const HEAD_BYTES_MAX: usize = 32 << 10;
+/// The body of a request to an AWS API. It is the limit of AWS's Data API.
+pub const BODY_BYTES_MAX: usize = 4 << 20;
+/// The body of a request from the console.
+pub(crate) const CONSOLE_BODY_BYTES_MAX: usize = 64 << 10;
+/// A refused body is read and discarded up to this size, because most clients read no response while they are sending.
+pub(crate) const DISCARDED_BYTES_MAX: usize = 32 << 20;

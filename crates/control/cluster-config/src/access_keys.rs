@@ -1,0 +1,129 @@
+//! The access keys of the API, and the tokens that sign a browser in to the console.
+//!
+//! Invariants:
+//! - Nothing is cached here, so a revocation applies to the next request on every host.
+//! - A sign-in token works once, and the store holds only its hash.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use control_api::time::Time;
+use metadata_store::Transaction;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::layout::Layout;
+use crate::records;
+use crate::setup::random_hex;
+
+/// The access keys of one directory.
+pub const KEYS_MAX: usize = 100;
+/// How long a sign-in link works.
+pub const SIGN_IN_LIFETIME: Duration = Duration::from_secs(600);
+
+const KEYS: &str = "access/keys";
+const SIGN_INS: &str = "access/sign-ins/";
+
+/// An access key. It is not `Debug`, because it holds its secret.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct AccessKey {
+    /// The ID that signatures carry.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// A signature can be verified only with the secret itself, so a hash would not do.
+    pub secret: String,
+    /// It may only read descriptions and metrics.
+    pub is_read_only: bool,
+    /// When it was added.
+    pub created_at: Time,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SignIn {
+    key_id: String,
+    expires_at: Time,
+}
+
+impl AccessKey {
+    /// A key with a random ID and secret, which have the lengths of AWS's.
+    pub fn generate(name: &str, is_read_only: bool) -> Result<AccessKey> {
+        Ok(AccessKey {
+            id: format!("BKIA{}", random_hex(8)?.to_uppercase()),
+            name: name.to_owned(),
+            secret: random_hex(20)?,
+            is_read_only,
+            created_at: Time::now(),
+        })
+    }
+
+    /// Hashes are compared, so that the time of the comparison reveals nothing about the secret.
+    pub fn has_secret(&self, secret: &str) -> bool {
+        Sha256::digest(secret) == Sha256::digest(&self.secret)
+    }
+}
+
+/// All keys, oldest first.
+pub fn list(home: &Layout) -> Result<Vec<AccessKey>> {
+    Ok(records::get(&home.store()?, KEYS)?.unwrap_or_default().0)
+}
+
+/// The key with this ID.
+pub fn find(home: &Layout, id: &str) -> Result<Option<AccessKey>> {
+    Ok(list(home)?.into_iter().find(|key| key.id == id))
+}
+
+/// Changes the list of keys. `change` is repeated if another process has changed the list meanwhile.
+pub fn update<T>(home: &Layout, change: impl Fn(&mut Vec<AccessKey>) -> Result<T>) -> Result<T> {
+    let store = home.store()?;
+    loop {
+        let (mut keys, revision) = records::get(&store, KEYS)?.unwrap_or_default();
+        let result = change(&mut keys)?;
+        let mut transaction = Transaction::default();
+        transaction.expect.push((KEYS.to_owned(), revision));
+        transaction.put.push((KEYS.to_owned(), serde_json::to_string(&keys)?));
+        if records::try_commit(&store, &transaction)?.is_some() {
+            return Ok(result);
+        }
+    }
+}
+
+/// Returns a new sign-in token for a key and the time of its expiry, and deletes the tokens that have expired.
+pub fn create_sign_in(home: &Layout, key: &AccessKey) -> Result<(String, Time)> {
+    let (store, now) = (home.store()?, Time::now());
+    let mut expired = Vec::new();
+    for entry in records::read(&store, SIGN_INS)? {
+        if records::parse::<SignIn>(&entry)?.expires_at < now {
+            expired.push(entry.key);
+        }
+    }
+    records::delete(&store, &expired)?;
+    let (token, key_id, expires_at) = (random_hex(20)?, key.id.clone(), Time(now.0 + SIGN_IN_LIFETIME));
+    let mut transaction = Transaction::default();
+    transaction.put.push((
+        record_of(&token),
+        serde_json::to_string(&SignIn { key_id, expires_at })?,
+    ));
+    records::commit(&store, &transaction)?;
+    Ok((token, expires_at))
+}
+
+/// Consumes a sign-in token. Returns `None` if it is unknown, used or expired, or if its key was revoked.
+pub fn redeem(home: &Layout, token: &str) -> Result<Option<AccessKey>> {
+    let (store, name) = (home.store()?, record_of(token));
+    let Some((sign_in, revision)) = records::get::<SignIn>(&store, &name)? else {
+        return Ok(None);
+    };
+    let mut transaction = Transaction::default();
+    transaction.expect.push((name.clone(), revision));
+    transaction.delete.push(name);
+    if records::try_commit(&store, &transaction)?.is_none() || sign_in.expires_at < Time::now() {
+        return Ok(None);
+    }
+    find(home, &sign_in.key_id)
+}
+
+fn record_of(token: &str) -> String {
+    let hash: String = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{SIGN_INS}{hash}")
+}
