@@ -32,6 +32,14 @@ impl Location {
         }
     }
 
+    /// Whether `inner` is this store or a part of it.
+    pub fn contains(&self, inner: &Location) -> bool {
+        match self {
+            Location::Folder(folder) => inner.is_inside(folder),
+            Location::Bucket { .. } => format!("{inner}/").starts_with(&format!("{self}/")),
+        }
+    }
+
     /// Whether this is a folder in `directory`, possibly through symbolic links or `..`.
     pub fn is_inside(&self, directory: &Path) -> bool {
         matches!(self, Location::Folder(folder) if resolve(folder).starts_with(resolve(directory)))

@@ -105,6 +105,22 @@ pub fn require(layout: &Layout) -> Result<Config> {
     Ok(load(layout)?.ok_or_else(|| missing(layout))?)
 }
 
+/// The directory's clusters that have a backup.
+pub fn all(home: &Layout) -> Result<Vec<(Layout, BackupSettings)>> {
+    let mut backups = Vec::new();
+    for (layout, _) in home.clusters()?.into_iter().filter(|(_, cluster)| cluster.exists()) {
+        backups.extend(load(&layout)?.map(|config| (layout, config.settings)));
+    }
+    Ok(backups)
+}
+
+/// The directory's cluster that is backed up to this repository.
+pub fn writer_of(home: &Layout, repository: &Location) -> Result<Option<(Layout, BackupSettings)>> {
+    Ok(all(home)?
+        .into_iter()
+        .find(|(_, settings)| settings.location.is_same(repository)))
+}
+
 /// The error for a cluster that has no backup.
 pub fn missing(layout: &Layout) -> Error {
     error!(NotFound, "{} has no backup", layout.name(); "`borealis backup to URL` starts one")

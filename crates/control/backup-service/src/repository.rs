@@ -19,6 +19,9 @@ pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<
     if let Some(folder) = folder(layout, settings)?
         && !folder.try_exists().map_err(|error| cannot_create(folder, &error))?
     {
+        if is_local(layout, folder) {
+            return Ok(None);
+        }
         let parent = std::fs::metadata(folder.parent().unwrap_or(folder));
         return Ok(parent.map(|_| None).map_err(|error| cannot_create(folder, &error))?);
     }
@@ -32,7 +35,10 @@ pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<
 /// The caller must run as the user of the backup process.
 pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<String>> {
     if let Some(folder) = folder(layout, settings)?
-        && let Err(error) = DirBuilder::new().mode(0o700).create(folder)
+        && let Err(error) = DirBuilder::new()
+            .mode(0o700)
+            .recursive(is_local(layout, folder))
+            .create(folder)
         && error.kind() != ErrorKind::AlreadyExists
     {
         return Err(cannot_create(folder, &error).into());
@@ -42,6 +48,10 @@ pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<Stri
     let mut warnings = Vec::from_iter(refusal.map(|error| format!("expired objects will stay in the store: {error}")));
     if let Location::Folder(folder) = &settings.location {
         warnings.extend(shared_folder::require_shared(layout, folder)?);
+        warnings.extend(
+            is_local(layout, folder)
+                .then(|| "this backup would be lost together with the cluster's directory".to_owned()),
+        );
     }
     Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
 }
@@ -51,9 +61,16 @@ fn folder<'a>(layout: &Layout, settings: &'a BackupSettings) -> Result<Option<&'
     let Location::Folder(folder) = &settings.location else {
         return Ok(None);
     };
-    require!(!settings.location.is_inside(layout.home().directory()), InvalidArgument,
+    require!(is_local(layout, folder) || !settings.location.is_inside(layout.home().directory()), InvalidArgument,
         "{} would be lost together with the cluster", folder.display(); "name a folder on another disk");
     Ok(Some(folder))
+}
+
+/// Whether the repository is in the built-in default store, which is created on first use.
+fn is_local(layout: &Layout, folder: &Path) -> bool {
+    folder
+        .file_name()
+        .is_some_and(|name| folder == layout.backups_folder().join(name))
 }
 
 fn cannot_create(folder: &Path, error: &std::io::Error) -> Error {

@@ -64,7 +64,8 @@ impl VolumeRestore {
         ))
     }
 
-    fn engine(&self) -> Result<EngineName> {
+    /// The engine that wrote the backup.
+    pub fn engine(&self) -> Result<EngineName> {
         let engine = &self.plan.shape.engine;
         cluster_config::engine_name::engine_of(engine).with_context(|| {
             let (name, version) = (engine.name(), engine.major_version());

@@ -15,7 +15,7 @@ use object_store::Location;
 use super::random;
 
 /// Refuses a folder in which another host does not see a new file. Returns a warning if a host could not be asked.
-pub(super) fn require_shared(layout: &Layout, folder: &Path) -> Result<Option<String>> {
+pub fn require_shared(layout: &Layout, folder: &Path) -> Result<Option<String>> {
     let Some(hosts) = Hosts::load(layout)? else {
         return Ok(None);
     };

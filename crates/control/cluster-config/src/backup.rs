@@ -23,6 +23,11 @@ pub struct BackupSettings {
     pub backlog_bytes: u64,
 }
 
+/// The name of a cluster's repository in the default store. The id separates it from earlier clusters of the same name.
+pub fn repository_name(cluster: &str, id: &str) -> String {
+    format!("{cluster}-{id}")
+}
+
 /// How a restore reaches a backup repository. It holds secrets.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

@@ -192,6 +192,11 @@ impl Layout {
         self.home().secret_file("cluster")
     }
 
+    /// The default backup store of a single host, until the operator sets another.
+    pub fn backups_folder(&self) -> PathBuf {
+        self.home().directory.join("backups")
+    }
+
     /// A secret.
     pub fn secret_file(&self, name: &str) -> PathBuf {
         self.directory.join("secrets").join(name)

@@ -1,12 +1,14 @@
 //! Operations on backups, snapshots and exports.
 
 mod continuous;
+mod default_store;
 mod exports;
 mod report;
 mod snapshots;
 mod store;
 
 pub use continuous::*;
+pub use default_store::*;
 pub use exports::*;
 pub use report::*;
 pub use snapshots::*;
@@ -20,6 +22,12 @@ operations! {
         Change BackUpNow -> Backup;
         Change VerifyBackup -> Verification;
         Change DisableBackup -> BackupDisabled;
+        Query DescribeStores -> Stores;
+        Change SetDefaultStore -> Stores;
+        Change RememberStore -> Stores;
+        Change ForgetStore -> Stores;
+        Change BackUpToDefaultStore -> BackupConfigured;
+        Change PruneRepository -> RepositoryPruned;
         Query ListSnapshots -> Vec<Snapshot>;
         Change CreateSnapshot -> SnapshotChanged;
         Change RemoveSnapshot -> SnapshotChanged;

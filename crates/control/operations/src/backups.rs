@@ -1,6 +1,8 @@
 //! Operations on backups, snapshots and exports.
 
 mod continuous;
+mod default_store;
+mod pruning;
 mod psql;
 mod repository;
 mod snapshots;
@@ -24,6 +26,12 @@ pub(crate) fn dispatch(context: &Context<'_>, request: BackupRequest) -> Result<
         BackupRequest::BackUpNow(request) => context.change(*request),
         BackupRequest::VerifyBackup(request) => context.change(*request),
         BackupRequest::DisableBackup(request) => context.change(*request),
+        BackupRequest::DescribeStores(request) => context.query(*request),
+        BackupRequest::SetDefaultStore(request) => context.change(*request),
+        BackupRequest::RememberStore(request) => context.change(*request),
+        BackupRequest::ForgetStore(request) => context.change(*request),
+        BackupRequest::BackUpToDefaultStore(request) => context.change(*request),
+        BackupRequest::PruneRepository(request) => context.change(*request),
         BackupRequest::ListSnapshots(request) => context.query(*request),
         BackupRequest::CreateSnapshot(request) => context.change(*request),
         BackupRequest::RemoveSnapshot(request) => context.change(*request),

@@ -2,6 +2,7 @@
 
 mod environment;
 mod outages;
+mod remembered;
 mod resolution;
 #[cfg(test)]
 mod tests;
@@ -12,13 +13,14 @@ use anyhow::Result;
 use backup_service::{config, explain};
 use cluster_config::layout::Layout;
 pub(crate) use control_api::backups::RESOLVED_ACCESS;
-use control_api::backups::StoreOptions;
+use control_api::backups::{SourceKind, StoreOptions};
 use control_api::error;
 use object_store::{Access, Account, Location, Store};
 
 use crate::context::Context;
 use environment::Environment;
 pub(crate) use outages::{PATIENCE, report_outages};
+pub(crate) use remembered::Remembered;
 use resolution::Target;
 
 /// No daemon inherits these variables.
@@ -46,6 +48,13 @@ pub(crate) fn reach(
     location: Option<&Location>,
 ) -> Result<(Location, Access)> {
     let (location, target) = match location {
+        Some(bucket @ Location::Bucket { .. }) if options.credential_source == Some(SourceKind::Stored) => {
+            let stored = remembered::stored_access(context.home, bucket)?;
+            (
+                bucket.clone(),
+                Target::DefaultBackup(with_owners_rights(layout, stored)?),
+            )
+        }
         Some(location) => match config::load(layout)?.map(|config| config.settings) {
             Some(backup) if backup.location.is_same(location) => (
                 backup.location,
@@ -64,6 +73,22 @@ pub(crate) fn reach(
     let is_folder = matches!(location, Location::Folder(_));
     let access = resolve(context, options, if is_folder { &Target::Folder } else { &target })?;
     Ok((location, access))
+}
+
+/// The settings of a new default store. If it is remembered, omitted options keep their values.
+pub(crate) fn for_default_store(context: &Context<'_>, options: &StoreOptions, location: &Location) -> Result<Access> {
+    match Remembered::load(context.home)?.access(location) {
+        Some(stored)
+            if matches!(location, Location::Bucket { .. }) && options.credential_source != Some(SourceKind::Stored) =>
+        {
+            resolve(
+                context,
+                options,
+                &Target::NamedBackup(with_owners_rights(context.home, stored.clone())?),
+            )
+        }
+        _ => Ok(reach(context, context.home, options, Some(location))?.1),
+    }
 }
 
 /// The settings with which a share link is followed.

@@ -1,5 +1,6 @@
 //! `borealis backup`: the cluster's continuous backup.
 
+mod store;
 mod text;
 
 use std::process::ExitCode;
@@ -7,8 +8,8 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use control_api::backups::{
-    BACKLOG_BYTES_MIN, BackUpNow, BackupConfigured, ConfigureBackup, DescribeBackup, DisableBackup, EVERY_SECONDS_MAX,
-    KEEP_SECONDS_MAX, Verification, VerifyBackup,
+    BACKLOG_BYTES_MIN, BackUpNow, BackUpToDefaultStore, BackupConfigured, ConfigureBackup, DescribeBackup,
+    DisableBackup, EVERY_SECONDS_MAX, KEEP_SECONDS_MAX, PruneRepository, RepositoryPruned, Verification, VerifyBackup,
 };
 
 use super::stores::{self, AccessArguments};
@@ -28,6 +29,7 @@ Examples:
   borealis backup to s3://backups/shop --keep 7d
   borealis backup to s3://backups/shop --credential-source instance --sse kms
   borealis backup to file:///mnt/backups/shop
+  borealis backup on --keep 14d             use the default store
   borealis backup                           show the restorable times and any failures
   borealis backup verify
   borealis restore before --at 14:03:07";
@@ -44,6 +46,12 @@ enum BackupCommand {
     /// Start the continuous backup, or change its settings.
     #[command(after_help = HELP)]
     To(ToArguments),
+    /// Start the continuous backup in the default store, or change its retention period.
+    On {
+        /// The retention period for point-in-time restores, up to 35d [default: unchanged, or 7d]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| values::seconds_up_to(text, KEEP_SECONDS_MAX))]
+        keep: Option<u64>,
+    },
     /// Wait until everything that is committed by now is backed up.
     Now,
     /// Read every object, report what can be restored, and replace any damage with a new base backup.
@@ -56,6 +64,29 @@ enum BackupCommand {
     },
     /// Stop the continuous backup. The repository keeps the existing backups.
     Off,
+    /// Show or set the default store for new backups.
+    #[command(after_help = store::HELP)]
+    Store {
+        #[command(subcommand)]
+        what: Option<store::StoreCommand>,
+    },
+    /// Delete history or snapshots from a repository to which no cluster is backed up any more.
+    Prune(PruneArguments),
+}
+
+#[derive(Args)]
+struct PruneArguments {
+    /// The backup repository.
+    #[arg(value_name = "URL", value_parser = stores::url)]
+    url: String,
+    /// Delete all restorable times. Snapshots stay.
+    #[arg(long)]
+    history: bool,
+    /// Delete this snapshot; may be repeated.
+    #[arg(long, value_name = "NAME")]
+    snapshot: Vec<String>,
+    #[command(flatten)]
+    access: AccessArguments,
 }
 
 #[derive(Args)]
@@ -90,6 +121,17 @@ pub fn run(session: &Session, arguments: BackupArguments) -> Result<ExitCode> {
             };
             session.run(request, print_configured)
         }
+        Some(BackupCommand::On { keep }) => session.run(BackUpToDefaultStore { keep_seconds: keep }, print_configured),
+        Some(BackupCommand::Store { what }) => store::run(session, what),
+        Some(BackupCommand::Prune(prune)) => {
+            let request = PruneRepository {
+                url: prune.url,
+                store: prune.access.options()?,
+                snapshots: prune.snapshot,
+                drops_history: prune.history,
+            };
+            session.run(request, print_pruned)
+        }
         Some(BackupCommand::Now) => session.run(BackUpNow, |backup| print!("{}", lines(Some(backup)))),
         Some(BackupCommand::Verify { from, access }) => {
             let store = access.options()?;
@@ -121,6 +163,13 @@ fn print_configured(BackupConfigured { cluster, backup }: &BackupConfigured) {
         "{cluster} is backed up to {}; `borealis backup` shows {next}",
         backup.url
     );
+}
+
+fn print_pruned(RepositoryPruned { url, is_deferred }: &RepositoryPruned) {
+    match is_deferred {
+        true => println!("a restore or a share link may still read {url}; repeat the command later to free the space"),
+        false => println!("{url} is pruned"),
+    }
 }
 
 fn print_verification(found: &Verification) {

@@ -53,6 +53,9 @@ pub enum SnapshotCommand {
     Copy {
         /// The snapshot's name.
         name: String,
+        /// The repository that has it: a folder, or a bucket with stored credentials [default: the cluster's]
+        #[arg(long, value_name = "URL", value_parser = stores::url)]
+        from: Option<String>,
         /// The destination, which must be empty or hold only such copies.
         #[arg(long, value_name = "URL", value_parser = stores::url)]
         to: String,
@@ -77,6 +80,9 @@ pub enum SnapshotCommand {
 pub struct ExportArguments {
     /// The snapshot's name.
     name: String,
+    /// The repository that has it: a folder, or a bucket with stored credentials [default: the cluster's]
+    #[arg(long, value_name = "URL", value_parser = stores::url)]
+    from: Option<String>,
     /// The destination. Its files are named DATABASE/SCHEMA-TABLE-NUMBER.FORMAT.
     #[arg(long, value_name = "URL", value_parser = stores::url)]
     to: String,
@@ -89,6 +95,9 @@ pub struct ExportArguments {
     /// Export only this table, as NAME or SCHEMA.NAME; may be repeated [default: all]
     #[arg(long, value_name = "NAME")]
     table: Vec<String>,
+    /// Export only this DATABASE, DATABASE.SCHEMA or DATABASE.SCHEMA.TABLE; may be repeated.
+    #[arg(long, value_name = "NAME")]
+    only: Vec<String>,
     #[command(flatten)]
     access: AccessArguments,
 }
@@ -106,10 +115,15 @@ pub fn run(session: &Session, what: SnapshotCommand) -> Result<ExitCode> {
         SnapshotCommand::Remove { name } => session.run(RemoveSnapshot { name }, |removed| {
             println!("the snapshot {} is removed", removed.name);
         }),
-        SnapshotCommand::Copy { name, to, access } => {
+        SnapshotCommand::Copy { name, from, to, access } => {
             let store = access.options()?;
             session.run(
-                CopySnapshot { name, url: to, store },
+                CopySnapshot {
+                    name,
+                    from,
+                    url: to,
+                    store,
+                },
                 |SnapshotCopied { name, url, .. }| {
                     println!("{name} is in {url}: `borealis restore NAME --from {url} --snapshot {name}` restores it");
                 },
@@ -126,11 +140,14 @@ pub fn run(session: &Session, what: SnapshotCommand) -> Result<ExitCode> {
 fn export(session: &Session, arguments: ExportArguments) -> Result<ExitCode> {
     let request = ExportSnapshot {
         name: arguments.name,
+        from: arguments.from,
         url: arguments.to,
         store: arguments.access.options()?,
         format: arguments.format,
         databases: arguments.database,
         tables: arguments.table,
+        only: arguments.only,
+        temporary_cluster: None,
     };
     session.run(request, |exported| {
         let (format, count) = (word(&exported.format), exported.tables.len());

@@ -29,7 +29,7 @@ pub struct AccessArguments {
     /// A profile of that file, or of ~/.aws/credentials [default: AWS_PROFILE]
     #[arg(long, value_name = "NAME")]
     profile: Option<String>,
-    /// Use environment, or renewable credentials: file, instance, container, web-identity
+    /// Use environment, stored, or renewable: file, instance, container, web-identity
     #[arg(long, value_name = "KIND", value_parser = source_kind)]
     credential_source: Option<SourceKind>,
     /// Trusted certificates [default: AWS_CA_BUNDLE, or the system's]
@@ -106,7 +106,8 @@ fn source_kind(text: &str) -> Result<SourceKind, &'static str> {
         "instance" => Ok(SourceKind::Instance),
         "container" => Ok(SourceKind::Container),
         "web-identity" => Ok(SourceKind::WebIdentity),
-        _ => Err("environment, file, instance, container or web-identity"),
+        "stored" => Ok(SourceKind::Stored),
+        _ => Err("environment, stored, file, instance, container or web-identity"),
     }
 }
 

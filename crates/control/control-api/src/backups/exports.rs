@@ -11,6 +11,9 @@ use super::store::StoreOptions;
 pub struct ExportSnapshot {
     /// The snapshot.
     pub name: String,
+    /// The repository that has it, which is reached with stored settings; `None` stands for the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// The destination. Its files are named `DATABASE/SCHEMA-TABLE-NUMBER.FORMAT`.
     pub url: String,
     /// How the destination is reached.
@@ -21,6 +24,12 @@ pub struct ExportSnapshot {
     pub databases: Vec<String>,
     /// The tables to export, as `NAME` or `SCHEMA.NAME`; all if it is empty.
     pub tables: Vec<String>,
+    /// A further restriction, as `DATABASE`, `DATABASE.SCHEMA` or `DATABASE.SCHEMA.TABLE`; none if it is empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub only: Vec<String>,
+    /// The name of the temporary cluster, for a caller that removes it after an interruption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub temporary_cluster: Option<String>,
 }
 
 /// The file format of an exported table.

@@ -58,6 +58,9 @@ pub struct SnapshotChanged {
 pub struct CopySnapshot {
     /// The snapshot.
     pub name: String,
+    /// The repository that has it, which is reached with stored settings; `None` stands for the cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
     /// The destination, which is empty or holds only such copies.
     pub url: String,
     /// How the destination is reached.

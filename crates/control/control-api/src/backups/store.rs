@@ -57,6 +57,8 @@ pub enum SourceKind {
     Container,
     /// A role that is assumed with an OpenID Connect token.
     WebIdentity,
+    /// The settings that the directory has stored for a backup, a remembered store or the default store.
+    Stored,
 }
 
 /// A kind of server-side encryption.
@@ -72,6 +74,14 @@ pub enum EncryptionKind {
 }
 
 impl StoreOptions {
+    /// The options of a caller that relies on the stored settings.
+    pub fn stored() -> StoreOptions {
+        StoreOptions {
+            credential_source: Some(SourceKind::Stored),
+            ..StoreOptions::default()
+        }
+    }
+
     /// Whether this environment variable can affect how a store is reached.
     pub fn reads_variable(name: &str) -> bool {
         name.starts_with("AWS_") || name.to_lowercase().ends_with("_proxy") || ["HOME", RESOLVED_ACCESS].contains(&name)

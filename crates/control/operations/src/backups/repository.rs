@@ -1,15 +1,18 @@
 //! Opens the backup repository that a request refers to.
 
+use std::path::Path;
+
 use anyhow::Result;
-use archive::{ArchiveError, Catalog, Snapshot, Wanted};
+use archive::{ArchiveError, Catalog, Plan, Snapshot, Wanted};
 use backup_service::{config, explain};
 use cluster_config::backup::BackupSettings;
+use cluster_config::files::make_folder;
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
-use control_api::backups::StoreOptions;
+use control_api::backups::{SourceKind, StoreOptions};
 use object_store::{Location, Store};
 
 use crate::context::Context;
-use crate::stores;
+use crate::stores::{self, Remembered};
 
 /// An open store.
 pub(super) struct Repository {
@@ -30,6 +33,27 @@ pub(super) fn optional_cluster(context: &Context<'_>) -> Result<Layout> {
     context.home.named(context.cluster.unwrap_or(FIRST_NAME))
 }
 
+/// Whether the folder is below the default store, where Borealis creates and removes folders.
+pub(super) fn is_in_default_store(context: &Context<'_>, folder: &Path) -> Result<bool> {
+    let (store, folder) = (
+        Remembered::load(context.home)?.default_store(context.home)?,
+        Location::Folder(folder.to_owned()),
+    );
+    Ok(store.is_some_and(|store| store.contains(&folder) && !store.is_same(&folder)))
+}
+
+/// Creates the destination of a copy or an export, if it is a folder in the default store. One of root's would be closed to the daemons.
+pub(super) fn create_destination(context: &Context<'_>, url: &str, options: &StoreOptions) -> Result<()> {
+    if let Location::Folder(folder) = stores::location(url)?
+        && options.credential_source == Some(SourceKind::Stored)
+        && !rustix::process::geteuid().is_root()
+        && is_in_default_store(context, &folder)?
+    {
+        make_folder(&folder)?;
+    }
+    Ok(())
+}
+
 impl Repository {
     /// The store at `url`, which needs no cluster, or else the cluster's backup.
     pub(super) fn open(context: &Context<'_>, url: Option<&str>, options: &StoreOptions) -> Result<Repository> {
@@ -45,7 +69,12 @@ impl Repository {
 
     /// The cluster's backup, with its stored settings.
     pub(super) fn own(context: &Context<'_>) -> Result<Repository> {
-        Repository::open(context, None, &StoreOptions::default())
+        Repository::source(context, None)
+    }
+
+    /// The store at `url` or else the cluster's backup, with stored settings.
+    pub(super) fn source(context: &Context<'_>, url: Option<&str>) -> Result<Repository> {
+        Repository::open(context, url, &StoreOptions::stored())
     }
 
     pub(super) fn catalog(&self) -> Result<Catalog> {
@@ -63,9 +92,14 @@ impl Repository {
     /// A snapshot that is not known to be damaged.
     pub(super) fn restorable_snapshot(&self, name: &str) -> Result<Snapshot> {
         let catalog = self.catalog()?;
+        self.snapshot_plan(&catalog, name)?;
+        catalog.snapshot(name).cloned().map_err(explain)
+    }
+
+    /// The objects that a restore of the snapshot reads.
+    pub(super) fn snapshot_plan(&self, catalog: &Catalog, name: &str) -> Result<Plan> {
         catalog
             .plan(&*self.store, &Wanted::Snapshot(name.to_owned()))
-            .map_err(explain)?;
-        catalog.snapshot(name).cloned().map_err(explain)
+            .map_err(explain)
     }
 }

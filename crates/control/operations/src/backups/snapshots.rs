@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use object_store::{LINK_SECONDS_MAX, Location};
 use units::ByteCount;
 
-use super::repository::{Repository, backed_up};
+use super::repository::{Repository, backed_up, create_destination};
 use crate::context::{Change, Context, Query};
 
 const _: () = assert!(SHARE_SECONDS_MAX == LINK_SECONDS_MAX);
@@ -79,7 +79,7 @@ impl Change for RemoveSnapshot {
 
 impl Change for CopySnapshot {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        let snapshot = Repository::own(context)?.restorable_snapshot(&self.name)?;
+        let snapshot = Repository::source(context, self.from.as_deref())?.restorable_snapshot(&self.name)?;
         let destination = Repository::open(context, Some(&self.url), &self.store)?;
         archive::require_destination(&destination.catalog()?, &snapshot).map_err(explain)?;
         let (name, size, url) = (&self.name, ByteCount(snapshot.bytes), destination.location);
@@ -87,8 +87,9 @@ impl Change for CopySnapshot {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<SnapshotCopied> {
-        let source = Repository::own(context)?;
+        let source = Repository::source(context, self.from.as_deref())?;
         let snapshot = source.restorable_snapshot(&self.name)?;
+        create_destination(context, &self.url, &self.store)?;
         let destination = Repository::open(context, Some(&self.url), &self.store)?;
         let mut progress = |done: u64| context.progress("copied", done.min(snapshot.bytes), snapshot.bytes);
         archive::copy_snapshot(&*source.store, &snapshot, &*destination.store, &mut progress).map_err(explain)?;

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use backup_service::explain;
+use backup_service::restore::VolumeRestore;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::layout::Cluster;
 use control_api::backups::{ExportFormat, ExportSnapshot, ExportedTable, SnapshotExported};
@@ -11,7 +12,7 @@ use object_store::Store;
 use units::ByteCount;
 
 use super::psql::Psql;
-use super::repository::Repository;
+use super::repository::{Repository, create_destination};
 use super::temporary_cluster::with_restored;
 use crate::context::{Change, Context};
 
@@ -24,8 +25,9 @@ impl Change for ExportSnapshot {
     }
 
     fn apply(self, context: &Context<'_>) -> Result<SnapshotExported> {
+        create_destination(context, &self.url, &self.store)?;
         let destination = check(context, &self)?;
-        let tables = with_restored(context, &self.name, |restored| {
+        let tables = with_restored(context, &self, |restored| {
             let psql = Psql(restored);
             let export = |table| export_table(context, &psql, table, self.format, &*destination.store);
             select_tables(&psql, &self)?.into_iter().map(export).collect()
@@ -41,10 +43,19 @@ impl Change for ExportSnapshot {
 
 /// Checks what is known without a restore, and returns the destination.
 fn check(context: &Context<'_>, request: &ExportSnapshot) -> Result<Repository> {
-    Cluster::load(&context.layout()?)?
-        .engine
+    if request.from.is_none() {
+        Cluster::load(&context.layout()?)?
+            .engine
+            .require(Feature::SnapshotExport)?;
+    }
+    let source = Repository::source(context, request.from.as_deref())?;
+    let (plan, store) = (
+        source.snapshot_plan(&source.catalog()?, &request.name)?,
+        source.store.into(),
+    );
+    VolumeRestore { store, plan }
+        .engine()?
         .require(Feature::SnapshotExport)?;
-    Repository::own(context)?.restorable_snapshot(&request.name)?;
     let destination = Repository::open(context, Some(&request.url), &request.store)?;
     destination
         .store
@@ -69,7 +80,16 @@ fn select_tables(psql: &Psql<'_>, request: &ExportSnapshot) -> Result<Vec<Table>
         require!(exists, NotFound, "the snapshot has no table {wanted}"; "{HINT}");
     }
     tables.retain(|table| request.tables.is_empty() || request.tables.iter().any(|wanted| table.is_called(wanted)));
+    for scope in &request.only {
+        require!(tables.iter().any(|table| is_within(table, scope)), NotFound, "the snapshot has no table in {scope}"; "{HINT}");
+    }
+    tables.retain(|table| request.only.is_empty() || request.only.iter().any(|scope| is_within(table, scope)));
     Ok(tables)
+}
+
+fn is_within(table: &Table, scope: &str) -> bool {
+    let path = [&*table.database, &table.schema, &table.name];
+    (1..=path.len()).any(|length| path[..length].join(".") == scope)
 }
 
 fn export_table(

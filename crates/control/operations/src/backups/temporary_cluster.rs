@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use backup_service::random;
-use control_api::backups::StoreOptions;
+use control_api::backups::{ExportSnapshot, StoreOptions};
 use control_api::clusters::{ClusterOptions, RemoveCluster, RestoreCluster, RestoreSource, StopCluster};
 use control_api::{Notice, Observer, require};
 
@@ -12,11 +12,14 @@ use crate::context::{Change, Context};
 /// Restores the snapshot, runs `work` in the context of the new cluster, and removes that cluster.
 pub(super) fn with_restored<T>(
     context: &Context<'_>,
-    snapshot: &str,
+    request: &ExportSnapshot,
     work: impl FnOnce(&Context<'_>) -> Result<T>,
 ) -> Result<T> {
     require!(has_endpoints(context.home)?, Unsupported, "this host serves no endpoints"; "run the command on a host with the endpoint or compute role");
-    let name = format!("export-{:08x}", random()? as u32);
+    let name = request
+        .temporary_cluster
+        .clone()
+        .unwrap_or(format!("export-{:08x}", random()? as u32));
     context.note(format!(
         "restoring the snapshot as the cluster {name}, which is removed afterwards"
     ));
@@ -26,7 +29,7 @@ pub(super) fn with_restored<T>(
         observer: &WithoutSteps(context.observer),
         ..*context
     };
-    let restored = restore(&name, snapshot).apply(&inner);
+    let restored = restore(&name, request).apply(&inner);
     restored.with_context(|| format!("restore the snapshot as the cluster {name}"))?;
     let result = work(&Context {
         cluster: Some(&name),
@@ -39,19 +42,19 @@ pub(super) fn with_restored<T>(
     result
 }
 
-fn restore(name: &str, snapshot: &str) -> RestoreCluster {
+fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
     RestoreCluster {
         options: ClusterOptions {
             name: name.to_owned(),
             port: None,
         },
         source: RestoreSource {
-            url: None,
+            url: request.from.clone(),
             link: None,
             at: None,
-            snapshot: Some(snapshot.to_owned()),
+            snapshot: Some(request.name.clone()),
             fetch_first: false,
-            store: StoreOptions::default(),
+            store: StoreOptions::stored(),
         },
         with_jobs: false,
     }

@@ -37,6 +37,9 @@ pub(super) fn resolve(options: &StoreOptions, target: &Target) -> Result<(Access
         notes: Vec::new(),
     };
     match target {
+        Target::Folder if options.credential_source == Some(SourceKind::Stored) => {
+            refuse_options(options, &["--credential-source"], "a folder")?
+        }
         Target::Folder => refuse_options(options, &[], "a folder")?,
         Target::Link => {
             refuse_options(options, &["--authorities", "--proxy"], "a link")?;
@@ -88,7 +91,7 @@ impl Resolver<'_> {
             Some(SourceKind::Instance) => self.use_source(environment.instance_role()?),
             Some(SourceKind::Container) => self.use_source(environment.container_role()?),
             Some(SourceKind::WebIdentity) => self.use_source(environment.web_identity(&self.access)?),
-            Some(SourceKind::Environment | SourceKind::File) | None => {}
+            Some(SourceKind::Environment | SourceKind::File | SourceKind::Stored) | None => {}
         }
         Ok(())
     }

@@ -1,0 +1,84 @@
+//! Deletes history and snapshots from a repository to which no cluster is backed up.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use archive::Pruned;
+use backup_service::{config, explain};
+use control_api::backups::{PruneRepository, RepositoryPruned};
+use control_api::{Plan, fail, require};
+use jiff::Timestamp;
+use object_store::Location;
+
+use super::repository::{Repository, is_in_default_store};
+use crate::context::{Change, Context};
+
+impl Change for PruneRepository {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let repository = check(context, self)?;
+        repository.catalog()?;
+        let snapshots = self.snapshots.iter().map(|name| format!("the snapshot {name}"));
+        let history = self.drops_history.then(|| "all restorable times".to_owned());
+        let what = Vec::from_iter(snapshots.chain(history)).join(", ");
+        Ok(
+            Plan::new(format!("delete {what} from {}", repository.location)).with_consequence(
+                "The data is deleted permanently, and no cluster can resume this repository. \
+             If a cluster in another directory is still backed up there, its backup stops.",
+            ),
+        )
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<RepositoryPruned> {
+        let repository = check(context, &self)?;
+        let catalog = repository.catalog()?;
+        for name in self.snapshots.iter().filter(|name| catalog.snapshot(name).is_err()) {
+            context.note(format!("the repository has no snapshot {name}"));
+        }
+        let now_us = Timestamp::now().as_microsecond().unsigned_abs();
+        let pruned =
+            archive::prune(&*repository.store, &self.snapshots, self.drops_history, now_us).map_err(explain)?;
+        if let (Pruned::Completely, Location::Folder(folder)) = (pruned, &repository.location)
+            && 0 < catalog.manifest.number
+            && is_in_default_store(context, folder)?
+        {
+            remove_empty_folders(folder).with_context(|| format!("remove {}", folder.display()))?;
+        }
+        Ok(RepositoryPruned {
+            url: repository.location.to_string(),
+            is_deferred: pruned == Pruned::Deferred,
+        })
+    }
+}
+
+fn check(context: &Context<'_>, request: &PruneRepository) -> Result<Repository> {
+    require!(request.drops_history || !request.snapshots.is_empty(), InvalidArgument,
+        "nothing is selected for deletion"; "specify --history or --snapshot");
+    let repository = Repository::open(context, Some(&request.url), &request.store)?;
+    let location = &repository.location;
+    if let Some((layout, _)) = config::writer_of(context.home, location)? {
+        fail!(InvalidState, "{} is backed up to {location}", layout.name();
+            "use `borealis snapshot remove`, or stop the backup with `borealis backup off`");
+    }
+    // The owner could not read a manifest that root has written.
+    if let Location::Folder(folder) = location
+        && rustix::process::geteuid().is_root()
+        && folder.metadata().is_ok_and(|folder| folder.uid() != 0)
+    {
+        fail!(PermissionDenied, "{} belongs to another user", folder.display(); "run the command as that user");
+    }
+    Ok(repository)
+}
+
+/// Files that are no part of a repository stay.
+fn remove_empty_folders(repository: &Path) -> std::io::Result<()> {
+    let inner = std::fs::read_dir(repository)?.map(|entry| entry.map(|entry| entry.path()));
+    for folder in inner.chain([Ok(repository.to_owned())]) {
+        match std::fs::remove_dir(folder?) {
+            Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory) => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
+}
