@@ -1,6 +1,7 @@
 //! Whole-system tests: real processes, real PostgreSQL, real kill -9. They are one program, so that they are linked once.
 //! Each module is an area that `make test AREA=name` runs.
 
+mod api;
 mod backup;
 mod control;
 mod failover;

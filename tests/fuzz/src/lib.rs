@@ -8,6 +8,7 @@
 //! Most of what we read carries a checksum, which no mutation survives. The targets *seal* such input: they put the right
 //! checksum on whatever bytes they are given, so that what lies behind the checksum is reached.
 
+mod aws;
 mod innodb;
 mod input;
 mod log;
@@ -65,6 +66,7 @@ pub const TARGETS: &[Target] = &[
     target_of("mariadb-messages", innodb::messages),
     target_of("replication", protocol::replication),
     target_of("tls-records", |data| _ = tls::records(data)),
+    target_of("aws-request", |data| _ = aws::request(data)),
 ];
 
 const fn target_of(name: &'static str, run: fn(&[u8])) -> Target {

@@ -16,6 +16,8 @@ pub const LONG_VARIABLE: &str = "BOREALIS_TEST_LONG";
 pub const LOGS_VARIABLE: &str = "BOREALIS_TEST_LOGS";
 /// The directory of the cluster templates that the tests of one run share.
 pub const TEMPLATES_VARIABLE: &str = "BOREALIS_TEST_TEMPLATES";
+/// The virtual environment with the AWS clients and the linters for Python, relative to the top of the checkout.
+pub const PYTHON_ENVIRONMENT: &str = "target/python";
 /// Precedes the reason in the output of a test that could not run.
 pub const SKIP_MARKER: &str = "test skipped: ";
 

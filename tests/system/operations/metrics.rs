@@ -40,6 +40,7 @@ fn addresses(status: &Value) -> Result<BTreeMap<String, (&'static str, String)>>
     for (name, chapter) in [
         ("control", "The control"),
         ("proxy", "The proxy"),
+        ("api", "The API"),
         ("agent", "The agent"),
     ] {
         add(&Value::from(name), chapter, &status[name])?;
@@ -178,7 +179,7 @@ fn what_stands(after: &BTreeMap<String, Exposition>) -> Result<()> {
         .collect::<Result<Vec<f64>>>()?;
     used.sort_by(f64::total_cmp);
     ensure!(used[3] > 1e6, "three nodes have the pages: {used:?} bytes");
-    ensure!(after["agent"].total("agent_daemon_up") == 10.0, "ten daemons live");
+    ensure!(after["agent"].total("agent_daemon_up") == 11.0, "eleven daemons live");
     ensure!(
         after["control"].value("control_record_bytes")? > 100.0,
         "there is a record"

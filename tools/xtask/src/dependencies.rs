@@ -4,6 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use test_support::PYTHON_ENVIRONMENT;
+
+use crate::steps;
 
 /// Where the tests' S3 servers are installed. Debian packages none.
 const S3_SERVER_FOLDER: &str = "target/s3-server";
@@ -107,6 +110,27 @@ const HOSTS: &[Need] = &[
         package: "iproute2",
     },
 ];
+
+/// What the tests and the lints of the API and the console need.
+const API: &[Need] = &[
+    Need {
+        what: "Python's virtual environments, for aws-cli and boto3",
+        files: &["/usr/lib/python3.11/ensurepip"],
+        package: "python3-venv",
+    },
+    Need {
+        what: "Chromium, in which the console is tested",
+        files: &["/usr/bin/chromium"],
+        package: "chromium",
+    },
+];
+
+/// Many machines have a Node.js that is not Debian's, so this is needed only if `npm` is not on the path.
+const NPM: &[Need] = &[Need {
+    what: "npm, for the console's linter and type checker",
+    files: &["/usr/bin/npm"],
+    package: "npm",
+}];
 
 /// What `package` needs beside.
 const PACKAGE: &[Need] = &[Need {
@@ -266,7 +290,9 @@ pub fn install_for_mariadb_tests() -> Result<()> {
 
 /// What the program and the tests need.
 pub fn install() -> Result<()> {
-    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS])?;
+    install_all(&[PROGRAM, MARIADB, BENCH, TESTS, HOSTS, API])?;
+    install_python_packages()?;
+    install_console_linters()?;
     install_s3_server()
 }
 
@@ -285,6 +311,42 @@ fn version_of(program: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+fn install_python_packages() -> Result<()> {
+    let pip = format!("{PYTHON_ENVIRONMENT}/bin/pip");
+    if !Path::new(&pip).exists() {
+        steps::run(&[], "/usr/bin/python3", &["-m", "venv", PYTHON_ENVIRONMENT])?;
+    }
+    steps::run(
+        &[],
+        &pip,
+        &[
+            "install",
+            "--quiet",
+            "--no-compile",
+            "-r",
+            "tests/system/api/requirements.txt",
+        ],
+    )
+}
+
+fn install_console_linters() -> Result<()> {
+    if version_of("npm").is_none() {
+        install_all(&[NPM])?;
+    }
+    steps::run(
+        &[],
+        "npm",
+        &[
+            "install",
+            "--silent",
+            "--no-audit",
+            "--no-save",
+            "--prefix",
+            steps::CONSOLE,
+        ],
+    )
+}
+
 /// Builds `s3s-fs`. Only its hash functions are optimised, which keeps the build short.
 fn install_s3_server() -> Result<()> {
     if version_of(&format!("{S3_SERVER_FOLDER}/bin/s3s-fs")).is_some_and(|text| text.contains(S3_SERVER_VERSION)) {
@@ -300,7 +362,7 @@ fn install_s3_server() -> Result<()> {
     ] {
         arguments.extend(["--config", setting]);
     }
-    crate::steps::run(&[], "cargo", &arguments)
+    steps::run(&[], "cargo", &arguments)
 }
 
 /// Installs conda-forge's build of MinIO.
@@ -357,7 +419,7 @@ pub fn install_for_bench() -> Result<()> {
 pub fn install_drivers() -> Result<()> {
     install_all(&[DRIVERS])?;
     let arguments = ["install", "--silent", "--no-save", "--prefix", "target/drivers", "pg@8"];
-    crate::steps::run(&[], "npm", &arguments)
+    steps::run(&[], "npm", &arguments)
 }
 
 /// The extensions that `extensions` tries.

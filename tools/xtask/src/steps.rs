@@ -8,6 +8,9 @@ use anyhow::{Context, Result, bail};
 
 use crate::tidy;
 
+/// The crate whose JavaScript is linted and type-checked.
+pub const CONSOLE: &str = "crates/api/console";
+
 /// A program without the variables that describe xtask's own package. Build scripts watch those, so a cargo that saw them would
 /// build again what a person's cargo has built.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
@@ -61,7 +64,12 @@ pub fn check() -> Result<()> {
 /// The part of [`check`] that compiles nothing.
 pub fn check_layout() -> Result<()> {
     tidy::check()?;
-    run(&[], "cargo", &["fmt", "--all", "--check"])
+    run(&[], "cargo", &["fmt", "--all", "--check"])?;
+    let python = format!("{}/bin/python", test_support::PYTHON_ENVIRONMENT);
+    run(&[], &python, &["-m", "ruff", "format", "--check", "--quiet"])?;
+    run(&[], &python, &["-m", "ruff", "check", "--quiet"])?;
+    run(&[], &python, &["-m", "mypy"])?;
+    run(&[], "npm", &["run", "--silent", "--prefix", CONSOLE, "check"])
 }
 
 /// The rest of it. `program` with `arguments` is how cargo is started.
@@ -96,9 +104,9 @@ pub fn limits() -> Result<()> {
     renew("BOREALIS_RENEW_LIMITS_PAGE", "limits_page")
 }
 
-/// Regenerates the command-line reference and the table of error codes.
+/// Regenerates the command-line reference, the table of error codes and the reference of AWS actions.
 pub fn cli() -> Result<()> {
-    renew("BOREALIS_RENEW_CLI_PAGES", "cli_page")
+    renew("BOREALIS_RENEW_CLI_PAGES", "the_reference_has")
 }
 
 /// Runs the test that compares a page with the code, and that writes it where `variable` is set.

@@ -76,7 +76,7 @@ fn error_rows() -> String {
     rows
 }
 
-fn check(name: &str, page: &str) {
+pub(crate) fn check(name: &str, page: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../../docs/reference")
         .join(name);

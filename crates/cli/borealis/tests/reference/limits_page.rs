@@ -390,6 +390,26 @@ fn fixed() -> String {
             "Forwarded connections to that host are closed.",
         ),
         (
+            "Access keys",
+            cluster_config::access_keys::KEYS_MAX.to_string(),
+            "The request is refused.",
+        ),
+        (
+            "Connections to the API process",
+            api_server::config::CONNECTIONS_MAX.to_string(),
+            "Further connections wait.",
+        ),
+        (
+            "Body of an API request",
+            size(api_server::config::BODY_BYTES_MAX as u64),
+            "The request is refused.",
+        ),
+        (
+            "Wait for the headers or the body of an API request",
+            time(api_server::config::REQUEST_TIMEOUT),
+            "The connection is closed.",
+        ),
+        (
             "Retention period",
             time(volume::retention::WINDOW_MAX),
             "The request is refused.",

@@ -20,7 +20,7 @@ A histogram `NAME` is exposed as `NAME_bucket` (with the label `le`), `NAME_sum`
 ";
 
 /// Every daemon, and its table.
-fn chapters() -> [(&'static str, &'static Table); 8] {
+fn chapters() -> [(&'static str, &'static Table); 9] {
     [
         ("Storage nodes", storage_node::metrics::STORAGE),
         ("Instances", compute::metrics::INSTANCE),
@@ -28,6 +28,7 @@ fn chapters() -> [(&'static str, &'static Table); 8] {
         ("The proxy", proxy::metrics::PROXY),
         ("The backup process", backup_service::metrics::BACKUP),
         ("The gateway", gateway::metrics::GATEWAY),
+        ("The API process", api_server::metrics::API),
         ("The agent", agent::metrics::AGENT),
         ("Every daemon", PROCESS),
     ]

@@ -1,0 +1,61 @@
+//! Requests to the AWS APIs. An input is the `Authorization` header, the `X-Amz-Target` header and the body, each on its own line.
+
+use aws_protocol::signature::Claim;
+use aws_protocol::{Encoding, HttpRequest, model};
+
+/// Returns whether the request was decoded. A signature that the fuzzer invents is never valid.
+pub(crate) fn request(data: &[u8]) -> bool {
+    let [authorization, target, body] = Vec::from_iter(data.splitn(3, |byte| *byte == b'\n'))[..] else {
+        return false;
+    };
+    let [authorization, target] = [authorization, target].map(String::from_utf8_lossy);
+    let mut headers = vec![
+        ("authorization", &*authorization),
+        ("x-amz-date", "19700101T000000Z"),
+        ("x-amz-target", &*target),
+    ];
+    headers.retain(|(_, value)| !value.is_empty());
+    let request = HttpRequest {
+        method: "POST",
+        path: "/Execute",
+        query: "",
+        headers: &headers,
+        body,
+    };
+    if let Ok(claim) = Claim::of(&request) {
+        assert!(claim.verify(&request, "secret", Default::default()).is_err());
+    }
+    model::ALL
+        .iter()
+        .any(|model| Encoding::of(model, &request).decode(&request).is_ok())
+}
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let authorization =
+        "AWS4-HMAC-SHA256 Credential=K/19700101/r/rds/aws4_request, SignedHeaders=x-amz-date, Signature=0f";
+    let requests = [
+        (
+            "",
+            "Action=DescribeEvents&Duration=5&EndTime=2020-01-01T00%3A00Z&Filters.Filter.1.Name=a&Filters.Filter.1.Values=",
+        ),
+        ("", "Action=DescribeVpcs&Filter.1.Name=a&Filter.1.Value.1=b&DryRun=true"),
+        (
+            "",
+            "Action=CreateTopic&Name=a&Attributes.entry.1.key=b&Attributes.entry.1.value=c",
+        ),
+        ("a.DescribeAlarmHistory", r#"{"StartDate":1.5e9,"AlarmTypes":["a"]}"#),
+        (
+            "",
+            r#"{"resourceArn":"a","secretArn":"b","sql":"c","parameters":[{"value":{"arrayValue":{"arrayValues":[{}]}}}]}"#,
+        ),
+    ];
+    Vec::from(requests.map(|(target, body)| format!("{authorization}\n{target}\n{body}").into_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_seeds_are_decoded() {
+        assert!(super::seeds().iter().all(|seed| super::request(seed)));
+    }
+}
