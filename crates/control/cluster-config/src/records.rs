@@ -3,10 +3,13 @@
 use anyhow::{Context, Result};
 use control_api::error;
 use metadata_store::{Entry, Outcome, Store, StoreError, Transaction};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The deletions of one transaction, which stays below etcd's limit of 128 operations.
 const DELETIONS_MAX: usize = 100;
+/// How often [`update`] reads a record that others keep changing.
+const UPDATE_ATTEMPTS_MAX: usize = 32;
 
 /// The entries whose keys begin with `prefix`, in the order of their keys.
 pub fn read(store: &dyn Store, prefix: &str) -> Result<Vec<Entry>> {
@@ -17,6 +20,36 @@ pub fn read(store: &dyn Store, prefix: &str) -> Result<Vec<Entry>> {
 pub fn get<T: DeserializeOwned>(store: &dyn Store, key: &str) -> Result<Option<(T, u64)>> {
     let entry = read(store, key)?.into_iter().find(|entry| entry.key == key);
     entry.map(|entry| Ok((parse(&entry)?, entry.revision))).transpose()
+}
+
+/// The records whose keys begin with `prefix`, in the order of their keys.
+pub fn list<T: DeserializeOwned>(store: &dyn Store, prefix: &str) -> Result<Vec<T>> {
+    read(store, prefix)?.iter().map(parse).collect()
+}
+
+/// Creates, changes or deletes a record, which is `None` if it is absent. `change` runs again after a concurrent change.
+pub fn update<T: Serialize + DeserializeOwned, R>(
+    store: &dyn Store,
+    key: &str,
+    mut change: impl FnMut(&mut Option<T>) -> Result<R>,
+) -> Result<R> {
+    let encode = |record: &Option<T>| record.as_ref().map(serde_json::to_string).transpose();
+    for _ in 0..UPDATE_ATTEMPTS_MAX {
+        let (mut record, revision) = get(store, key)?.unzip();
+        let previous = encode(&record)?;
+        let result = change(&mut record)?;
+        let mut transaction = Transaction::default();
+        transaction.expect.push((key.to_owned(), revision.unwrap_or(0)));
+        match encode(&record)? {
+            next if next == previous => return Ok(result),
+            Some(next) => transaction.put.push((key.to_owned(), next)),
+            None => transaction.delete.push(key.to_owned()),
+        }
+        if try_commit(store, &transaction)?.is_some() {
+            return Ok(result);
+        }
+    }
+    Err(error!(Busy, "other processes keep changing the same record"; "try again").into())
 }
 
 /// Decodes an entry. The error does not quote it, because it may hold credentials.
