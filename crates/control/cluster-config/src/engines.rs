@@ -13,6 +13,7 @@ use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
 use control_api::fail;
 use control_api::hosts::ClientCommand;
+use control_api::instances::SetMasterUser;
 use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
@@ -120,6 +121,9 @@ pub trait Maintenance: Send {
 
     /// Changes the administrator's password and nothing else. Returns whether that account exists.
     fn set_password(&mut self, password: &str) -> Result<bool>;
+
+    /// Creates or updates a master user, and its database. It can be interrupted anywhere and repeated.
+    fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()>;
 
     /// Makes the administrator's account usable with this password. It can be interrupted anywhere and repeated.
     fn restore_account(&mut self, password: &str) -> Result<()>;

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use compute_postgresql::settings_files::AUTO_SETTINGS;
+use control_api::instances::SetMasterUser;
 use control_api::{Error, ErrorCode, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,8 @@ pub enum Request {
     SetPassword(String),
     /// [`Maintenance::restore_account`].
     RestoreAccount(String),
+    /// [`Maintenance::set_master_user`].
+    SetMasterUser(SetMasterUser),
     /// PostgreSQL's library sends this for `ALTER SYSTEM` on several hosts.
     ReplaceAutoSettings {
         /// The file that the statement has read.
@@ -127,6 +130,7 @@ fn carry_out(request: Request, layout: &Layout, engine: &mut dyn Maintenance) ->
         Request::Drain => engine.drain().map(to_value),
         Request::SetPassword(password) => engine.set_password(&password).map(to_value),
         Request::RestoreAccount(password) => engine.restore_account(&password).map(to_value),
+        Request::SetMasterUser(user) => engine.set_master_user(&user).map(to_value),
         Request::ReplaceAutoSettings { previous, next } => {
             replace_auto_settings(layout, &previous, &next).map(to_value)
         }

@@ -27,6 +27,14 @@ impl EngineName {
         }
     }
 
+    /// The account that every cluster has, and whose password Borealis stores.
+    pub const fn administrator(self) -> &'static str {
+        match self {
+            EngineName::Postgresql => "postgres",
+            EngineName::Mariadb => "admin",
+        }
+    }
+
     /// Whether it is the default, which stored files do not name.
     pub fn is_usual(&self) -> bool {
         *self == EngineName::default()

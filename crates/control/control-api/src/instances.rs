@@ -3,6 +3,7 @@
 mod clients;
 mod daemons;
 mod endpoints;
+mod master_user;
 mod readers;
 mod settings;
 
@@ -13,10 +14,11 @@ pub use daemons::{
     State, StopDaemon, ZoneChanged,
 };
 pub use endpoints::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint};
+pub use master_user::SetMasterUser;
 pub use readers::{AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, TIER_MAX};
 pub use settings::{
     CheckSettings, NewPassword, PASSWORD_BYTES_MAX, ReloadSettings, Reloaded, ResetPassword, RestoreSettings,
-    RestoredFile, SettingChange, SettingsReport, SettingsRestored,
+    RestoredFile, SettingChange, SettingsReport, SettingsRestored, check_password,
 };
 
 operations! {
@@ -35,6 +37,7 @@ operations! {
         Change RestoreSettings -> SettingsRestored;
         Change ReloadSettings -> Reloaded;
         Change ResetPassword -> ConnectionString;
+        Change SetMasterUser -> Named;
         Change RestartDaemons -> Restarted;
         Change KillDaemon -> Killed;
         Change StopDaemon -> Named;

@@ -32,6 +32,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InstanceRequest) -> Resul
         InstanceRequest::RestoreSettings(request) => context.change(*request),
         InstanceRequest::ReloadSettings(request) => context.change(*request),
         InstanceRequest::ResetPassword(request) => context.change(*request),
+        InstanceRequest::SetMasterUser(request) => context.change(*request),
         InstanceRequest::RestartDaemons(request) => context.change(*request),
         InstanceRequest::KillDaemon(request) => context.change(*request),
         InstanceRequest::StopDaemon(request) => context.change(*request),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use control_api::instances::{NewPassword, PASSWORD_BYTES_MAX, ResetPassword};
+use control_api::instances::{NewPassword, PASSWORD_BYTES_MAX, ResetPassword, SetMasterUser};
 use control_api::{error, require};
 
 use crate::session::Session;
@@ -20,6 +20,13 @@ Examples:
   borealis password reset --keep             after a dump or a backtrack has changed the account
   borealis password reset --stdin < FILE";
 
+const MASTER_HELP: &str = "\
+The password is read from a pipe or a file on standard input. The account gets all privileges, like the master user of a
+cluster that the AWS API has created. This needs no login, and open sessions continue.
+
+Examples:
+  borealis password set-master app --database shop < FILE";
+
 /// The subcommands of `borealis password`.
 #[derive(Subcommand)]
 pub enum PasswordCommand {
@@ -33,22 +40,45 @@ pub enum PasswordCommand {
         #[arg(long)]
         stdin: bool,
     },
+    /// Create an account with all privileges, or set its password.
+    #[command(after_help = MASTER_HELP)]
+    SetMaster {
+        /// The account's name.
+        name: String,
+        /// Also create this database, unless it exists.
+        #[arg(long, value_name = "NAME")]
+        database: Option<String>,
+    },
 }
 
 /// Runs the command.
-pub fn run(session: &Session, PasswordCommand::Reset { keep, stdin }: PasswordCommand) -> Result<ExitCode> {
-    let password = match (keep, stdin) {
-        (true, _) => NewPassword::Stored,
-        (_, true) => {
-            require!(!std::io::stdin().is_terminal(), InvalidArgument, "a terminal would show the password";
-                "pass it through a pipe or from a file");
-            NewPassword::Given(read_password(std::io::stdin())?)
+pub fn run(session: &Session, command: PasswordCommand) -> Result<ExitCode> {
+    match command {
+        PasswordCommand::Reset { keep, stdin } => {
+            let password = match (keep, stdin) {
+                (true, _) => NewPassword::Stored,
+                (_, true) => NewPassword::Given(piped_password()?),
+                _ => NewPassword::Random,
+            };
+            session.run(ResetPassword { password }, |reset| {
+                println!("the password is reset\ncluster endpoint: {}", reset.url);
+            })
         }
-        _ => NewPassword::Random,
-    };
-    session.run(ResetPassword { password }, |reset| {
-        println!("the password is reset\ncluster endpoint: {}", reset.url);
-    })
+        PasswordCommand::SetMaster { name, database } => {
+            let request = SetMasterUser {
+                name,
+                password: piped_password()?,
+                database,
+            };
+            session.run(request, |user| println!("the password of {} is set", user.name))
+        }
+    }
+}
+
+fn piped_password() -> Result<String> {
+    require!(!std::io::stdin().is_terminal(), InvalidArgument, "a terminal would show the password";
+        "pass it through a pipe or from a file");
+    read_password(std::io::stdin())
 }
 
 /// Reads more than the longest password, so that a longer one is refused rather than truncated.

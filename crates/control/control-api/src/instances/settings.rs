@@ -5,6 +5,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::error::Error;
+use crate::require;
+
 /// The length of the longest password.
 pub const PASSWORD_BYTES_MAX: usize = 256;
 
@@ -108,4 +111,28 @@ pub enum NewPassword {
     Stored,
     /// One line of up to [`PASSWORD_BYTES_MAX`] bytes, without control characters or surrounding whitespace.
     Given(String),
+}
+
+/// Refuses a password that cannot be stored exactly.
+pub fn check_password(password: &str) -> Result<(), Error> {
+    let is_valid = (1..=PASSWORD_BYTES_MAX).contains(&password.len())
+        && !password.contains(char::is_control)
+        && password == password.trim();
+    require!(is_valid, InvalidArgument, "the password is invalid";
+        "give one line of 1 to {PASSWORD_BYTES_MAX} bytes, without control characters or surrounding whitespace");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_taken_exactly_or_refused() {
+        check_password("it's @ \\ö").unwrap();
+        check_password(&"a".repeat(PASSWORD_BYTES_MAX)).unwrap();
+        for password in ["", "\n", " a", "a ", "a\nb", "a\0", &"a".repeat(PASSWORD_BYTES_MAX + 1)] {
+            assert!(check_password(password).is_err(), "{password:?}");
+        }
+    }
 }

@@ -1,15 +1,15 @@
-//! Resets the administrator's password.
+//! Sets the passwords of the administrator and of master users.
 
 use anyhow::Result;
 use cluster_config::agent_protocol::{self, AgentRequest};
-use cluster_config::layout::Cluster;
-use cluster_config::{daemon, probe, setup, validation};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::{daemon, maintenance, probe, setup, validation};
 use compute::status::InstanceState;
 use control_api::hosts::ConnectionString;
-use control_api::instances::{NewPassword, PASSWORD_BYTES_MAX, ResetPassword};
+use control_api::instances::{Named, NewPassword, ResetPassword, SetMasterUser, check_password};
 use control_api::{Plan, require};
 
-use crate::context::{Change, Context};
+use crate::context::{Change, Context, block_on};
 use crate::propagation;
 
 impl Change for ResetPassword {
@@ -19,12 +19,9 @@ impl Change for ResetPassword {
         let which = match &self.password {
             NewPassword::Random => "a new random",
             NewPassword::Stored => "the stored",
-            NewPassword::Given(password) => check(password).map(|()| "the given")?,
+            NewPassword::Given(password) => check_password(password).map(|()| "the given")?,
         };
-        daemon::list(&layout)?;
-        let status = probe::instance_status_blocking(&layout, &validation::writer(&cluster)?.name);
-        require!(status.is_ok_and(|status| status.state == InstanceState::Available),
-            Unavailable, "the writer is not available"; "`borealis status` shows why");
+        available_writer(&layout, &cluster)?;
         Ok(Plan::new(format!("give the administrator's account {which} password")))
     }
 
@@ -35,7 +32,7 @@ impl Change for ResetPassword {
         let password = match self.password {
             NewPassword::Random => setup::random_password()?,
             NewPassword::Stored => layout.password()?,
-            NewPassword::Given(password) => check(&password).map(|()| password)?,
+            NewPassword::Given(password) => check_password(&password).map(|()| password)?,
         };
         agent_protocol::ask::<()>(&layout, AgentRequest::PasswordReset { password })?;
         propagation::distribute(context, &layout)?;
@@ -48,25 +45,47 @@ impl Change for ResetPassword {
     }
 }
 
-fn check(password: &str) -> Result<()> {
-    let is_valid = (1..=PASSWORD_BYTES_MAX).contains(&password.len())
-        && !password.contains(char::is_control)
-        && password == password.trim();
-    require!(is_valid, InvalidArgument, "the password is invalid";
-        "give one line of 1 to {PASSWORD_BYTES_MAX} bytes, without control characters or surrounding whitespace");
-    Ok(())
+impl Change for SetMasterUser {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
+        self.check(cluster.engine)?;
+        available_writer(&layout, &cluster)?;
+        let database = self
+            .database
+            .as_ref()
+            .map(|name| format!(", and create the database {name} if it is missing"));
+        Ok(Plan::new(format!(
+            "give {} all privileges and the given password{}",
+            self.name,
+            database.unwrap_or_default()
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Named> {
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
+        self.check(cluster.engine)?;
+        let (writer, name) = (available_writer(&layout, &cluster)?, self.name.clone());
+        // The stored password must follow, or `borealis sql` could no longer log in.
+        if name == cluster.engine.administrator() {
+            let password = NewPassword::Given(self.password.clone());
+            ResetPassword { password }.apply(context)?;
+        }
+        block_on(maintenance::ask::<()>(
+            &layout,
+            writer,
+            maintenance::Request::SetMasterUser(self),
+        ))?;
+        Ok(Named { name })
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_is_taken_exactly_or_refused() {
-        check("it's @ \\ö").unwrap();
-        check(&"a".repeat(PASSWORD_BYTES_MAX)).unwrap();
-        for password in ["", "\n", " a", "a ", "a\nb", "a\0", &"a".repeat(PASSWORD_BYTES_MAX + 1)] {
-            assert!(check(password).is_err(), "{password:?}");
-        }
-    }
+fn available_writer<'a>(layout: &Layout, cluster: &'a Cluster) -> Result<&'a str> {
+    daemon::list(layout)?;
+    let writer = &validation::writer(cluster)?.name;
+    let status = probe::instance_status_blocking(layout, writer);
+    require!(status.is_ok_and(|status| status.state == InstanceState::Available),
+        Unavailable, "the writer is not available"; "`borealis status` shows why");
+    Ok(writer)
 }

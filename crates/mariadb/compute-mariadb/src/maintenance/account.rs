@@ -1,6 +1,6 @@
-//! The account in a cluster's URL.
+//! The account in a cluster's URL, and master users.
 //!
-//! Its row in `mysql.global_priv` is written directly. That is one atomic step, and no password policy can refuse it.
+//! An account's row in `mysql.global_priv` is written directly. That is one atomic step, and no password policy can refuse it.
 
 use std::io;
 
@@ -19,25 +19,38 @@ pub fn set_password(session: &Session, password: &str) -> io::Result<bool> {
 
 /// Gives the account this password and every privilege, without any lock, expiry, TLS requirement or resource limit.
 pub fn restore(session: &Session, password: &str) -> io::Result<()> {
-    session.run(&[&replacement(password), FLUSH]).map(drop)
+    session.run(&[&replacement(ACCOUNT, password), FLUSH]).map(drop)
+}
+
+/// The same for another account. It also creates a database unless that exists.
+pub fn set_master_user(session: &Session, user: &str, password: &str, database: Option<&str>) -> io::Result<()> {
+    session.run(&[&replacement(user, password), FLUSH])?;
+    if let Some(database) = database {
+        session.run(&[&format!(
+            "CREATE DATABASE IF NOT EXISTS `{}`",
+            database.replace('`', "``")
+        )])?;
+    }
+    Ok(())
 }
 
 /// A request that creates the account if it is missing, as it is after a dump of another server's `mysql` database was loaded.
 pub(crate) fn creation_request(password: &str) -> String {
     request(&[&format!(
         "IF NOT EXISTS (SELECT 1 FROM mysql.global_priv WHERE user = '{ACCOUNT}') THEN {}; {FLUSH}; END IF",
-        replacement(password)
+        replacement(ACCOUNT, password)
     )])
 }
 
 /// MariaDB chooses the account with the most specific host, even an anonymous one. So each host that would take precedence for a
 /// client on this machine gets the account, too.
-fn replacement(password: &str) -> String {
+fn replacement(user: &str, password: &str) -> String {
+    let user = literal(user);
     format!(
         "REPLACE INTO mysql.global_priv (host, user, priv)
-         SELECT host, '{ACCOUNT}', JSON_OBJECT('access', ~0, 'password_lifetime', 0, {}) FROM (
+         SELECT host, {user}, JSON_OBJECT('access', ~0, 'password_lifetime', 0, {}) FROM (
              SELECT host FROM mysql.global_priv
-             WHERE user IN ('{ACCOUNT}', '') AND ('127.0.0.1' LIKE host OR 'localhost' LIKE host OR host LIKE '127.%')
+             WHERE user IN ({user}, '') AND ('127.0.0.1' LIKE host OR 'localhost' LIKE host OR host LIKE '127.%')
              UNION SELECT '%') AS hosts",
         credentials(password)
     )

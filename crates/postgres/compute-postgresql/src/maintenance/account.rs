@@ -1,4 +1,4 @@
-//! The role and the database in a cluster's URL, which are both named `postgres`.
+//! The role and the database in a cluster's URL, which are both named `postgres`, and master users.
 //!
 //! Passwords arrive as SCRAM verifiers, which contain no quotes, so no statement contains a password.
 
@@ -33,9 +33,7 @@ pub fn set_password(config: &InstanceConfig, verifier: &str) -> io::Result<bool>
 /// Lets the role log in to the database as a superuser. Either is created if it was dropped or renamed.
 pub fn restore(config: &InstanceConfig, verifier: &str) -> io::Result<()> {
     let mut session = Session::open(config)?;
-    let role = session.query::<1>("SELECT oid FROM pg_authid WHERE rolname = 'postgres'")?;
-    let verb = if role.is_empty() { "CREATE" } else { "ALTER" };
-    session.execute(&format!("{verb} ROLE postgres {ATTRIBUTES} PASSWORD '{verifier}'"))?;
+    set_superuser(&mut session, "postgres", verifier)?;
     restore_database(&mut session)?;
     for [load, reset] in session.query(PRELOADED)? {
         if let Err(error) = session.execute(&load) {
@@ -44,6 +42,40 @@ pub fn restore(config: &InstanceConfig, verifier: &str) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Creates or updates a superuser, and creates a database for it unless that exists.
+pub fn set_master_user(config: &InstanceConfig, role: &str, verifier: &str, database: Option<&str>) -> io::Result<()> {
+    let mut session = Session::open(config)?;
+    set_superuser(&mut session, role, verifier)?;
+    if let Some(database) = database
+        && !has_name(&mut session, "SELECT datname FROM pg_database", database)?
+    {
+        // Unlike template1, template0 cannot be in use by a client.
+        session.execute(&format!(
+            "CREATE DATABASE {} OWNER {} TEMPLATE template0",
+            identifier(database),
+            identifier(role)
+        ))?;
+    }
+    Ok(())
+}
+
+fn set_superuser(session: &mut Session, role: &str, verifier: &str) -> io::Result<()> {
+    let exists = has_name(session, "SELECT rolname FROM pg_authid", role)?;
+    let verb = if exists { "ALTER" } else { "CREATE" };
+    session.execute(&format!(
+        "{verb} ROLE {} {ATTRIBUTES} PASSWORD '{verifier}'",
+        identifier(role)
+    ))
+}
+
+fn has_name(session: &mut Session, query: &str, name: &str) -> io::Result<bool> {
+    Ok(session.query(query)?.iter().any(|[listed]| listed == name))
+}
+
+fn identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 fn restore_database(session: &mut Session) -> io::Result<()> {

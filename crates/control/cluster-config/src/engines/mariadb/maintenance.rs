@@ -3,6 +3,7 @@
 use anyhow::Result;
 use compute_mariadb::maintenance::{self, LiveSettings, Session, account};
 use compute_postgresql::config::InstanceConfig;
+use control_api::instances::SetMasterUser;
 
 use crate::engines::Maintenance;
 
@@ -40,6 +41,15 @@ impl Maintenance for Instance {
 
     fn set_password(&mut self, password: &str) -> Result<bool> {
         Ok(account::set_password(&self.session, password)?)
+    }
+
+    fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
+        Ok(account::set_master_user(
+            &self.session,
+            &user.name,
+            &user.password,
+            user.database.as_deref(),
+        )?)
     }
 
     fn restore_account(&mut self, password: &str) -> Result<()> {

@@ -5,6 +5,7 @@ use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::maintenance::{self, PendingRestart, account, trial_start};
 use compute_postgresql::settings_check::SettingsError;
 use control_api::error;
+use control_api::instances::SetMasterUser;
 use postgres_protocol::password::scram_sha_256;
 
 use crate::engines::Maintenance;
@@ -42,6 +43,16 @@ impl Maintenance for Instance {
         Ok(account::set_password(
             &self.config,
             &scram_sha_256(password.as_bytes()),
+        )?)
+    }
+
+    fn set_master_user(&mut self, user: &SetMasterUser) -> Result<()> {
+        let verifier = scram_sha_256(user.password.as_bytes());
+        Ok(account::set_master_user(
+            &self.config,
+            &user.name,
+            &verifier,
+            user.database.as_deref(),
         )?)
     }
 

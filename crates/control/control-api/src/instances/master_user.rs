@@ -1,0 +1,84 @@
+//! Master users: accounts with all privileges, whose names the operator chooses.
+
+use serde::{Deserialize, Serialize};
+
+use super::settings::check_password;
+use crate::engine::EngineName;
+use crate::error::Error;
+use crate::require;
+
+/// PostgreSQL truncates longer names.
+const NAME_BYTES_MAX: usize = 63;
+
+/// Creates an account with all privileges, or sets its password and restores its privileges. It can be repeated.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SetMasterUser {
+    /// The account. If it is the administrator's, the stored password changes too.
+    pub name: String,
+    /// Its password.
+    pub password: String,
+    /// A database to create unless it exists.
+    pub database: Option<String>,
+}
+
+impl SetMasterUser {
+    /// Refuses what the engine would refuse. This needs no cluster.
+    pub fn check(&self, engine: EngineName) -> Result<(), Error> {
+        let name = self.name.to_ascii_lowercase();
+        let (is_reserved, system_databases): (bool, &[&str]) = match engine {
+            EngineName::Postgresql => (name.starts_with("pg_"), &["template0", "template1"]),
+            EngineName::Mariadb => (false, &["information_schema", "mysql", "performance_schema", "sys"]),
+        };
+        check_name(
+            "master user",
+            &self.name,
+            is_reserved || name == "public" || name == "none",
+        )?;
+        if let Some(database) = &self.database {
+            check_name(
+                "database",
+                database,
+                system_databases.contains(&&*database.to_ascii_lowercase()),
+            )?;
+        }
+        check_password(&self.password)
+    }
+}
+
+fn check_name(what: &str, name: &str, is_reserved: bool) -> Result<(), Error> {
+    let is_valid = name.len() <= NAME_BYTES_MAX
+        && name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    require!(is_valid, InvalidArgument, "the {what}'s name is invalid";
+        "use up to {NAME_BYTES_MAX} letters, digits and underscores, beginning with a letter");
+    require!(
+        !is_reserved,
+        InvalidArgument,
+        "the engine reserves the {what} name {name}"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_and_reserved_names_are_refused() {
+        let accepts = |name: &str, database: &str| {
+            let (name, password, database) = (name.to_owned(), "secret".to_owned(), Some(database.to_owned()));
+            let user = SetMasterUser {
+                name,
+                password,
+                database,
+            };
+            EngineName::ALL.map(|engine| user.check(engine).is_ok())
+        };
+        assert_eq!(accepts("App_1", "postgres"), [true, true]);
+        assert_eq!(accepts("pg_app", "shop"), [false, true]);
+        assert_eq!(accepts("app", "MySQL"), [true, false]);
+        for name in ["", "1a", "a\"b", "PUBLIC", &"a".repeat(NAME_BYTES_MAX + 1)] {
+            assert_eq!(accepts(name, "shop"), [false, false], "{name}");
+        }
+    }
+}
