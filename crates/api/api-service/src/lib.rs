@@ -10,6 +10,7 @@ mod coordinator;
 pub mod errors;
 mod host;
 pub mod listing;
+pub mod tagging;
 
 pub use action::{Access, Action, Call, Handler};
 pub use aws_protocol::{ApiError, Input};

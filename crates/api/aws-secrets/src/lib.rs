@@ -1,14 +1,28 @@
 //! The Secrets Manager API, for database credentials.
+//!
+//! Invariants:
+//! - A secret's value appears in no error, and in no response to a read-only key.
+//! - Only RDS changes or deletes the secret of a master user, so it matches the database's password.
+
+pub mod config;
+mod credentials;
+mod descriptions;
+mod lifecycle;
+mod secret;
+mod storage;
+mod values;
 
 use std::sync::Arc;
 
 use anyhow::Result;
 use api_service::{Action, Host};
 
-/// The actions of Secrets Manager.
-pub const ACTIONS: &[&[Action]] = &[];
+pub use credentials::{Credentials, create_managed, credentials, delete_managed, rotate_managed};
 
-/// Starts the background work.
-pub fn start(_host: &Arc<Host>) -> Result<()> {
-    Ok(())
+/// The actions of Secrets Manager.
+pub const ACTIONS: &[&[Action]] = &[lifecycle::ACTIONS, values::ACTIONS, descriptions::ACTIONS];
+
+/// Starts the thread that erases secrets after their recovery window.
+pub fn start(host: &Arc<Host>) -> Result<()> {
+    host.every("secrets", config::ERASURE_INTERVAL, |host| storage::erase_expired(host))
 }

@@ -12,7 +12,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Connect",
         &["sql", "psql", "connection-string", "endpoint", "clients", "password"],
     ),
-    ("Monitor", &["status", "logs", "events", "jobs"]),
+    ("Monitor", &["status", "logs", "events", "subscription", "jobs"]),
     ("Instances and storage", &["reader", "failover", "storage"]),
     ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts", &["host", "join", "metadata", "ca"]),

@@ -163,6 +163,12 @@ enum Command {
     Clone(command::clone::CloneArguments),
     /// Show the event log: changes, jobs and failovers.
     Events(command::events::EventsArguments),
+    /// Send events to a URL: add, list or remove event subscriptions.
+    #[command(after_help = command::subscription::HELP)]
+    Subscription {
+        #[command(subcommand)]
+        what: command::subscription::SubscriptionCommand,
+    },
     /// Show running and recent jobs, such as clones and restores.
     #[command(after_help = command::events::JOBS_HELP)]
     Jobs,
@@ -286,6 +292,7 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Backtrack(arguments) => command::backtrack::run(&session, arguments),
         Command::Clone(arguments) => command::clone::run(&session, arguments),
         Command::Events(arguments) => command::events::run(&session, arguments),
+        Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),
         Command::Tag(arguments) => command::tag::run(&session, arguments),
         Command::Cluster { what } => command::cluster::run(&session, what),

@@ -9,7 +9,8 @@ use metadata_store::{Store, Transaction};
 use crate::identity::{id_prefix, new_id};
 use crate::records;
 
-const PREFIX: &str = "events/";
+/// What the keys of events begin with. They sort by the time at which they were chosen.
+pub const PREFIX: &str = "events/";
 /// How long an event is kept, as in RDS.
 pub const RETENTION: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Beyond this number, the oldest events expire early.

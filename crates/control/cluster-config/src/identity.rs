@@ -37,7 +37,7 @@ impl Identity {
     }
 
     /// Applies a change of tags. After an error the caller has to discard this value.
-    pub(crate) fn change_tags(&mut self, ChangeTags { set, remove, .. }: &ChangeTags) -> Result<()> {
+    pub fn change_tags(&mut self, ChangeTags { set, remove, .. }: &ChangeTags) -> Result<()> {
         for key in remove {
             require!(self.tags.remove(key).is_some(), NotFound, "there is no tag {key:?}"; "`borealis tag` lists the tags");
         }

@@ -14,7 +14,7 @@ pub use backtrack::{
     AbandonedTimeline, Backtrack, BacktrackRange, BacktrackWindow, Backtracked, DescribeBacktrackWindow,
 };
 pub use creation::{CloneCluster, ClusterOptions, CreateCluster, CreatedCluster, RestoreCluster, RestoreSource};
-pub use history::{Event, Job, JobKind, JobProgress, JobState, JobStep, ListEvents, ListJobs};
+pub use history::{Event, Job, JobKind, JobProgress, JobState, JobStep, ListEvents, ListJobs, Source, SourceKind};
 
 operations! {
     /// An operation on clusters, their jobs and the event log.

@@ -31,6 +31,7 @@ pub mod sql;
 pub mod status;
 pub mod storage;
 mod stores;
+pub mod subscription;
 pub mod tag;
 pub mod up;
 pub mod upgrade;

@@ -109,6 +109,30 @@ pub struct Event {
     pub kind: String,
     /// What happened, in words.
     pub message: String,
+    /// The instance or the snapshot that it concerns, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<Source>,
+}
+
+/// The resource that an event concerns.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Source {
+    /// What it is.
+    pub kind: SourceKind,
+    /// Its name. An instance has its identifier in the AWS API here.
+    pub name: String,
+}
+
+/// The kinds of resources that have events.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SourceKind {
+    /// A cluster.
+    Cluster,
+    /// An instance.
+    Instance,
+    /// A snapshot.
+    Snapshot,
 }
 
 impl Event {
@@ -119,6 +143,15 @@ impl Event {
             cluster: cluster.to_owned(),
             kind: kind.to_owned(),
             message: message.into(),
+            source: None,
         }
+    }
+
+    /// The same event, which concerns this resource.
+    #[must_use]
+    pub fn about(self, kind: SourceKind, name: impl Into<String>) -> Event {
+        let name = name.into();
+        let source = Some(Source { kind, name });
+        Event { source, ..self }
     }
 }

@@ -1,0 +1,16 @@
+//! The limits of secrets. They are lower than AWS's, because the metadata store keeps the values.
+
+use std::time::Duration;
+
+/// The secrets that users create. Those of master users do not count.
+pub const SECRETS_MAX: usize = 200;
+/// The size of one value.
+pub const VALUE_BYTES_MAX: usize = 4096;
+/// The staging labels of one secret. A version is kept for as long as it has one.
+pub const STAGES_MAX: usize = 5;
+
+pub(crate) const NAME_BYTES_MAX: usize = 512;
+pub(crate) const DESCRIPTION_BYTES_MAX: usize = 2048;
+/// The length of a version's ID and of a staging label.
+pub(crate) const LABEL_BYTES_MAX: usize = 256;
+pub(crate) const ERASURE_INTERVAL: Duration = Duration::from_secs(3600);
