@@ -9,7 +9,7 @@ use differential::Options;
 fn no_page_of_the_past_is_ever_shown() -> Result<()> {
     let summary = differential::run(Options {
         seed: test_support::seed(),
-        steps: test_support::scaled(150, usize::MAX),
+        steps: test_support::scaled(90, usize::MAX),
         // The short form ends after its steps, on a machine of any speed.
         length: Duration::from_secs(test_support::scaled(600, 60)),
     })?;

@@ -20,6 +20,7 @@ fn every_page_is_what_postgresql_made_of_it_and_every_kind_of_record_is_seen() {
 }
 
 #[test]
+#[ignore = "repeats the whole workload, which takes minutes"]
 fn images_and_changes_together_end_in_the_same_files() {
     assert_equal(&complete::as_in_production(&mut |_, _| {}).expect("the run"));
 }

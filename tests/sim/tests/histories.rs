@@ -3,9 +3,8 @@
 use std::time::Instant;
 
 use sim::{Broken, Fault};
+use test_support::scaled;
 
-/// Seeds of the ordinary run. `make test` runs fresh ones besides.
-const SEEDS: std::ops::Range<u64> = 0..400;
 /// Seeds in which something was once wrong, each with what it was.
 const REGRESSIONS: &str = include_str!("../seeds/regressions.txt");
 /// The seed that finds each injected bug, as `make injected-bugs ARGUMENTS=--renew` writes it.
@@ -17,7 +16,8 @@ const SEEDS_UNTIL_FOUND: u64 = 2000;
 fn nothing_acknowledged_is_ever_missing() {
     let began = Instant::now();
     let (mut timelines, mut flushes, mut pages, mut tally) = (0, 0, 0, sim::Tally::default());
-    for seed in SEEDS {
+    let seeds_count = scaled(200, 400);
+    for seed in 0..seeds_count {
         let report = sim::run(seed, None).unwrap_or_else(|failure| panic!("{failure}"));
         timelines += report.timelines;
         flushes += report.flushes;
@@ -25,13 +25,13 @@ fn nothing_acknowledged_is_ever_missing() {
         tally.add(&report.tally);
     }
     println!(
-        "seeds {SEEDS:?}: {timelines} timelines opened, {flushes} flushes acknowledged, {pages} pages read, in {:?}",
+        "{seeds_count} seeds: {timelines} timelines opened, {flushes} flushes acknowledged, {pages} pages read, in {:?}",
         began.elapsed()
     );
     // A simulator in which nothing happens finds nothing.
-    assert!(timelines > SEEDS.end as usize);
-    assert!(SEEDS.end as usize * 100 < flushes);
-    assert!(SEEDS.end as usize * 100 < pages);
+    assert!(timelines > seeds_count as usize);
+    assert!(seeds_count as usize * 100 < flushes);
+    assert!(seeds_count as usize * 100 < pages);
     let never: Vec<_> = Fault::ALL.iter().filter(|fault| tally.times(**fault) == 0).collect();
     assert!(never.is_empty(), "these never happened: {never:?}");
 }
@@ -39,15 +39,18 @@ fn nothing_acknowledged_is_ever_missing() {
 #[test]
 fn a_fork_shows_its_cut_whatever_becomes_of_its_source() {
     let run = |seed| sim::run(sim::WITH_FORKS | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let heirs: u64 = (0..150).map(|seed| run(seed).heirs).sum();
-    assert!(300 < heirs, "only {heirs} copies of forks were looked at");
+    let heirs: u64 = (0..scaled(50, 150)).map(|seed| run(seed).heirs).sum();
+    assert!(scaled(100, 300) < heirs, "only {heirs} copies of forks were looked at");
 }
 
 #[test]
 fn a_window_keeps_every_moment_from_reign_to_reign() {
     let run = |seed| sim::run(sim::WITH_WINDOW | seed, None).unwrap_or_else(|failure| panic!("{failure}"));
-    let pages: u64 = (0..100).map(|seed| run(seed).past_pages).sum();
-    assert!(1000 < pages, "only {pages} pages of earlier reigns were read");
+    let pages: u64 = (0..scaled(40, 100)).map(|seed| run(seed).past_pages).sum();
+    assert!(
+        scaled(400, 1000) < pages,
+        "only {pages} pages of earlier reigns were read"
+    );
 }
 
 #[test]

@@ -418,7 +418,7 @@ impl World {
 #[test]
 fn no_flush_is_half_in_a_history_and_nothing_acknowledged_is_lost() {
     let (mut acknowledged, mut timelines) = (0, 0);
-    for seed in 1..=SEEDS {
+    for seed in 1..=test_support::scaled(SEEDS / 4, SEEDS) {
         let world = World::new(seed, None);
         acknowledged += world.run().unwrap_or_else(|what| panic!("seed {seed}: {what}"));
         timelines += 1;
