@@ -59,7 +59,7 @@ fn outages(status: &Status) -> Vec<String> {
 /// What reduces redundancy or needs attention, while commits may still succeed.
 fn impairments(status: &Status) -> Vec<String> {
     let (mut reasons, volume) = (host_problems(status), status.volume.as_ref());
-    // An operator may stop the API process for good, but without it no alarm is evaluated.
+    // An operator may stop the API process permanently, but without it no alarm is evaluated.
     if matches!(status.api.state, State::Failed | State::Unresponsive) {
         reasons.extend(state_problem("the API process", status.api.state, None));
     }
