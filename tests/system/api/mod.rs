@@ -1,5 +1,7 @@
 //! The AWS API, monitoring and the console. Their real clients are Python programs, so most tests are the pytest files beside this one.
 
+mod hosts;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -34,6 +34,7 @@ usage: cargo xtask COMMAND
   bench          build, then measure side by side with stock PostgreSQL: all of it in half an hour and 15 GB of disk
                  (PART …: only these; --smoke: does it work?; --full: more data and long rounds, in hours; --tmpfs: everything
                  in memory; --help tells the parts, and more)
+  bench api      build, then measure the API's latency, memory and sampling cost with boto3 (--clusters N)
   bench-redo     how fast log is decoded and redone, on log that a stock server writes first
   bench-full     bench --full
   bench-repair   build, then a storage node whose disk is emptied, again and again: how fast it becomes whole, beside a plain copy
@@ -87,6 +88,7 @@ fn main() -> Result<()> {
         ["metrics"] => steps::metrics(),
         ["limits"] => steps::limits(),
         ["cli"] => steps::cli(),
+        ["bench", "api", options @ ..] => bench_api(options),
         ["bench", options @ ..] => bench(options),
         ["bench-redo"] => bench_redo::run(),
         ["bench-full"] => bench(&["--full"]),
@@ -141,4 +143,9 @@ fn bench(options: &[&str]) -> Result<()> {
     }
     steps::build()?;
     steps::built("bench", options)
+}
+
+fn bench_api(options: &[&str]) -> Result<()> {
+    steps::build()?;
+    steps::python(&[&["tools/bench/api.py", &steps::program("borealis")], options].concat())
 }

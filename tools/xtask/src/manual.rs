@@ -105,7 +105,9 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     };
     for entry in entries {
         let path = entry?.path();
-        let is_built = path.file_name().is_some_and(|name| name == "target");
+        let is_built = path
+            .file_name()
+            .is_some_and(|name| name == "target" || name == "node_modules");
         if path.is_dir() && !is_built {
             collect(&path, files)?;
         } else if path

@@ -65,10 +65,9 @@ pub fn check() -> Result<()> {
 pub fn check_layout() -> Result<()> {
     tidy::check()?;
     run(&[], "cargo", &["fmt", "--all", "--check"])?;
-    let python = format!("{}/bin/python", test_support::PYTHON_ENVIRONMENT);
-    run(&[], &python, &["-m", "ruff", "format", "--check", "--quiet"])?;
-    run(&[], &python, &["-m", "ruff", "check", "--quiet"])?;
-    run(&[], &python, &["-m", "mypy"])?;
+    python(&["-m", "ruff", "format", "--check", "--quiet"])?;
+    python(&["-m", "ruff", "check", "--quiet"])?;
+    python(&["-m", "mypy"])?;
     run(&[], "npm", &["run", "--silent", "--prefix", CONSOLE, "check"])
 }
 
@@ -151,4 +150,13 @@ pub fn built(name: &str, arguments: &[&str]) -> Result<()> {
 pub fn package(name: &str, arguments: &[&str]) -> Result<()> {
     let run_it = ["run", "--release", "--locked", "--quiet", "--package", name, "--"];
     run(&[], "cargo", &[&run_it, arguments].concat())
+}
+
+/// Runs the Python that has the tests' packages.
+pub fn python(arguments: &[&str]) -> Result<()> {
+    run(
+        &[],
+        &format!("{}/bin/python", test_support::PYTHON_ENVIRONMENT),
+        arguments,
+    )
 }

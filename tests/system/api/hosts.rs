@@ -1,0 +1,86 @@
+//! The API on several hosts, with aws-cli on a machine that is none of them.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use harness::hosts::{self, Host};
+use serde_json::Value;
+
+/// aws-cli with the environment that one host prints.
+struct Client(String);
+
+impl Client {
+    fn of(host: &Host) -> Result<Client> {
+        host.borealis(&["config", "set", "api-remote", "on"])?;
+        host.borealis(&["restart", "api"])?;
+        host.borealis(&["api", "environment"]).map(Client)
+    }
+
+    fn aws(&self, arguments: &str) -> Result<Value> {
+        let script = format!("{}\"$0\" -m awscli --output json {arguments}", self.0);
+        let output = Command::new("sh").args(["-c", &script]).arg(super::python()).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(serde_json::from_slice(&output.stdout)?)
+    }
+
+    fn create_instance(&self, name: &str) -> Result<Value> {
+        self.aws(&format!(
+            "rds create-db-instance --db-instance-identifier {name} --db-cluster-identifier shop \
+             --engine aurora-postgresql --db-instance-class db.t4g.medium"
+        ))
+    }
+
+    fn is_available(&self, name: &str) -> Result<bool> {
+        let described = self.aws(&format!("rds describe-db-instances --db-instance-identifier {name}"))?;
+        Ok(described["DBInstances"][0]["DBInstanceStatus"] == "available")
+    }
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<()> {
+    hosts::isolated(|network| {
+        let [a, b, c] = network.three_hosts(&[])?;
+        let store = network.shared_folder().join("backups");
+        b.borealis(&["backup", "store", "set", &format!("file://{}", store.display())])?;
+        let (on_b, on_c) = (Client::of(&b)?, Client::of(&c)?);
+        let created = on_b.aws(
+            "rds create-db-cluster --db-cluster-identifier shop --engine aurora-postgresql \
+             --master-username app --manage-master-user-password --enable-http-endpoint --query DBCluster",
+        )?;
+        on_c.create_instance("shop-1")?;
+        network.wait_for("the writer", || on_b.is_available("shop-1"))?;
+        let (cluster, secret) = (&created["DBClusterArn"], &created["MasterUserSecret"]["SecretArn"]);
+        let execute = format!("rds-data execute-statement --resource-arn {cluster} --secret-arn {secret} --sql");
+        on_c.aws(&format!("{execute} 'CREATE TABLE t AS SELECT 42 AS n'"))?;
+        for client in [&on_b, &on_c] {
+            network.wait_for("the writer's metrics", || {
+                let points = client.aws(
+                    "cloudwatch get-metric-statistics --namespace AWS/RDS --metric-name EngineUptime --period 1 \
+                     --dimensions Name=DBInstanceIdentifier,Value=shop-1 --statistics Maximum \
+                     --start-time $(date -d -5min +%s) --end-time $(date +%s) --query 'length(Datapoints)'",
+                )?;
+                Ok(points != 0)
+            })?;
+        }
+
+        // The first host has been the coordinator since before the others joined.
+        a.destroy()?;
+        network.wait_for("the row", || {
+            let answer = on_b.aws(&format!("{execute} 'SELECT n FROM t'"));
+            Ok(answer.is_ok_and(|answer| answer["records"][0][0]["longValue"] == 42))
+        })?;
+        on_b.create_instance("shop-2")?;
+        network.wait_for("both instances", || {
+            Ok(on_c.is_available("shop-2")? && on_c.is_available("shop-1")?)
+        })?;
+
+        b.borealis(&["key", "remove", "admin"])?;
+        let refusal = on_c
+            .aws("sts get-caller-identity")
+            .err()
+            .context("a revoked key works")?;
+        ensure!(refusal.to_string().contains("InvalidClientTokenId"), "{refusal}");
+        Ok(())
+    })
+}
