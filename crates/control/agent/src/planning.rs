@@ -73,6 +73,7 @@ impl Agent {
         for change in &plan.changes {
             if let Change::ReplaceWriter(name) = change {
                 let successor = self.take_successor(name)?;
+                self.cluster.pass_endpoints(&previous, name);
                 self.cluster.instances.push(successor);
             }
         }

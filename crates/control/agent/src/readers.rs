@@ -1,10 +1,12 @@
-//! Adds and removes readers and custom endpoints. A request that is refused, or cannot be stored, changes nothing.
+//! Changes the readers and the endpoints. A request that is refused, or cannot be stored, changes nothing.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use cluster_config::identity::Identity;
 use cluster_config::layout::{EndpointEntry, Selection};
+use cluster_config::network::AllowList;
 use cluster_config::setup::{self, ports};
-use cluster_config::validation;
+use cluster_config::{engines, validation};
+use control_api::instances::EndpointKind;
 use control_api::require;
 
 use super::Agent;
@@ -48,24 +50,47 @@ pub(super) fn remove(agent: &mut Agent, name: &str) -> Result<()> {
 }
 
 /// Returns the endpoint's port.
-pub(super) fn add_endpoint(agent: &mut Agent, name: &str, members: Selection) -> Result<u16> {
+pub(super) fn add_endpoint(agent: &mut Agent, name: &str, members: &Selection, kind: EndpointKind) -> Result<u16> {
     agent.change(|cluster| {
-        validation::check_new_endpoint(cluster, name, &members)?;
+        validation::check_new_endpoint(cluster, name, members, kind)?;
         let port = ports::next(cluster)?;
         cluster.endpoints.push(EndpointEntry {
             identity: Identity::new()?,
             name: name.to_owned(),
             port,
             members: members.clone(),
+            kind,
+            alias: cluster.free_alias().filter(|_| kind != EndpointKind::Instance),
         });
         Ok(port)
     })
 }
 
+pub(super) fn change_endpoint(agent: &mut Agent, name: &str, members: &Selection, kind: EndpointKind) -> Result<()> {
+    agent.change(|cluster| {
+        validation::check_changed_endpoint(cluster, name, members, kind)?;
+        for entry in cluster.endpoints.iter_mut().filter(|entry| entry.name == name) {
+            (entry.members, entry.kind) = (members.clone(), kind);
+        }
+        Ok(())
+    })
+}
+
+/// Returns a warning if the engine's settings lock remote clients out.
+pub(super) fn set_allow_list(agent: &mut Agent, list: &AllowList) -> Result<Option<String>> {
+    agent.change(|cluster| {
+        cluster.allow.clone_from(list);
+        Ok(())
+    })?;
+    let network = list.applied_to(&agent.layout.network()?);
+    let prepared = engines::of(agent.cluster.engine).prepare_remote_access(&agent.layout, &network);
+    prepared.context("the list is in effect, but the server's access rules were not updated")
+}
+
 pub(super) fn remove_endpoint(agent: &mut Agent, name: &str) -> Result<()> {
     agent.change(|cluster| {
         validation::custom_endpoint(cluster, name)?;
-        cluster.endpoints.retain(|endpoint| endpoint.name != name);
+        cluster.remove_endpoint(name);
         Ok(())
     })
 }

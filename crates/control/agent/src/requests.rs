@@ -51,9 +51,16 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
             stop(agent, &name).await?;
             json(readers::remove(&mut agent.borrow_mut(), &name)?)
         }
-        AgentRequest::EndpointAdd { name, members } => {
-            json(readers::add_endpoint(&mut agent.borrow_mut(), &name, members)?)
+        AgentRequest::EndpointAdd { name, members, kind } => {
+            json(readers::add_endpoint(&mut agent.borrow_mut(), &name, &members, kind)?)
         }
+        AgentRequest::EndpointChange { name, members, kind } => json(readers::change_endpoint(
+            &mut agent.borrow_mut(),
+            &name,
+            &members,
+            kind,
+        )?),
+        AgentRequest::EndpointAllow { list } => json(readers::set_allow_list(&mut agent.borrow_mut(), &list)?),
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
         AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use control_api::clusters::ChangeTags;
 use control_api::engine::EngineName;
+use control_api::instances::EndpointKind;
 use control_api::{Error, ErrorCode, error, fail, require};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ use serde_json::Value;
 use crate::backup::{BackupSettings, RestoreSource};
 use crate::hosts::{Hosts, remote_socket};
 use crate::layout::{Cluster, Layout, Selection};
+use crate::network::AllowList;
 use crate::upgrade::UpgradeRequest;
 
 /// Stopping everything without a quorum takes longest.
@@ -62,7 +64,20 @@ pub enum AgentRequest {
     /// Removes a reader: `()`.
     ReaderRemove { name: String },
     /// Adds a custom endpoint: its port.
-    EndpointAdd { name: String, members: Selection },
+    EndpointAdd {
+        name: String,
+        members: Selection,
+        #[serde(default)]
+        kind: EndpointKind,
+    },
+    /// Changes the members of a custom endpoint: `()`.
+    EndpointChange {
+        name: String,
+        members: Selection,
+        kind: EndpointKind,
+    },
+    /// Replaces the cluster's allow list: an optional warning.
+    EndpointAllow { list: AllowList },
     /// Removes a custom endpoint: `()`.
     EndpointRemove { name: String },
     /// Changes the tags of the cluster, an instance or an endpoint: all tags that it then has.

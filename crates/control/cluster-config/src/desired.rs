@@ -24,6 +24,7 @@ use supervision::Process;
 use crate::crash_points::{MIGRATION, crash_point};
 use crate::identity::Identity;
 use crate::layout::{Additional, Cluster, EndpointEntry, InstanceEntry, Layout, Stage, StorageEntry};
+use crate::network::AllowList;
 use crate::records;
 pub use shared::update;
 
@@ -45,6 +46,8 @@ pub struct Head {
     pub is_stopped: bool,
     port: u16,
     reader_port: Option<u16>,
+    #[serde(default, skip_serializing_if = "AllowList::is_default")]
+    allow: AllowList,
     additional: Option<Additional>,
     storage: Vec<StorageEntry>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -189,6 +192,7 @@ impl Stored {
             is_stopped: cluster.is_stopped,
             port: cluster.port,
             reader_port: cluster.reader_port,
+            allow: cluster.allow.clone(),
             additional: cluster.further.clone(),
             storage: cluster.storage.clone(),
             successors: cluster.successors.clone(),
@@ -234,6 +238,7 @@ impl Desired {
             further: self.head.additional,
             reader_port: cluster.reader_port.or(self.head.reader_port),
             endpoints: self.endpoints,
+            allow: self.head.allow,
             ..cluster
         }
     }

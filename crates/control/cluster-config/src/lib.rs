@@ -1,6 +1,7 @@
 //! A cluster's directory: its layout, its configuration, and how its daemons are reached.
 
 pub mod access_keys;
+pub mod admission;
 pub mod agent_protocol;
 pub mod agent_settings;
 pub mod api;

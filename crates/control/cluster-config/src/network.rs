@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub const FILE: &str = "config/network.json";
 /// Replaces [`FILE`] when the directory is next started. `config set` writes it.
 pub const PENDING_FILE: &str = "config/network-pending.json";
+/// The networks in a cluster's own allow list.
+pub const ALLOWED_NETWORKS_MAX: usize = 300;
 
 /// The content of [`FILE`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,12 +32,62 @@ pub struct Network {
     /// The one name under which clients reach the endpoints of all hosts, such as that of a load balancer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint_name: Option<String>,
+    /// This host's addresses for the endpoints' aliases, in the order of their numbers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub endpoint_addresses: Vec<IpAddr>,
     /// The availability zone of this host, if one was named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     /// The port of this host's gateway, if one was named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway_port: Option<u16>,
+}
+
+/// A cluster's own allow list. The default leaves the directory's list in effect.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AllowList {
+    /// The networks whose clients may log in.
+    pub networks: Vec<IpNet>,
+    /// Whether they replace the directory's list instead of extending it.
+    pub is_exclusive: bool,
+}
+
+/// The number of an address at which an endpoint answers on the cluster endpoint's port.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Alias(u8);
+
+impl AllowList {
+    /// Whether it changes nothing.
+    pub fn is_default(&self) -> bool {
+        *self == AllowList::default()
+    }
+
+    /// The directory's settings as they hold for the cluster.
+    pub fn applied_to(&self, network: &Network) -> Network {
+        let inherited = network.allow.iter().filter(|_| !self.is_exclusive);
+        Network {
+            allow: inherited.chain(&self.networks).copied().collect(),
+            ..network.clone()
+        }
+    }
+}
+
+impl Alias {
+    /// The reader endpoint's. The others are for custom endpoints.
+    pub const READER: Alias = Alias(1);
+    /// How many there are.
+    pub const COUNT: u8 = 33;
+
+    /// All of them, in order.
+    pub fn all() -> impl Iterator<Item = Alias> {
+        (1..=Alias::COUNT).map(Alias)
+    }
+
+    /// Its address for local clients, which Linux provides without any configuration.
+    pub fn loopback(self) -> IpAddr {
+        [127, 0, 2, self.0].into()
+    }
 }
 
 impl Default for Network {
@@ -46,6 +98,7 @@ impl Default for Network {
             allow: Vec::new(),
             require_tls: true,
             endpoint_name: None,
+            endpoint_addresses: Vec::new(),
             zone: None,
             gateway_port: None,
         }
@@ -73,12 +126,18 @@ impl Network {
         self.is_remote() && self.require_tls
     }
 
-    /// The part that the proxy enforces.
+    /// The address of an alias for remote clients, if one is set.
+    pub fn alias_address(&self, alias: Alias) -> Option<IpAddr> {
+        let address = self.endpoint_addresses.get(usize::from(alias.0).checked_sub(1)?);
+        address.copied().filter(|_| self.is_remote())
+    }
+
+    /// Where to listen. It admits only loopback clients until it gets a cluster's [admission](crate::admission).
     pub fn access(&self) -> Access {
         Access {
             listen: self.listen.clone(),
-            allow: self.allow.clone(),
             allows_plaintext: !self.require_tls,
+            ..Access::default()
         }
     }
 
@@ -98,6 +157,8 @@ impl Network {
             names.push(name.trim().to_owned());
         }
         names.extend(loopback.iter().map(IpAddr::to_string));
+        let aliases = Alias::all().filter_map(|alias| self.alias_address(alias));
+        names.extend(aliases.map(|address| address.to_string()));
         Ok(names)
     }
 

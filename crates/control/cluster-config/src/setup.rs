@@ -99,6 +99,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         instances: Vec::new(),
         successors: Vec::new(),
         reader_port: None,
+        allow: Default::default(),
         endpoints: Vec::new(),
         stopped: Vec::new(),
         metrics: BTreeMap::new(),

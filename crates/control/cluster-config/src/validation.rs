@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use compute::config::READERS_MAX;
-use control_api::instances::TIER_MAX;
+use control_api::instances::{EndpointKind, TIER_MAX};
 use control_api::{error, fail, require};
 
 use crate::engine_name::{EngineFacts, Feature};
@@ -49,7 +49,7 @@ pub fn check_new_reader(cluster: &Cluster, tier: Option<u8>) -> Result<()> {
 }
 
 /// Fails unless the cluster can have this custom endpoint.
-pub fn check_new_endpoint(cluster: &Cluster, name: &str, members: &Selection) -> Result<()> {
+pub fn check_new_endpoint(cluster: &Cluster, name: &str, members: &Selection, kind: EndpointKind) -> Result<()> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_".contains(letter);
     require!(name.chars().all(is_plain) && (1..=ENDPOINT_NAME_BYTES_MAX).contains(&name.len()),
         InvalidArgument, "{name:?} is not a valid endpoint name";
@@ -59,6 +59,31 @@ pub fn check_new_endpoint(cluster: &Cluster, name: &str, members: &Selection) ->
     require!(cluster.endpoints.len() < ENDPOINTS_MAX,
         LimitExceeded, "the cluster has {ENDPOINTS_MAX} custom endpoints, and cannot have more";
         "`borealis endpoint remove NAME` removes one");
+    check_members(cluster, members, kind)
+}
+
+/// Fails unless a custom endpoint can get these members.
+pub fn check_changed_endpoint(cluster: &Cluster, name: &str, members: &Selection, kind: EndpointKind) -> Result<()> {
+    let kinds = [custom_endpoint(cluster, name)?.kind, kind];
+    require!(
+        !kinds.contains(&EndpointKind::Instance),
+        InvalidArgument,
+        "an instance endpoint can only be added and removed"
+    );
+    check_members(cluster, members, kind)
+}
+
+fn check_members(cluster: &Cluster, members: &Selection, kind: EndpointKind) -> Result<()> {
+    let is_single = matches!(members, Selection::Only(names) if names.len() == 1);
+    match kind {
+        EndpointKind::Any => {}
+        EndpointKind::Reader => cluster.engine.require(Feature::Readers)?,
+        EndpointKind::Instance => require!(
+            is_single,
+            InvalidArgument,
+            "an instance endpoint has exactly one instance"
+        ),
+    }
     let named = match members {
         Selection::Only(names) if names.is_empty() => fail!(InvalidArgument, "an endpoint needs at least one instance"),
         Selection::Only(names) | Selection::Except(names) => names,

@@ -13,7 +13,7 @@ pub use daemons::{
     FailZone, KillDaemon, Killed, Named, PauseDaemon, RestartDaemons, Restarted, RestoreZone, StartDaemon, Started,
     State, StopDaemon, ZoneChanged,
 };
-pub use endpoints::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint};
+pub use endpoints::{AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEndpoints, RemoveEndpoint};
 pub use master_user::SetMasterUser;
 pub use readers::{AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, TIER_MAX};
 pub use settings::{
@@ -30,6 +30,7 @@ operations! {
         Change FailOver -> FailedOver;
         Query ListEndpoints -> Vec<Endpoint>;
         Change AddEndpoint -> Endpoint;
+        Change ChangeEndpoint -> Endpoint;
         Change RemoveEndpoint -> Removed;
         Query ListClients -> Vec<Client>;
         Change TerminateClients -> Termination;

@@ -161,7 +161,9 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi) -> Result
                 let (told, further) = watch::channel(Vec::new());
                 let (located, topology) = watch::channel(members::first_topology(layout, &cluster)?);
                 let (network, incoming) = peer_proxies::connect(layout, topology);
-                tokio::task::spawn_local(members::follow(layout.clone(), config.readers_fall_back, told, located));
+                let (falls_back, admitted) = (config.readers_fall_back, config.access.admission.clone());
+                let following = members::follow(layout.clone(), layout.network()?, falls_back, admitted, told, located);
+                tokio::task::spawn_local(following);
                 proxy::run(config, further, network, incoming, metrics, stop).await?;
             }
             Kind::Gateway => {

@@ -6,12 +6,14 @@ use anyhow::Result;
 use compute::status::{InstanceState, InstanceStatus, Quorum, Role};
 use control_api::membership::HostRole;
 use metadata_store::message::Instance;
-use proxy::{Members, Topology};
+use proxy::{Admission, Members, Topology};
 use tokio::sync::watch;
 
 use crate::statuses::Statuses;
+use cluster_config::admission;
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::network::Network;
 use cluster_config::probe::instance_status;
 
 /// Between two looks at the cluster.
@@ -26,7 +28,9 @@ type Answer<'a> = (&'a InstanceEntry, InstanceStatus);
 /// Keeps the proxy informed, for ever. `falls_back`: the writer stands in while no reader is available.
 pub async fn follow(
     layout: Layout,
+    network: Network,
     falls_back: bool,
+    admitted: watch::Sender<Admission>,
     told: watch::Sender<Vec<Members>>,
     located: watch::Sender<Option<Topology>>,
 ) {
@@ -34,6 +38,8 @@ pub async fn follow(
     loop {
         match Cluster::load(&layout).and_then(|cluster| Ok((cluster, Hosts::load(&layout)?))) {
             Ok((cluster, hosts)) => {
+                let now = admission::of(&network, &cluster);
+                admitted.send_if_modified(|known| std::mem::replace(known, now) != *known);
                 let answers = match &hosts {
                     Some(hosts) => latest_answers(&layout, &cluster, hosts, &mut statuses),
                     None => ask_all(&layout, &cluster).await,
@@ -141,7 +147,7 @@ fn of(cluster: &Cluster, hosts: Option<&Hosts>, answers: &[Answer<'_>], falls_ba
     let custom = cluster
         .endpoints
         .iter()
-        .map(|endpoint| members(endpoint.port, &|entry| endpoint.members.has(&entry.name)));
+        .map(|endpoint| members(endpoint.port, &|entry| endpoint.includes(entry)));
     custom.chain(reader).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Operations on a host's directory and its configuration.
 
+mod allow_list;
 mod config;
 mod connection;
 mod logs;

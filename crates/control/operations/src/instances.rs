@@ -25,6 +25,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InstanceRequest) -> Resul
         InstanceRequest::FailOver(request) => context.change(*request),
         InstanceRequest::ListEndpoints(request) => context.query(*request),
         InstanceRequest::AddEndpoint(request) => context.change(*request),
+        InstanceRequest::ChangeEndpoint(request) => context.change(*request),
         InstanceRequest::RemoveEndpoint(request) => context.change(*request),
         InstanceRequest::ListClients(request) => context.query(*request),
         InstanceRequest::TerminateClients(request) => context.change(*request),

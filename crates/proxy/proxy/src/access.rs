@@ -2,6 +2,7 @@
 //!
 //! Invariant: a client beyond loopback reaches no server unless its address is in an allowed network.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::task::Poll;
@@ -9,6 +10,7 @@ use std::task::Poll;
 use ipnet::IpNet;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 /// The kernel lowers this to `net.core.somaxconn`.
 const BACKLOG: i32 = 4096;
@@ -18,10 +20,19 @@ const BACKLOG: i32 = 4096;
 pub struct Access {
     /// The addresses on which each endpoint listens in addition to its loopback address.
     pub listen: Vec<IpAddr>,
-    /// The networks whose clients may try to log in.
-    pub allow: Vec<IpNet>,
+    /// The part that changes while the proxy runs.
+    pub admission: watch::Sender<Admission>,
     /// Whether clients beyond loopback may log in without TLS.
     pub allows_plaintext: bool,
+}
+
+/// Which clients are admitted, and to which endpoint. A change affects only new connections.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Admission {
+    /// The networks whose clients may try to log in.
+    pub allow: Vec<IpNet>,
+    /// Addresses on one endpoint's port that belong to the endpoint with another port, or to none.
+    pub aliases: BTreeMap<SocketAddr, Option<u16>>,
 }
 
 /// An endpoint could not listen.
@@ -36,7 +47,35 @@ pub struct ListenError {
 
 impl Access {
     pub(crate) fn admits(&self, client: IpAddr) -> bool {
-        client.is_loopback() || self.allow.iter().any(|network| network.contains(&client))
+        client.is_loopback()
+            || self
+                .admission
+                .borrow()
+                .allow
+                .iter()
+                .any(|network| network.contains(&client))
+    }
+
+    /// The port of the endpoint that serves the clients of this local address.
+    pub(crate) fn endpoint_at(&self, local: SocketAddr) -> io::Result<u16> {
+        let port = self
+            .admission
+            .borrow()
+            .aliases
+            .get(&local)
+            .copied()
+            .unwrap_or(Some(local.port()));
+        port.ok_or_else(|| io::Error::other(format!("no endpoint has the address {local}")))
+    }
+
+    /// The aliases on this port that belong to an endpoint.
+    fn aliases(&self, port: u16) -> Vec<IpAddr> {
+        let admission = self.admission.borrow();
+        let used = admission
+            .aliases
+            .iter()
+            .filter(|(alias, target)| alias.port() == port && target.is_some());
+        used.map(|(alias, _)| alias.ip()).collect()
     }
 
     /// Opens all sockets of the endpoint that has this loopback address.
@@ -48,12 +87,12 @@ impl Access {
                 error,
             })
         };
-        self.addresses(loopback.ip()).into_iter().map(bind).collect()
+        self.addresses(&[loopback.ip()]).into_iter().map(bind).collect()
     }
 
     /// A wildcard replaces the other addresses of its family, because the kernel refuses to bind both.
-    fn addresses(&self, loopback: IpAddr) -> Vec<IpAddr> {
-        let mut addresses = [&self.listen[..], &[loopback]].concat();
+    fn addresses(&self, own: &[IpAddr]) -> Vec<IpAddr> {
+        let mut addresses = [&self.listen[..], own].concat();
         addresses.sort_unstable();
         addresses.dedup_by(|next, kept| next == kept || (kept.is_unspecified() && kept.is_ipv4() == next.is_ipv4()));
         addresses
@@ -106,20 +145,24 @@ impl Listeners {
 
     /// Listens on the addresses of `access`, or on loopback alone. A socket that stays keeps the connections in its backlog.
     pub(crate) fn set_public(&mut self, access: &Access, is_public: bool) -> io::Result<()> {
+        let own = [vec![self.loopback], access.aliases(self.port)].concat();
         let mut missing = if is_public {
-            access.addresses(self.loopback)
+            access.addresses(&own)
         } else {
-            vec![self.loopback]
+            own.into_iter().filter(IpAddr::is_loopback).collect()
         };
         self.sockets.retain(|socket| {
             let own = socket.local_addr().map(|address| address.ip()).ok();
             missing.extract_if(.., |address| Some(*address) == own).count() != 0
         });
+        let mut outcome = Ok(());
         for address in missing {
-            self.sockets
-                .push(TcpListener::from_std(listen(SocketAddr::new(address, self.port))?)?);
+            match listen(SocketAddr::new(address, self.port)).and_then(TcpListener::from_std) {
+                Ok(socket) => self.sockets.push(socket),
+                Err(error) => outcome = Err(io::Error::other(format!("{address}: {error}"))),
+            }
         }
-        Ok(())
+        outcome
     }
 
     /// The sockets take turns, so that a busy one does not hide the others. Cancel-safe.
@@ -146,10 +189,8 @@ mod tests {
     #[test]
     fn only_loopback_and_allowed_networks_are_admitted() {
         let admitted = |allow| {
-            let access = Access {
-                allow: list(allow),
-                ..Access::default()
-            };
+            let access = Access::default();
+            access.admission.send_modify(|admission| admission.allow = list(allow));
             let mut clients: Vec<IpAddr> = list("127.0.0.9 ::1 192.0.2.3 192.0.2.4 2001:db8::1");
             clients.retain(|client| access.admits(*client));
             clients
@@ -171,7 +212,7 @@ mod tests {
                 listen: list(listen),
                 ..Access::default()
             };
-            assert_eq!(access.addresses([127, 0, 0, 1].into()), list::<IpAddr>(bound));
+            assert_eq!(access.addresses(&list("127.0.0.1")), list::<IpAddr>(bound));
         }
     }
 }

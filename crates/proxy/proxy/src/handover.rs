@@ -23,6 +23,7 @@ use wire_format::handover::{
     RETURNED, YES,
 };
 
+use crate::access::Access;
 use crate::lock::locked;
 use crate::origin::Origin;
 use crate::sessions::Sessions;
@@ -221,6 +222,7 @@ pub(crate) struct Handovers {
     pub(crate) pooled_sessions: Arc<Sessions>,
     /// The endpoints, by the ports of their clients.
     endpoints: Mutex<HashMap<u16, mpsc::Sender<Rejoined>>>,
+    access: Arc<Access>,
 }
 
 /// A connection whose backend may ask for the client, until this is dropped.
@@ -264,6 +266,13 @@ impl Drop for Session {
 }
 
 impl Handovers {
+    pub(crate) fn new(access: Arc<Access>) -> Handovers {
+        Handovers {
+            access,
+            ..Handovers::default()
+        }
+    }
+
     /// From now on a backend may ask for the client of this connection.
     pub(crate) fn register(self: &Arc<Handovers>, ends: Ends, origin: Option<Origin>) -> Session {
         let (ask, wanted) = mpsc::channel(1);
@@ -407,7 +416,8 @@ impl Handovers {
                     shared_state: SharedStateFile::of(shared_state, number),
                     login: None,
                 };
-                let endpoint = locked(&self.endpoints).get(&client.local_addr()?.port()).cloned();
+                let port = self.access.endpoint_at(client.local_addr()?)?;
+                let endpoint = locked(&self.endpoints).get(&port).cloned();
                 let taken = endpoint.and_then(|endpoint| endpoint.try_send(Rejoined { client, backend }).ok());
                 taken.ok_or_else(|| io::Error::other("the client's endpoint cannot accept it now"))
             }

@@ -30,7 +30,7 @@ mod spread;
 mod startup;
 mod writer;
 
-pub use access::{Access, ListenError};
+pub use access::{Access, Admission, ListenError};
 pub use client::Protocol;
 pub use hosts::keeper;
 pub use hosts::link::Stream;
@@ -53,6 +53,7 @@ use pg_session::PinReason;
 use serde::{Deserialize, Serialize};
 use supervision::Daemon;
 use telemetry::metrics::Scrape;
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
@@ -199,7 +200,7 @@ async fn serve(
     let shutdown = Shutdown::new(config.cluster_key.unwrap_or_default());
     let monitoring = tokio::spawn(peers.clone().monitor());
     let answering = tokio::spawn(peers.clone().serve(incoming));
-    let collecting = tokio::spawn(collect_clients(peers.clone(), shutdown.clone()));
+    let collecting = tokio::spawn(collect_clients(peers.clone(), config.access.clone(), shutdown.clone()));
     let checking = tokio::spawn(health::serve(
         config.health_port,
         is_main,
@@ -213,7 +214,7 @@ async fn serve(
         asking.clone(),
         peers.clone(),
     ));
-    let handovers = Arc::<Handovers>::default();
+    let handovers = Arc::new(Handovers::new(config.access.clone()));
     let at_most = |limit: Option<NonZeroUsize>| limit.map_or(usize::MAX, NonZeroUsize::get);
     let limits = Limits {
         all: at_most(config.backends_max),
@@ -267,16 +268,19 @@ async fn serve(
 }
 
 /// Goes on with the clients that the previous proxy has left with the keeper.
-async fn collect_clients(peers: Arc<Peers>, shutdown: Arc<Shutdown>) {
+async fn collect_clients(peers: Arc<Peers>, access: Arc<Access>, shutdown: Arc<Shutdown>) {
     if !peers.have_keeper() {
         return;
     }
     let mut deliveries = JoinSet::new();
     let take = |deposit: keeper::Deposit| {
-        let peers = peers.clone();
+        let (peers, access) = (peers.clone(), access.clone());
         deliveries.spawn(async move {
             peers
-                .deliver(deposit.client.local_addr()?.port(), Arrival::Kept(deposit))
+                .deliver(
+                    access.endpoint_at(deposit.client.local_addr()?)?,
+                    Arrival::Kept(deposit),
+                )
                 .await
         });
     };
@@ -347,19 +351,18 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
         endpoint.peers.arrivals(listener.port),
         endpoint.peers.is_public.subscribe(),
     );
-    let mut listens_publicly = Some(true);
+    let (mut admission, mut bind_at) = (endpoint.access.admission.subscribe(), Some(Instant::now()));
     loop {
         // A refused connection makes every driver try its next host, which an error message does not.
-        let wanted = *is_public.borrow_and_update();
-        if listens_publicly != Some(wanted) {
-            let changed = listener.set_public(&endpoint.access, wanted).map(|()| wanted);
-            listens_publicly = changed
-                .inspect_err(|error| tracing::error!(port = listener.port, %error, "proxy.listen"))
-                .ok();
+        if bind_at.is_some_and(|at| at <= Instant::now()) {
+            let bound = listener.set_public(&endpoint.access, *is_public.borrow_and_update());
+            let bound = bound.inspect_err(|error| tracing::error!(port = listener.port, %error, "proxy.listen"));
+            bind_at = bound.is_err().then(|| Instant::now() + LISTEN_PAUSE);
         }
         let accepted = tokio::select! {
-            Ok(()) = is_public.changed() => continue,
-            () = tokio::time::sleep(LISTEN_PAUSE), if listens_publicly.is_none() => continue,
+            Ok(()) = is_public.changed() => { bind_at = Some(Instant::now()); continue }
+            Ok(()) = admission.changed() => { bind_at = Some(Instant::now()); continue }
+            () = tokio::time::sleep(LISTEN_PAUSE), if bind_at.is_some() => continue,
             Some(arrival) = arrivals.recv() => {
                 // A client of another host has its place there.
                 let place = places.clone().try_acquire_owned().ok().filter(|_| matches!(arrival, Arrival::Kept(_)));
@@ -399,10 +402,23 @@ async fn accept_clients(mut listener: Listeners, endpoint: Arc<Endpoint>, connec
         let has_place = place.is_some();
         match place.or_else(|| refusals.clone().try_acquire_owned().ok()) {
             None => refused(Reason::Overrun),
+            Some(place) if has_place => admit(&endpoint, stream, place),
             place => attend(&endpoint, place, |endpoint| async move {
-                endpoint.serve(stream, has_place).await
+                endpoint.serve(stream, false).await
             }),
         }
+    }
+}
+
+/// Serves a client, or passes it to the endpoint at whose alias it has connected.
+fn admit(endpoint: &Arc<Endpoint>, client: TcpStream, place: OwnedSemaphorePermit) {
+    match client.local_addr().and_then(|local| endpoint.access.endpoint_at(local)) {
+        Ok(port) if port == endpoint.port => attend(endpoint, Some(place), |endpoint| async move {
+            endpoint.serve(client, true).await
+        }),
+        port => attend(endpoint, None, |endpoint| async move {
+            Ok(endpoint.peers.deliver(port?, Arrival::Aliased(client, place)).await?)
+        }),
     }
 }
 

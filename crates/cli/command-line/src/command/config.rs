@@ -15,7 +15,7 @@ use crate::session::Session;
 
 const EXAMPLES: &str = "\
 The database engine's own settings are in DIR/postgresql.conf or DIR/mariadb.cnf. `borealis up --port` changes the port, and
-`borealis reader` the number of readers. The cluster may be running or stopped; only retention needs a running one.
+`borealis reader` the number of readers. Most settings can also be changed while the directory is down.
 
 Examples:
   borealis config get
@@ -103,6 +103,8 @@ fn parse(key: SettingKey, text: &str) -> Result<Setting, String> {
         SettingKey::Listen => Setting::Listen(list()),
         SettingKey::Advertise => Setting::Advertise(list()),
         SettingKey::Allow => Setting::Allow(list()),
+        SettingKey::EndpointAllow => Setting::EndpointAllow(list()),
+        SettingKey::EndpointAddresses => Setting::EndpointAddresses(list()),
         SettingKey::RequireTls => Setting::RequireTls(values::on_or_off(text)?),
         SettingKey::Retention => Setting::Retention(values::retention(text)?),
         SettingKey::CacheDisk => Setting::CacheDisk(values::size(text)?),
@@ -128,7 +130,11 @@ fn shown(setting: &Setting) -> String {
         | Setting::RequireTls(is_on)
         | Setting::Pooling(is_on)
         | Setting::ReaderFallback(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
-        Setting::Listen(items) | Setting::Advertise(items) | Setting::Allow(items) => match items.is_empty() {
+        Setting::Listen(items)
+        | Setting::Advertise(items)
+        | Setting::Allow(items)
+        | Setting::EndpointAllow(items)
+        | Setting::EndpointAddresses(items) => match items.is_empty() {
             true => "none".to_owned(),
             false => items.join(","),
         },

@@ -191,6 +191,7 @@ impl Desired {
             port: self.head.port,
             reader_port: self.head.reader_port,
             endpoints: self.endpoints.clone(),
+            allow: self.head.allow.clone(),
             storage: self.head.storage.iter().map(node).collect(),
             instances: self.instances.iter().map(instance).collect(),
             successors: self.head.successors.clone(),

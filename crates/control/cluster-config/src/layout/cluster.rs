@@ -6,11 +6,13 @@ use std::io::ErrorKind;
 use anyhow::{Context, Result};
 use control_api::clusters::{ChangeTags, Resource};
 use control_api::engine::EngineName;
+use control_api::instances::EndpointKind;
 use control_api::{error, fail};
 use serde::{Deserialize, Serialize};
 
 use super::{Additional, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
 use crate::identity::Identity;
+use crate::network::{Alias, AllowList};
 use crate::place::Place;
 
 /// `DIR/cluster.json`: what the cluster is made of.
@@ -48,6 +50,9 @@ pub struct Cluster {
     /// Endpoints that people have named.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<EndpointEntry>,
+    /// The networks whose clients the endpoints admit.
+    #[serde(default, skip_serializing_if = "AllowList::is_default")]
+    pub allow: AllowList,
     /// What is to stay down until it is started by name.
     pub stopped: Vec<String>,
     /// Where each daemon tells its metrics, by its name: a loopback address and port. The agent chooses one for each daemon that has none.
@@ -140,6 +145,19 @@ pub struct EndpointEntry {
     pub port: u16,
     /// Who takes its clients.
     pub members: Selection,
+    /// In which roles they do.
+    #[serde(default, skip_serializing_if = "EndpointKind::is_default")]
+    pub kind: EndpointKind,
+    /// See [`Cluster::aliases`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alias: Option<Alias>,
+}
+
+impl EndpointEntry {
+    /// Whether this instance takes its clients in its present role.
+    pub fn includes(&self, instance: &InstanceEntry) -> bool {
+        !instance.retired && self.members.has(&instance.name) && (instance.reader || self.kind != EndpointKind::Reader)
+    }
 }
 
 /// Some of the instances, in whichever role they are.
@@ -237,7 +255,10 @@ impl Cluster {
                 instance.reader = instance.name != name;
             }
         } else if let Some(successor) = self.successors.iter().find(|one| one.name == name).cloned() {
-            previous.iter().for_each(|previous| self.forget_instance(previous));
+            if let Some(previous) = &previous {
+                self.pass_endpoints(previous, name);
+                self.forget_instance(previous);
+            }
             self.instances.push(successor);
         } else {
             return false;
@@ -246,10 +267,47 @@ impl Cluster {
         true
     }
 
+    /// Gives a writer's place in the custom endpoints to the new instance that replaces it.
+    pub fn pass_endpoints(&mut self, previous: &str, successor: &str) {
+        let names = self.endpoints.iter_mut().flat_map(|entry| entry.members.names());
+        names
+            .filter(|name| *name == previous)
+            .for_each(|name| successor.clone_into(name));
+    }
+
+    /// The custom endpoints with their aliases. Instance endpoints have none, and those of earlier releases are numbered in order.
+    pub fn aliases(&self) -> impl Iterator<Item = (&EndpointEntry, Alias)> {
+        let custom = self
+            .endpoints
+            .iter()
+            .filter(|entry| entry.kind != EndpointKind::Instance);
+        custom
+            .zip(Alias::all().skip(1))
+            .map(|(entry, by_order)| (entry, entry.alias.unwrap_or(by_order)))
+    }
+
+    /// The lowest alias that no endpoint has.
+    pub fn free_alias(&self) -> Option<Alias> {
+        Alias::all()
+            .skip(1)
+            .find(|alias| self.aliases().all(|(_, used)| used != *alias))
+    }
+
+    /// Removes a custom endpoint. The others keep their aliases.
+    pub fn remove_endpoint(&mut self, name: &str) {
+        let aliases = BTreeMap::from_iter(self.aliases().map(|(entry, alias)| (entry.name.clone(), alias)));
+        self.endpoints.retain(|entry| entry.name != name);
+        for entry in &mut self.endpoints {
+            entry.alias = aliases.get(&entry.name).copied();
+        }
+    }
+
     /// Removes an instance, and every mention of it.
     pub fn forget_instance(&mut self, name: &str) {
         self.instances.retain(|instance| instance.name != name);
         self.metrics.remove(name);
+        self.endpoints
+            .retain(|entry| entry.kind != EndpointKind::Instance || !entry.members.has(&name.to_owned()));
         let lists = self.endpoints.iter_mut().map(|endpoint| endpoint.members.names());
         for names in lists.chain([&mut self.stopped]) {
             names.retain(|listed| listed != name);

@@ -196,6 +196,7 @@ pub fn vacate(home: &Layout, cluster: &Cluster) -> Result<Cluster> {
         is_vacant: true,
         is_stopped: false,
         reader_port: None,
+        allow: Default::default(),
         endpoints: Vec::new(),
         ..host
     };

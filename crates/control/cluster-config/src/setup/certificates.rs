@@ -15,7 +15,7 @@ use webpki::EndEntityCert;
 
 use super::{make_folder, random_hex, write_secret};
 use crate::hosts::Hosts;
-use crate::network::Network;
+use crate::network::{Alias, Network};
 
 /// The certificate of the authority, which clients trust.
 pub const AUTHORITY_FILE: &str = "ca.crt";
@@ -28,7 +28,7 @@ const FILES: [&str; 4] = [
 ];
 /// The common name of the authority begins with this.
 const AUTHORITY_PREFIX: &str = "Borealis CA ";
-/// Every server certificate has these names.
+/// Every server certificate has these names, and the loopback addresses of the endpoints' aliases.
 const NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Makes both in a cluster's directory, unless their folder is there: what stands in that may be a person's own. Gives the path of the
@@ -89,10 +89,14 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
     let folder = directory.join(CERTIFICATES_FOLDER);
     let path = folder.join(CERTIFICATE_FILE);
     // Without the file, the settings name another certificate, or the server reports that it has none.
-    if names.is_empty() || !path.try_exists()? {
+    if !path.try_exists()? {
         return Ok(Vec::new());
     }
-    let bytes = CertificateDer::from_pem_file(&path).with_context(|| format!("read {}", path.display()))?;
+    let bytes = match CertificateDer::from_pem_file(&path) {
+        // TLS may be off. Otherwise the server reports the file.
+        Err(_) if names.is_empty() => return Ok(Vec::new()),
+        bytes => bytes.with_context(|| format!("read {}", path.display()))?,
+    };
     let Ok(certificate) = EndEntityCert::try_from(&bytes) else {
         return Ok(names.to_vec());
     };
@@ -104,7 +108,8 @@ pub fn cover(directory: &Path, names: &[String]) -> Result<Vec<String>> {
     let issuer = String::from_utf8_lossy(certificate.issuer());
     let is_ours =
         certificate.subject().ends_with(NAMES[0].as_bytes()) && folder.join(AUTHORITY_KEY_FILE).try_exists()?;
-    let Some(at) = issuer.find(AUTHORITY_PREFIX).filter(|_| is_ours && !missing.is_empty()) else {
+    let is_complete = missing.is_empty() && has(&Alias::READER.loopback().to_string());
+    let Some(at) = issuer.find(AUTHORITY_PREFIX).filter(|_| is_ours && !is_complete) else {
         return Ok(missing);
     };
     let key = |name: &str| {
@@ -131,7 +136,8 @@ fn authority(name: &str) -> CertificateParams {
 
 /// A server certificate for [`NAMES`] and these, in PEM.
 fn issue(names: &[String], key: &KeyPair, authority: &CertificateParams, authority_key: &KeyPair) -> Result<String> {
-    let mut server = CertificateParams::new([&NAMES.map(str::to_owned), names].concat())?;
+    let aliases = Vec::from_iter(Alias::all().map(|alias| alias.loopback().to_string()));
+    let mut server = CertificateParams::new([&NAMES.map(str::to_owned), names, &aliases].concat())?;
     // The default follows from the key, and would repeat when the certificate is reissued.
     server.serial_number = Some(random_hex(8)?.into_bytes().into());
     server.distinguished_name.push(DnType::CommonName, NAMES[0]);

@@ -149,9 +149,12 @@ fn first_nodes(nodes: &[StorageEntry]) -> Vec<StorageAddress> {
 pub fn of_proxy(layout: &Layout, cluster: &Cluster) -> Result<ProxyConfig> {
     let settings: ProxyConfig = read(layout, "proxy")?;
     let within = |path: Option<PathBuf>| path.map(|path| layout.directory().join(path));
+    let network = layout.network()?;
+    let access = network.access();
+    access.admission.send_replace(crate::admission::of(&network, cluster));
     Ok(ProxyConfig {
         listen: format!("127.0.0.1:{}", cluster.port),
-        access: layout.network()?.access().into(),
+        access: access.into(),
         control_socket: layout.control_socket(),
         cluster_key: layout.key(),
         instances: layout.directory().join("instances"),

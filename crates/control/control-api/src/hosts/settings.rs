@@ -8,6 +8,8 @@ use crate::error::Error;
 
 /// The longest retention period.
 pub const RETENTION_SECONDS_MAX: u64 = 72 * 3600;
+/// Stands for the networks of `allow` in the value of `endpoint-allow`.
+pub const INHERIT: &str = "inherit";
 
 /// Declares each setting as `"key" Name(value type), scope, activation;`. Its doc comment is its description.
 macro_rules! settings {
@@ -68,6 +70,10 @@ settings! {
     "advertise" Advertise(Vec<String>), Host, NextStart;
     /// The networks whose clients may log in.
     "allow" Allow(Vec<String>), Host, NextStart;
+    /// The networks whose clients may log in to this cluster; `inherit` stands for those of `allow`.
+    "endpoint-allow" EndpointAllow(Vec<String>), Cluster, Immediately;
+    /// Further addresses of this host, at which the reader and custom endpoints use the cluster's port.
+    "endpoint-addresses" EndpointAddresses(Vec<String>), Host, NextStart;
     /// Require TLS of remote clients.
     "require-tls" RequireTls(bool), Host, NextStart;
     /// The port of the API and the console, or auto.

@@ -14,7 +14,7 @@ use cluster_config::api::ApiConfig;
 use cluster_config::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
-use cluster_config::network::Network;
+use cluster_config::network::{AllowList, Network};
 use cluster_config::setup::{self, configuration};
 use cluster_config::{daemon, probe, validation};
 use compute_postgresql::config::InstanceConfig;
@@ -28,7 +28,7 @@ use proxy::ProxyConfig;
 use serde::de::IgnoredAny;
 use volume::retention::{WINDOW_MAX, WINDOW_USUAL};
 
-use super::{network, processes};
+use super::{allow_list, network, processes};
 use crate::context::{Change, Context, Query, block_on};
 use crate::propagation;
 
@@ -79,12 +79,13 @@ impl Change for SetConfig {
         let (layout, cluster) = subject(context, key)?;
         validate(&self.setting, cluster.engine)?;
         let stored = Stored::load(&layout, &cluster, key)?;
-        if let Setting::Listen(_) = self.setting {
+        if let Setting::Listen(_) | Setting::Advertise(_) | Setting::EndpointAddresses(_) = self.setting {
             network::check_addresses(&network::with_setting(stored.network.clone(), &self.setting)?)?;
         }
         let plan = Plan::new(format!("set {}", key.definition().key));
         Ok(match self.setting {
             Setting::Retention(seconds) if seconds < stored.retention_seconds => plan.with_consequence(RETENTION_LOSS),
+            Setting::EndpointAllow(_) => daemon::list(&layout).map(|_| plan)?,
             _ => plan,
         })
     }
@@ -95,15 +96,22 @@ impl Change for SetConfig {
         let (layout, cluster) = subject(context, key)?;
         let _lock = lock(context.home)?;
         // A host that is down publishes the change when it starts.
-        let is_shared = !matches!(key, SettingKey::Listen | SettingKey::Advertise | SettingKey::Retention)
-            && processes::find(context.home, "agent").is_some();
+        let is_shared = !matches!(
+            key,
+            SettingKey::Listen | SettingKey::EndpointAddresses | SettingKey::Advertise | SettingKey::Retention
+        ) && processes::find(context.home, "agent").is_some();
         if is_shared {
             propagation::synchronize(&layout).context("the setting is unchanged")?;
         }
         let before = Stored::load(&layout, &cluster, key)?;
         match &self.setting {
             Setting::Retention(seconds) => crate::storage::set_retention(&layout, *seconds)?,
-            Setting::Listen(_) | Setting::Advertise(_) | Setting::Allow(_) | Setting::RequireTls(_) => {
+            Setting::EndpointAllow(values) => allow_list::set(context, &layout, &cluster, values)?,
+            Setting::Listen(_)
+            | Setting::Advertise(_)
+            | Setting::Allow(_)
+            | Setting::EndpointAddresses(_)
+            | Setting::RequireTls(_) => {
                 network::store_pending(
                     context.home,
                     &network::with_setting(before.network.clone(), &self.setting)?,
@@ -173,6 +181,7 @@ pub(super) fn validate(setting: &Setting, engine: EngineName) -> Result<()> {
                 "{key}: a name such as eu-west-1"
             );
         }
+        Setting::EndpointAllow(ref values) => drop(allow_list::parse(values)?),
         Setting::Pooling(false) => engine.require(Feature::ConnectionPooling)?,
         Setting::ReaderFallback(false) => engine.require(Feature::Readers)?,
         _ => drop(network::with_setting(Network::default(), setting)?),
@@ -207,6 +216,8 @@ pub(super) fn store(layout: &Layout, cluster: &Cluster, setting: &Setting) -> Re
         | Setting::Listen(_)
         | Setting::Advertise(_)
         | Setting::Allow(_)
+        | Setting::EndpointAllow(_)
+        | Setting::EndpointAddresses(_)
         | Setting::RequireTls(_) => Ok(()),
     }
 }
@@ -222,6 +233,7 @@ struct Stored {
     api: ApiConfig,
     control: ControlConfig,
     network: Network,
+    allow_list: AllowList,
     proxy: ProxyConfig,
     cache_disk_bytes: u64,
     retention_seconds: u64,
@@ -234,6 +246,7 @@ impl Stored {
             api: ApiConfig::default(),
             control: ControlConfig::default(),
             network: Network::default(),
+            allow_list: AllowList::default(),
             proxy: serde_json::from_str("{}")?,
             cache_disk_bytes: 0,
             retention_seconds: WINDOW_USUAL.as_secs(),
@@ -251,7 +264,12 @@ impl Stored {
             SettingKey::ReplaceAfter | SettingKey::Rebalancing => {
                 stored.control = configuration::read_optional(&home, "control")?.unwrap_or_default();
             }
-            SettingKey::Listen | SettingKey::Advertise | SettingKey::Allow | SettingKey::RequireTls => {
+            SettingKey::EndpointAllow => stored.allow_list = Cluster::load(layout)?.allow,
+            SettingKey::Listen
+            | SettingKey::Advertise
+            | SettingKey::Allow
+            | SettingKey::EndpointAddresses
+            | SettingKey::RequireTls => {
                 stored.network = Network::load_for_next_start(home.directory())?;
             }
             SettingKey::Pooling | SettingKey::MaxClientConnections | SettingKey::ReaderFallback => {
@@ -280,6 +298,14 @@ impl Stored {
             SettingKey::Listen => Setting::Listen(self.network.listen.iter().map(ToString::to_string).collect()),
             SettingKey::Advertise => Setting::Advertise(self.network.advertise.clone()),
             SettingKey::Allow => Setting::Allow(self.network.allow.iter().map(ToString::to_string).collect()),
+            SettingKey::EndpointAllow => Setting::EndpointAllow(allow_list::values(&self.allow_list)),
+            SettingKey::EndpointAddresses => Setting::EndpointAddresses(
+                self.network
+                    .endpoint_addresses
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect(),
+            ),
             SettingKey::RequireTls => Setting::RequireTls(self.network.require_tls),
             SettingKey::Retention => Setting::Retention(self.retention_seconds),
             SettingKey::CacheDisk => Setting::CacheDisk(self.cache_disk_bytes),

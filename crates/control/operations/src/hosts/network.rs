@@ -3,7 +3,7 @@
 //! Invariant: the settings in effect change only while no daemon runs, because the proxy, the access rules and the certificate must
 //! agree. `config set` therefore stores pending settings, which the next start applies.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 
 use anyhow::{Context as _, Result};
 use cluster_config::desired::settings;
@@ -11,7 +11,7 @@ use cluster_config::engines;
 use cluster_config::files::remove_file;
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Layout, write_atomically};
-use cluster_config::network::{FILE, Network, PENDING_FILE};
+use cluster_config::network::{Alias, FILE, Network, PENDING_FILE};
 use cluster_config::setup::certificates;
 use control_api::hosts::{Setting, StartHost};
 use control_api::membership::HostRole;
@@ -29,6 +29,7 @@ pub(super) fn with_setting(mut network: Network, setting: &Setting) -> Result<Ne
         Setting::Listen(values) => network.listen = list(key, values, listen_addresses)?.concat(),
         Setting::Advertise(values) => network.advertise = list(key, values, advertised_name)?,
         Setting::Allow(values) => network.allow = list(key, values, allowed_network)?,
+        Setting::EndpointAddresses(values) => network.endpoint_addresses = list(key, values, alias_address)?,
         Setting::RequireTls(is_required) => network.require_tls = *is_required,
         _ => {}
     }
@@ -57,14 +58,36 @@ pub(super) fn with_host_options(mut network: Network, request: &StartHost) -> Re
     Ok(network)
 }
 
-/// Refuses addresses that this host does not have.
+/// Refuses addresses that this host does not have, or that would belong to two endpoints.
 pub(super) fn check_addresses(network: &Network) -> Result<()> {
+    check_aliases(network)?;
     network.check_port(0).map_err(|failed| {
         let address = failed.address.trim_end_matches(":0");
         let error = error!(InvalidArgument, "cannot listen on {address}: {}", failed.error;
             "--listen takes an address of this host, or none");
         error.into()
     })
+}
+
+fn check_aliases(network: &Network) -> Result<()> {
+    let (aliases, count_max) = (&network.endpoint_addresses, usize::from(Alias::COUNT));
+    require!(
+        aliases.len() <= count_max,
+        InvalidArgument,
+        "endpoint-addresses: at most {count_max} addresses"
+    );
+    for (index, alias) in aliases.iter().enumerate() {
+        let is_of_writer = network.listen.contains(alias) || network.advertise.contains(&alias.to_string());
+        require!(
+            !is_of_writer && !aliases[..index].contains(alias),
+            InvalidArgument,
+            "endpoint-addresses: {alias} already belongs to another endpoint"
+        );
+        TcpListener::bind((*alias, 0)).with_context(|| {
+            error!(InvalidArgument, "cannot listen on {alias}"; "endpoint-addresses takes addresses of this host, or none")
+        })?;
+    }
+    Ok(())
 }
 
 /// Stores the settings for the next start.
@@ -85,7 +108,9 @@ pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
         {
             continue;
         }
-        if let Some(warning) = engines::of(cluster.engine).prepare_remote_access(layout, network)? {
+        if let Some(warning) =
+            engines::of(cluster.engine).prepare_remote_access(layout, &cluster.allow.applied_to(network))?
+        {
             context.warn(warning);
         }
     }
@@ -111,7 +136,7 @@ pub(super) fn apply(context: &Context<'_>, network: &Network) -> Result<()> {
     Ok(())
 }
 
-fn list<T>(key: &str, values: &[String], parse: fn(&str) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn list<T>(key: &str, values: &[String], parse: fn(&str) -> Result<T>) -> Result<Vec<T>> {
     let parse = |text: &String| {
         require!(
             text.trim() != "none",
@@ -138,6 +163,14 @@ fn listen_addresses(text: &str) -> Result<Vec<IpAddr>> {
     }
 }
 
+fn alias_address(text: &str) -> Result<IpAddr> {
+    let usable = address(text).filter(|one| !one.is_unspecified() && !one.is_loopback() && !one.is_multicast());
+    usable.context(error!(
+        InvalidArgument,
+        "expected an IP address of this host, other than loopback"
+    ))
+}
+
 fn advertised_name(text: &str) -> Result<String> {
     match address(text) {
         Some(address) if !address.is_unspecified() => Ok(address.to_string()),
@@ -149,7 +182,7 @@ fn advertised_name(text: &str) -> Result<String> {
     }
 }
 
-fn allowed_network(text: &str) -> Result<IpNet> {
+pub(super) fn allowed_network(text: &str) -> Result<IpNet> {
     let (host, prefix) = text
         .split_once('/')
         .map_or((text, None), |(host, prefix)| (host, Some(prefix)));

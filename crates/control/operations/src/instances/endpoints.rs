@@ -1,4 +1,4 @@
-//! Lists the endpoints, and adds and removes custom ones.
+//! Lists the endpoints, and adds, changes and removes custom ones.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use cluster_config::agent_protocol::{self, AgentRequest};
 use cluster_config::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
 use cluster_config::{daemon, validation};
 use control_api::Plan;
-use control_api::instances::{AddEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
+use control_api::instances::{AddEndpoint, ChangeEndpoint, Endpoint, ListEndpoints, RemoveEndpoint, Removed};
 
 use super::waiting::PROXY_DELAY;
 use crate::context::{Change, Context, Query};
@@ -30,7 +30,7 @@ impl Query for ListEndpoints {
 impl Change for AddEndpoint {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let layout = context.layout()?;
-        validation::check_new_endpoint(&Cluster::load(&layout)?, &self.name, &selection(self))?;
+        validation::check_new_endpoint(&Cluster::load(&layout)?, &self.name, &selection(self), self.kind)?;
         daemon::list(&layout)?;
         let members = match (self.is_exclusion, self.instances.join(", ")) {
             (false, names) => names,
@@ -42,11 +42,35 @@ impl Change for AddEndpoint {
 
     fn apply(self, context: &Context<'_>) -> Result<Endpoint> {
         let (layout, name, members) = (context.layout()?, self.name.clone(), selection(&self));
-        validation::check_new_endpoint(&Cluster::load(&layout)?, &name, &members)?;
-        agent_protocol::ask::<u16>(&layout, AgentRequest::EndpointAdd { name, members })?;
-        std::thread::sleep(PROXY_DELAY);
-        let cluster = Cluster::load(&layout)?;
-        custom(&layout, &cluster, validation::custom_endpoint(&cluster, &self.name)?)
+        validation::check_new_endpoint(&Cluster::load(&layout)?, &name, &members, self.kind)?;
+        agent_protocol::ask::<u16>(
+            &layout,
+            AgentRequest::EndpointAdd {
+                name,
+                members,
+                kind: self.kind,
+            },
+        )?;
+        once_served(&layout, &self.name)
+    }
+}
+
+impl Change for ChangeEndpoint {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let (layout, ChangeEndpoint(wanted)) = (context.layout()?, self);
+        validation::check_changed_endpoint(&Cluster::load(&layout)?, &wanted.name, &selection(wanted), wanted.kind)?;
+        daemon::list(&layout)?;
+        Ok(Plan::new(format!(
+            "change the instances of the endpoint {}",
+            wanted.name
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Endpoint> {
+        let (layout, ChangeEndpoint(wanted)) = (context.layout()?, self);
+        let (name, members, kind) = (wanted.name.clone(), selection(&wanted), wanted.kind);
+        agent_protocol::ask::<()>(&layout, AgentRequest::EndpointChange { name, members, kind })?;
+        once_served(&layout, &wanted.name)
     }
 }
 
@@ -75,6 +99,13 @@ impl Change for RemoveEndpoint {
     }
 }
 
+/// Describes a custom endpoint after the proxy has had the time to notice it.
+fn once_served(layout: &Layout, name: &str) -> Result<Endpoint> {
+    std::thread::sleep(PROXY_DELAY);
+    let cluster = Cluster::load(layout)?;
+    custom(layout, &cluster, validation::custom_endpoint(&cluster, name)?)
+}
+
 fn selection(request: &AddEndpoint) -> Selection {
     match request.is_exclusion {
         true => Selection::Except(request.instances.clone()),
@@ -99,7 +130,7 @@ fn built_in<'a>(
 }
 
 fn custom(layout: &Layout, cluster: &Cluster, entry: &EndpointEntry) -> Result<Endpoint> {
-    let is_member = |instance: &&InstanceEntry| !instance.retired && entry.members.has(&instance.name);
+    let is_member = |instance: &&InstanceEntry| entry.includes(instance);
     Ok(Endpoint {
         id: Some(entry.identity.id.clone()),
         tags: entry.identity.tags.clone(),

@@ -36,6 +36,7 @@ impl Endpoint {
                 instance,
                 host_address,
             } => self.relay(tunnel, &instance, host_address).await,
+            Arrival::Aliased(client, _place) => Box::pin(self.serve(client, true)).await,
             Arrival::Cancel(mut link, request) => {
                 let request = Startup::of(request).filter(Startup::is_cancel).ok_or_else(unexpected)?;
                 if !self.cancel_pooled(&request).await {

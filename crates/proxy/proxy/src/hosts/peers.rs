@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metadata_store::message::Instance;
-use tokio::sync::{mpsc, watch};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -71,6 +72,8 @@ pub(crate) enum Arrival {
     Cancel(Link, Vec<u8>),
     /// A client of the previous proxy of this host.
     Kept(Deposit),
+    /// A client that has connected at this endpoint's alias, with its place among the cluster endpoint's connections.
+    Aliased(TcpStream, OwnedSemaphorePermit),
 }
 
 /// See the module.
