@@ -178,7 +178,11 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
     let name = layout.name();
     match cluster.stage() {
         Stage::Ready if cluster.is_stopped != is_stopped => {
-            return end_own(agent, |cluster| cluster.is_stopped = is_stopped).await;
+            return end_own(agent, |cluster| {
+                cluster.is_stopped = is_stopped;
+                Ok(())
+            })
+            .await;
         }
         Stage::Ready => {}
         Stage::Newborn if !is_stopped => {}
@@ -195,18 +199,13 @@ async fn switch(agent: &Shared, is_stopped: bool) -> Result<()> {
 }
 
 /// Ends the cluster's own daemons in order, and changes it before any starts again.
-async fn end_own(agent: &Shared, then: impl Fn(&mut Cluster)) -> Result<()> {
+async fn end_own(agent: &Shared, then: impl Fn(&mut Cluster) -> Result<()>) -> Result<()> {
     let is_busy = agent.borrow().failing_over || agent.borrow().switching;
     require!(!is_busy, Busy, "the cluster is failing over, stopping or starting"; "try again in a moment");
     agent.borrow_mut().switching = true;
     let ended = end_all(std::slice::from_ref(agent), &OWN_KINDS).await;
     let agent = &mut *agent.borrow_mut();
-    let changed = ended.and_then(|()| {
-        agent.change(|cluster| {
-            then(cluster);
-            Ok(())
-        })
-    });
+    let changed = ended.and_then(|()| agent.change(then));
     // While it is still switching: these ends are no deaths.
     agent.look();
     let own = agent.components.iter_mut().filter(|one| OWN_KINDS.contains(&one.kind));
@@ -220,7 +219,13 @@ async fn end_own(agent: &Shared, then: impl Fn(&mut Cluster)) -> Result<()> {
 async fn remove(first: &Shared, agent: &Shared) -> Result<()> {
     let layout = agent.borrow().layout.clone();
     agent.borrow().cluster.require_removable(layout.name())?;
-    end_own(agent, |cluster| cluster.set_stage(Stage::Removed)).await?;
+    end_own(agent, |cluster| {
+        // It may have been protected while its daemons ended.
+        cluster.require_removable(layout.name())?;
+        cluster.set_stage(Stage::Removed);
+        Ok(())
+    })
+    .await?;
     finish_removal(first, agent)
         .await
         .context("the agent continues the removal")

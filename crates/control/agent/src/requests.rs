@@ -63,6 +63,10 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         AgentRequest::EndpointAllow { list } => json(readers::set_allow_list(&mut agent.borrow_mut(), &list)?),
         AgentRequest::EndpointRemove { name } => json(readers::remove_endpoint(&mut agent.borrow_mut(), &name)?),
         AgentRequest::Tag { change } => json(agent.borrow_mut().change(|cluster| cluster.change_tags(&change))?),
+        AgentRequest::DeletionProtection { is_enabled } => json(protect(&mut agent.borrow_mut(), is_enabled)?),
+        AgentRequest::PromotionTier { name, tier } => {
+            json(agent.borrow_mut().change(|cluster| cluster.set_tier(&name, tier))?)
+        }
         AgentRequest::StorageAdd { zone, disk } => json(storage::add(agent, zone.as_deref(), disk.as_deref())?),
         AgentRequest::StorageRemove { name } => json(storage::remove(agent, &name).await?),
         AgentRequest::BackupTo { settings } => json(change_backup(agent, backup::begin(agent, *settings)).await?),
@@ -82,6 +86,11 @@ pub(super) async fn carry_out(agent: &Shared, request: AgentRequest) -> Result<V
         | AgentRequest::ClusterStop { .. }
         | AgentRequest::ClusterRemove { .. } => unreachable!("the callers handle these"),
     }
+}
+
+fn protect(agent: &mut Agent, is_enabled: bool) -> Result<()> {
+    let name = agent.layout.name().to_owned();
+    agent.change(|cluster| cluster.set_deletion_protection(&name, is_enabled))
 }
 
 /// No backup process is assigned during the change, which ends the process and decides whether there is a next one.

@@ -82,6 +82,10 @@ pub enum AgentRequest {
     EndpointRemove { name: String },
     /// Changes the tags of the cluster, an instance or an endpoint: all tags that it then has.
     Tag { change: ChangeTags },
+    /// Turns the cluster's deletion protection on or off: `()`.
+    DeletionProtection { is_enabled: bool },
+    /// Changes an instance's promotion tier: `()`.
+    PromotionTier { name: String, tier: u8 },
     /// Creates the folder of a cluster that has no volume yet: the warnings about its settings.
     ClusterAdd { name: String, new: Box<NewCluster> },
     /// Starts a cluster: `()`.

@@ -42,6 +42,9 @@ pub struct Head {
     pub identity: Identity,
     /// What it runs.
     pub engine: EngineName,
+    /// It cannot be removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_deletion_protection: bool,
     /// It is to run no server.
     pub is_stopped: bool,
     port: u16,
@@ -187,6 +190,7 @@ impl Stored {
         let head = Head {
             generation: cluster.generation,
             name: name.to_owned(),
+            has_deletion_protection: cluster.has_deletion_protection,
             identity: cluster.identity.clone(),
             engine: cluster.engine,
             is_stopped: cluster.is_stopped,
@@ -233,6 +237,7 @@ impl Desired {
         }
         Cluster {
             generation: self.head.generation,
+            has_deletion_protection: self.head.has_deletion_protection,
             identity: self.head.identity,
             is_stopped: self.head.is_stopped,
             further: self.head.additional,

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub const TAGS_MAX: usize = 50;
 const KEY_CHARACTERS_MAX: usize = 128;
 const VALUE_CHARACTERS_MAX: usize = 256;
+/// The digits at the beginning of an id that hold its time.
+const TIME_DIGITS: usize = 14;
 
 /// What stays with a resource, whichever name and role it has.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,6 +36,26 @@ impl Identity {
     pub fn of(id: String) -> Identity {
         let tags = BTreeMap::new();
         Identity { id, tags }
+    }
+
+    /// The identity of the instance that replaces this one in a failover: a new id of the same lineage, with the same tags.
+    pub(crate) fn successor(&self) -> Identity {
+        Identity {
+            id: id_prefix(Time::now()) + self.lineage(),
+            tags: self.tags.clone(),
+        }
+    }
+
+    /// The random part of the id, which an instance shares with those that replace it.
+    pub fn lineage(&self) -> &str {
+        self.id.get(TIME_DIGITS..).unwrap_or_default()
+    }
+
+    /// When the id was created.
+    pub fn created_at(&self) -> Option<Time> {
+        u64::from_str_radix(self.id.get(..TIME_DIGITS)?, 16)
+            .ok()
+            .map(Time::of_micros)
     }
 
     /// Applies a change of tags. After an error the caller has to discard this value.
@@ -76,5 +98,5 @@ pub fn new_id() -> Result<String> {
 
 /// What the ids that are created at this time begin with.
 pub fn id_prefix(at: Time) -> String {
-    format!("{:014x}", at.0.as_microsecond().max(0))
+    format!("{:0TIME_DIGITS$x}", at.0.as_microsecond().max(0))
 }

@@ -93,6 +93,7 @@ fn without_daemons(identity: String, port: u16, ports: Option<Ports>) -> Cluster
         identity: Identity::default(),
         generation: 0,
         is_vacant: false,
+        has_deletion_protection: false,
         engine: EngineName::default(),
         port,
         storage: Vec::new(),
@@ -258,7 +259,11 @@ fn configure_proxy(layout: &Layout) -> Result<()> {
 
 /// Writes the settings of the instance that is to be the writer after `old`. It belongs to the cluster once it is added.
 pub fn configure_successor(layout: &Layout, cluster: &Cluster, old: &str) -> Result<InstanceEntry> {
-    configure_like(layout, next_instance(cluster, "instance")?, old)
+    let mut entry = next_instance(cluster, "instance")?;
+    if let Some(replaced) = cluster.instances.iter().find(|one| one.name == old) {
+        (entry.identity, entry.tier) = (replaced.identity.successor(), replaced.tier);
+    }
+    configure_like(layout, entry, old)
 }
 
 /// One more reader, with the writer's settings. The cluster has to be stored after that.

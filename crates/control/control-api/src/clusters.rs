@@ -26,6 +26,7 @@ operations! {
         Job RestoreCluster -> CreatedCluster;
         Change StartCluster -> StartedCluster;
         Change StopCluster -> ClusterName;
+        Change SetDeletionProtection -> DeletionProtection;
         Job RemoveCluster -> ClusterName;
         Query DescribeBacktrackWindow -> BacktrackWindow;
         Job Backtrack -> Backtracked;
@@ -102,6 +103,8 @@ pub struct ClusterDescription {
     pub generation: u64,
     /// It is to run no server.
     pub is_stopped: bool,
+    /// It cannot be removed.
+    pub has_deletion_protection: bool,
     /// Its instances.
     pub instances: Vec<Described>,
     /// Its custom endpoints.
@@ -159,6 +162,24 @@ pub struct StartedCluster {
 pub struct StopCluster {
     /// The cluster.
     pub name: String,
+}
+
+/// Turns a cluster's deletion protection on or off. Clones and restored clusters do not inherit it.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SetDeletionProtection {
+    /// The cluster.
+    pub name: String,
+    /// Whether [`RemoveCluster`] is to be refused.
+    pub is_enabled: bool,
+}
+
+/// The result of [`SetDeletionProtection`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct DeletionProtection {
+    /// The cluster.
+    pub name: String,
+    /// It cannot be removed.
+    pub has_deletion_protection: bool,
 }
 
 /// Deletes a stopped cluster with all its data.

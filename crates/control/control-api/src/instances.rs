@@ -15,7 +15,10 @@ pub use daemons::{
 };
 pub use endpoints::{AddEndpoint, ChangeEndpoint, Endpoint, EndpointKind, ListEndpoints, RemoveEndpoint};
 pub use master_user::SetMasterUser;
-pub use readers::{AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, TIER_MAX};
+pub use readers::{
+    AddReader, FailOver, FailedOver, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier,
+    TIER_MAX,
+};
 pub use settings::{
     CheckSettings, NewPassword, PASSWORD_BYTES_MAX, ReloadSettings, Reloaded, ResetPassword, RestoreSettings,
     RestoredFile, SettingChange, SettingsReport, SettingsRestored, check_password,
@@ -26,6 +29,7 @@ operations! {
     InstanceRequest {
         Query ListReaders -> Vec<Reader>;
         Change AddReader -> ReaderAdded;
+        Change SetPromotionTier -> Named;
         Change RemoveReader -> Removed;
         Change FailOver -> FailedOver;
         Query ListEndpoints -> Vec<Endpoint>;

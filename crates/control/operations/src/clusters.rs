@@ -30,6 +30,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result
         ClusterRequest::RestoreCluster(request) => context.change(*request),
         ClusterRequest::StartCluster(request) => context.change(*request),
         ClusterRequest::StopCluster(request) => context.change(*request),
+        ClusterRequest::SetDeletionProtection(request) => context.change(*request),
         ClusterRequest::RemoveCluster(request) => context.change(*request),
         ClusterRequest::Backtrack(request) => context.change(*request),
         ClusterRequest::ChangeTags(request) => context.change(*request),

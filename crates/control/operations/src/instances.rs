@@ -21,6 +21,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: InstanceRequest) -> Resul
     match request {
         InstanceRequest::ListReaders(request) => context.query(*request),
         InstanceRequest::AddReader(request) => context.change(*request),
+        InstanceRequest::SetPromotionTier(request) => context.change(*request),
         InstanceRequest::RemoveReader(request) => context.change(*request),
         InstanceRequest::FailOver(request) => context.change(*request),
         InstanceRequest::ListEndpoints(request) => context.query(*request),

@@ -184,6 +184,7 @@ impl Desired {
         };
         Cluster {
             generation: self.head.generation,
+            has_deletion_protection: self.head.has_deletion_protection,
             identity: self.head.identity.clone(),
             engine: self.head.engine,
             is_stopped: self.head.is_stopped,

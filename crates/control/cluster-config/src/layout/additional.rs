@@ -104,9 +104,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Refuses the removal of a cluster that runs.
+    /// Turns deletion protection on or off. An unfinished cluster cannot have it, because its creation may be rolled back.
+    pub fn set_deletion_protection(&mut self, name: &str, is_enabled: bool) -> Result<()> {
+        require!(self.stage() == Stage::Ready, InvalidState, "{name} is being created or removed";
+            "`borealis jobs` shows the progress");
+        self.has_deletion_protection = is_enabled;
+        Ok(())
+    }
+
+    /// Refuses the removal of a cluster that is protected or runs.
     pub fn require_removable(&self, name: &str) -> Result<()> {
         self.require_replaceable(name)?;
+        require!(!self.has_deletion_protection, InvalidState, "{name} has deletion protection";
+            "`borealis cluster unprotect {name}` turns it off");
         require!(!self.serves(), InvalidState, "{name} is running";
             "`borealis cluster stop {name}` stops it; then it can be removed");
         Ok(())

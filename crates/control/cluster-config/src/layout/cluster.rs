@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use anyhow::{Context, Result};
 use control_api::clusters::{ChangeTags, Resource};
 use control_api::engine::EngineName;
-use control_api::instances::EndpointKind;
-use control_api::{error, fail};
+use control_api::instances::{EndpointKind, TIER_MAX};
+use control_api::{error, fail, require};
 use serde::{Deserialize, Serialize};
 
 use super::{Additional, FORMAT_VERSION, FORMAT_VERSION_MIN, Layout, write_atomically};
@@ -32,6 +32,9 @@ pub struct Cluster {
     /// The cluster of the top directory was removed. The file only describes the host.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_vacant: bool,
+    /// It cannot be removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_deletion_protection: bool,
     /// What it runs.
     #[serde(default, skip_serializing_if = "EngineName::is_usual")]
     pub engine: EngineName,
@@ -321,16 +324,27 @@ impl Cluster {
         Ok(identity.tags.clone())
     }
 
+    /// Changes the promotion tier of an instance in either role.
+    pub fn set_tier(&mut self, name: &str, tier: u8) -> Result<()> {
+        require!(
+            tier <= TIER_MAX,
+            InvalidArgument,
+            "the promotion tiers are 0 to {TIER_MAX}"
+        );
+        self.instance_mut(name)?.tier = Some(tier);
+        Ok(())
+    }
+
+    fn instance_mut(&mut self, name: &str) -> Result<&mut InstanceEntry> {
+        let found = self.instances.iter_mut().find(|one| !one.retired && one.name == name);
+        found.context(error!(NotFound, "there is no instance {name:?}"; "`borealis status` shows the instances"))
+    }
+
     /// The id and the tags of the cluster, or of one of its instances or endpoints.
     pub fn identity_of(&mut self, resource: &Resource) -> Result<&mut Identity> {
         Ok(match resource {
             Resource::Cluster => &mut self.identity,
-            Resource::Instance(name) => {
-                let found = self.instances.iter_mut().find(|one| !one.retired && one.name == *name);
-                let missing =
-                    error!(NotFound, "there is no instance {name:?}"; "`borealis status` shows the instances");
-                &mut found.context(missing)?.identity
-            }
+            Resource::Instance(name) => &mut self.instance_mut(name)?.identity,
             Resource::Endpoint(name) => {
                 let found = self.endpoints.iter_mut().find(|one| one.name == *name);
                 let missing =

@@ -54,6 +54,15 @@ pub struct ReaderAdded {
     pub reader_endpoint: String,
 }
 
+/// Changes the promotion tier of an instance. The writer's applies once it is a reader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SetPromotionTier {
+    /// The instance.
+    pub name: String,
+    /// Up to [`TIER_MAX`].
+    pub tier: u8,
+}
+
 /// Removes a reader, and closes its sessions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RemoveReader {

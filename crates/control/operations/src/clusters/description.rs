@@ -39,6 +39,7 @@ impl Query for DescribeCluster {
             engine: desired.head.engine,
             generation: desired.head.generation,
             is_stopped: desired.head.is_stopped,
+            has_deletion_protection: desired.head.has_deletion_protection,
             instances: desired
                 .instances
                 .into_iter()

@@ -9,7 +9,10 @@ use cluster_config::layout::{Cluster, Layout, Stage};
 use cluster_config::probe::instance_status_blocking;
 use cluster_config::{daemon, engines};
 use compute::status::InstanceState;
-use control_api::clusters::{ClusterName, ClusterState, RemoveCluster, StartCluster, StartedCluster, StopCluster};
+use control_api::clusters::{
+    ClusterName, ClusterState, DeletionProtection, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster,
+    StopCluster,
+};
 use control_api::membership::HostRole;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use serde::{Deserialize, Serialize};
@@ -60,6 +63,26 @@ impl Change for StopCluster {
         ask::<()>(context.home, AgentRequest::ClusterStop { name })?;
         wait_until(&layout, ClusterState::Stopped)?;
         Ok(ClusterName { name: self.name })
+    }
+}
+
+impl Change for SetDeletionProtection {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Cluster::load(&context.named(&self.name)?)?.set_deletion_protection(&self.name, self.is_enabled)?;
+        let state = if self.is_enabled { "on" } else { "off" };
+        Ok(Plan::new(format!(
+            "turn {state} the deletion protection of {}",
+            self.name
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<DeletionProtection> {
+        let SetDeletionProtection { name, is_enabled } = self;
+        ask::<()>(&context.named(&name)?, AgentRequest::DeletionProtection { is_enabled })?;
+        Ok(DeletionProtection {
+            name,
+            has_deletion_protection: is_enabled,
+        })
     }
 }
 

@@ -7,7 +7,9 @@ use cluster_config::hosts::{self, FIRST_HOST, Hosts};
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, USUAL_TIER};
 use cluster_config::{daemon, probe, validation};
 use compute::status::InstanceState;
-use control_api::instances::{AddReader, ListReaders, Reader, ReaderAdded, RemoveReader, Removed, State};
+use control_api::instances::{
+    AddReader, ListReaders, Named, Reader, ReaderAdded, RemoveReader, Removed, SetPromotionTier, State,
+};
 use control_api::membership::HostRole;
 use control_api::{Plan, error, require};
 
@@ -57,6 +59,19 @@ impl Change for AddReader {
             reader: describe(&layout, entry, daemons.iter().find(|daemon| daemon.name == name))?,
             reader_endpoint: layout.url(port)?,
         })
+    }
+}
+
+impl Change for SetPromotionTier {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        Cluster::load(&context.layout()?)?.set_tier(&self.name, self.tier)?;
+        Ok(Plan::new(format!("move {} to promotion tier {}", self.name, self.tier)))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Named> {
+        let (name, tier) = (self.name.clone(), self.tier);
+        agent_protocol::ask::<()>(&context.layout()?, AgentRequest::PromotionTier { name, tier })?;
+        Ok(Named { name: self.name })
     }
 }
 
