@@ -1,22 +1,33 @@
 //! Translates the RDS API to the typed operations.
 
+mod aspect;
+mod aspects;
 mod automated_backups;
 mod backtracks;
 mod catalog;
 mod certificates;
 mod clusters;
+mod db_cluster;
 mod endpoints;
 mod events;
 mod exports;
 mod instances;
+mod inventory;
 mod logs;
+pub mod lookup;
 mod maintenance;
+mod matching;
+mod names;
 mod parameter_groups;
+mod records;
 mod restores;
 mod snapshots;
+mod store;
 mod subnet_groups;
 mod subscriptions;
+mod tag_sets;
 mod tags;
+mod tasks;
 mod unsupported;
 
 use std::sync::Arc;

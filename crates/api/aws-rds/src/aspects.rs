@@ -1,0 +1,20 @@
+//! The features that take part in the actions on clusters and instances.
+
+use anyhow::Result;
+
+use crate::aspect::Aspect;
+use crate::tasks::Task;
+
+/// In the order in which their tasks run.
+pub(crate) const ALL: &[&dyn Aspect] = &[
+    // Networks.
+
+    // Parameters and maintenance.
+
+    // Backups.
+];
+
+/// The tasks of all aspects.
+pub(crate) fn tasks(of: impl FnMut(&dyn Aspect) -> Result<Vec<Task>>) -> Result<Vec<Task>> {
+    Ok(ALL.iter().copied().map(of).collect::<Result<Vec<_>>>()?.concat())
+}

@@ -1,0 +1,164 @@
+//! Reads and changes the DB clusters.
+//!
+//! Invariant: the records are read before the clusters' files. A task that is recorded as finished therefore shows in the files.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::thread::Thread;
+
+use anyhow::Result;
+use api_service::{Host, refuse};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::records as stored;
+use metadata_store::Transaction;
+
+use crate::db_cluster::DbCluster;
+use crate::matching;
+use crate::names::Kind;
+use crate::records::{CLUSTERS, InstanceRecord};
+use crate::store::transact;
+
+/// The name of an empty entry among the records. A change that adds a cluster or an identifier rewrites it, so two of them conflict.
+const GUARD: &str = "";
+
+/// The thread that is woken when work is queued on this host.
+#[derive(Default)]
+pub(crate) struct Dispatcher(pub(crate) OnceLock<Thread>);
+
+/// All DB clusters, as one read has found them.
+pub(crate) struct Inventory {
+    /// In the order of their names.
+    pub(crate) clusters: Vec<DbCluster>,
+    revisions: BTreeMap<String, u64>,
+}
+
+impl Inventory {
+    pub(crate) fn load(host: &Host) -> Result<Inventory> {
+        let (prefix, mut records, mut revisions) = (CLUSTERS.key(""), BTreeMap::new(), BTreeMap::new());
+        for entry in stored::read(&host.home.store()?, &prefix)? {
+            let name = &entry.key[prefix.len()..];
+            revisions.insert(name.to_owned(), entry.revision);
+            if name != GUARD {
+                records.insert(name.to_owned(), stored::parse(&entry)?);
+            }
+        }
+        if !records.is_empty() && host.home.hosts_file().exists() {
+            ask::<()>(&host.home, AgentRequest::Refresh)?;
+        }
+        let existing = host
+            .home
+            .clusters()?
+            .into_iter()
+            .filter(|(_, cluster)| cluster.exists());
+        let actual = existing
+            .map(|(layout, cluster)| (layout.name().to_owned(), cluster))
+            .collect();
+        Ok(Inventory {
+            clusters: matching::combine(records, actual),
+            revisions,
+        })
+    }
+
+    /// The cluster with this identifier, ARN or resource ID.
+    pub(crate) fn cluster(&self, host: &Host, reference: &str) -> Result<&DbCluster> {
+        let name = Kind::Cluster.name_in(host, reference);
+        // Names from the command line may differ only in case.
+        let exact = self
+            .clusters
+            .iter()
+            .find(|one| one.name == name || one.record.resource_id == name);
+        let found = exact.or_else(|| self.clusters.iter().find(|one| one.name.eq_ignore_ascii_case(name)));
+        found.ok_or_else(|| Kind::Cluster.not_found(name))
+    }
+
+    pub(crate) fn instances(&self) -> impl Iterator<Item = (&DbCluster, &InstanceRecord)> {
+        self.clusters
+            .iter()
+            .flat_map(|cluster| cluster.record.instances.iter().map(move |instance| (cluster, instance)))
+    }
+
+    /// The instance with this identifier, ARN or resource ID.
+    pub(crate) fn instance(&self, host: &Host, reference: &str) -> Result<(&DbCluster, &InstanceRecord)> {
+        let name = Kind::Instance.name_in(host, reference);
+        let exact = self
+            .instances()
+            .find(|(_, one)| one.identifier == name || one.resource_id == name);
+        let found = exact.or_else(|| {
+            self.instances()
+                .find(|(_, one)| one.identifier.eq_ignore_ascii_case(name))
+        });
+        found.ok_or_else(|| Kind::Instance.not_found(name))
+    }
+
+    /// Adds a new or changed cluster to a transaction, which fails if the record has changed since the read.
+    pub(crate) fn put(&self, transaction: &mut Transaction, cluster: &DbCluster) -> Result<()> {
+        let before = self.clusters.iter().find(|one| one.name == cluster.name);
+        let own = matching::identifiers(&cluster.record);
+        if before.is_none_or(|before| matching::identifiers(&before.record) != own) {
+            let others = self.clusters.iter().filter(|one| one.name != cluster.name);
+            let mut taken = Vec::from_iter(others.flat_map(|one| matching::identifiers(&one.record)));
+            for identifier in own {
+                if taken.contains(&identifier) {
+                    refuse!("DBInstanceAlreadyExists", "DB instance {identifier} already exists.");
+                }
+                taken.push(identifier);
+            }
+            let key = self.expect(transaction, GUARD);
+            transaction.put.push((key, "{}".to_owned()));
+        }
+        let key = self.expect(transaction, &cluster.name);
+        transaction.put.push((key, serde_json::to_string(&cluster.record)?));
+        Ok(())
+    }
+
+    /// The same for the deletion of a record.
+    pub(crate) fn delete(&self, transaction: &mut Transaction, name: &str) {
+        let key = self.expect(transaction, name);
+        transaction.delete.push(key);
+    }
+
+    fn expect(&self, transaction: &mut Transaction, name: &str) -> String {
+        transaction
+            .expect
+            .push((CLUSTERS.key(name), self.revisions.get(name).copied().unwrap_or(0)));
+        CLUSTERS.key(name)
+    }
+}
+
+/// The cluster with this identifier, ARN or resource ID.
+pub(crate) fn find(host: &Host, reference: &str) -> Result<DbCluster> {
+    Inventory::load(host)?.cluster(host, reference).cloned()
+}
+
+/// Changes a cluster's record atomically, and returns the changed cluster. `change` may be called several times.
+pub(crate) fn update(
+    host: &Host,
+    reference: &str,
+    mut change: impl FnMut(&mut DbCluster) -> Result<()>,
+) -> Result<DbCluster> {
+    commit(host, |inventory, _| {
+        let mut cluster = inventory.cluster(host, reference)?.clone();
+        change(&mut cluster).map(|()| cluster)
+    })
+}
+
+/// Stores the new or changed cluster that `prepare` returns, together with what it adds to the transaction.
+pub(crate) fn commit(
+    host: &Host,
+    mut prepare: impl FnMut(&Inventory, &mut Transaction) -> Result<DbCluster>,
+) -> Result<DbCluster> {
+    let committed = transact(host, |transaction| {
+        let inventory = Inventory::load(host)?;
+        let cluster = prepare(&inventory, transaction)?;
+        inventory.put(transaction, &cluster).map(|()| cluster)
+    });
+    // A commit whose outcome is unknown may have queued work, too.
+    wake_dispatcher(host);
+    committed
+}
+
+pub(crate) fn wake_dispatcher(host: &Host) {
+    if let Some(thread) = host.state::<Dispatcher>().0.get() {
+        thread.unpark();
+    }
+}

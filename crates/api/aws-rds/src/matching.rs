@@ -1,0 +1,110 @@
+//! Matches the API's records with the clusters and instances that exist, which the command line and failovers also change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_config::layout::{Cluster, InstanceEntry};
+
+use crate::db_cluster::DbCluster;
+use crate::records::{ClusterRecord, InstanceRecord};
+use crate::tasks::Task;
+
+/// All DB clusters in the order of their names. Records of what no longer exists are left out, and what has none gets the defaults.
+pub(crate) fn combine(
+    mut records: BTreeMap<String, ClusterRecord>,
+    mut actual: BTreeMap<String, Cluster>,
+) -> Vec<DbCluster> {
+    records.retain(|name, record| is_current(record, actual.get(name)));
+    for (name, cluster) in &actual {
+        records.entry(name.clone()).or_insert_with(|| default_record(cluster));
+    }
+    let mut taken = records.values().flat_map(identifiers).collect();
+    let combined = records.into_iter().map(|(name, mut record)| {
+        let is_own = |cluster: &Cluster| {
+            *record.cluster_id.get_or_insert_with(|| cluster.identity.id.clone()) == cluster.identity.id
+        };
+        let actual = actual.remove(&name).filter(is_own);
+        let mut cluster = DbCluster { name, record, actual };
+        match_instances(&mut cluster, &mut taken);
+        cluster
+    });
+    combined.collect()
+}
+
+/// The identifiers that a cluster's instances have, or will get.
+pub(crate) fn identifiers(record: &ClusterRecord) -> Vec<String> {
+    let of_instance = |instance| {
+        let future = record.pending(Some(instance)).filter_map(|task| match task {
+            Task::RenameInstance(identifier) => Some(identifier),
+            _ => None,
+        });
+        BTreeSet::from_iter(future.chain([&instance.identifier]).cloned())
+    };
+    record.instances.iter().flat_map(of_instance).collect()
+}
+
+fn is_current(record: &ClusterRecord, actual: Option<&Cluster>) -> bool {
+    match actual {
+        _ if !record.queue.is_empty() => true,
+        Some(cluster) => record.cluster_id.as_ref() == Some(&cluster.identity.id),
+        None => record.failure.as_ref().is_some_and(|failure| failure.is_final),
+    }
+}
+
+fn default_record(cluster: &Cluster) -> ClusterRecord {
+    ClusterRecord {
+        resource_id: format!("cluster-{}", cluster.identity.id.to_uppercase()),
+        engine: cluster.engine,
+        created_at: cluster.identity.created_at(),
+        ..ClusterRecord::default()
+    }
+}
+
+fn match_instances(cluster: &mut DbCluster, taken: &mut BTreeSet<String>) {
+    // The command line has started it.
+    if cluster.serves() && cluster.record.queue.is_empty() {
+        cluster.record.is_dormant = false;
+    }
+    let mut instances = std::mem::take(&mut cluster.record.instances);
+    instances.retain(|instance| {
+        instance.lineage.is_none()
+            || cluster.entry(instance).is_some()
+            || cluster.record.work_on(Some(instance)).next().is_some()
+    });
+    // Recording a task also records all instances that exist, so an unknown one is the result of the running task.
+    let adding = cluster
+        .record
+        .queue
+        .first()
+        .filter(|work| matches!(work.tasks.first(), Some(Task::AddInstance { .. })));
+    let added = adding.and_then(|work| work.instance.as_ref());
+    for entry in cluster.actual.iter().flat_map(|actual| &actual.instances) {
+        let lineage = Some(entry.identity.lineage().to_owned());
+        if entry.retired || instances.iter().any(|instance| instance.lineage == lineage) {
+            continue;
+        }
+        match instances
+            .iter_mut()
+            .find(|instance| instance.lineage.is_none() && Some(&instance.resource_id) == added)
+        {
+            Some(instance) => instance.lineage = lineage,
+            None if cluster.record.is_dormant && !entry.reader => {}
+            None => instances.push(default_instance(cluster, entry, taken)),
+        }
+    }
+    cluster.record.instances = instances;
+}
+
+fn default_instance(cluster: &DbCluster, entry: &InstanceEntry, taken: &mut BTreeSet<String>) -> InstanceRecord {
+    let lineage = entry.identity.lineage();
+    let mut identifier = format!("{}-{}", cluster.name, entry.name);
+    while !taken.insert(identifier.clone()) {
+        identifier = format!("{identifier}-{lineage}");
+    }
+    InstanceRecord {
+        identifier,
+        resource_id: cluster.record.resource_id.replace("cluster-", "db-") + &lineage.to_uppercase(),
+        lineage: Some(lineage.to_owned()),
+        created_at: entry.identity.created_at(),
+        ..InstanceRecord::default()
+    }
+}

@@ -1,0 +1,86 @@
+//! Tables of JSON records under `api/rds/` in the metadata store.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
+
+use anyhow::Result;
+use api_service::Host;
+use cluster_config::records;
+use control_api::fail;
+use metadata_store::Transaction;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// How often a change is derived again after another one has intervened.
+const ATTEMPTS_MAX: usize = 64;
+
+/// The records of one type, by their names.
+pub(crate) struct Table<T> {
+    folder: &'static str,
+    record: PhantomData<T>,
+}
+
+impl<T: Serialize + DeserializeOwned> Table<T> {
+    /// The table under `api/rds/FOLDER/`.
+    pub(crate) const fn new(folder: &'static str) -> Table<T> {
+        Table {
+            folder,
+            record: PhantomData,
+        }
+    }
+
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("api/rds/{}/{name}", self.folder)
+    }
+
+    pub(crate) fn get(&self, host: &Host, name: &str) -> Result<Option<T>> {
+        Ok(records::get(&host.home.store()?, &self.key(name))?.map(|(record, _)| record))
+    }
+
+    pub(crate) fn list(&self, host: &Host) -> Result<BTreeMap<String, T>> {
+        let prefix = self.key("");
+        let entries = records::read(&host.home.store()?, &prefix)?;
+        entries
+            .iter()
+            .map(|entry| Ok((entry.key[prefix.len()..].to_owned(), records::parse(entry)?)))
+            .collect()
+    }
+
+    /// Creates, changes or deletes a record, which is `None` if it is absent. `change` may be called several times.
+    pub(crate) fn update<R>(
+        &self,
+        host: &Host,
+        name: &str,
+        mut change: impl FnMut(&mut Option<T>) -> Result<R>,
+    ) -> Result<R> {
+        let key = self.key(name);
+        transact(host, |transaction| {
+            let (mut record, revision) = records::get(&host.home.store()?, &key)?.unzip();
+            let result = change(&mut record)?;
+            transaction.expect.push((key.clone(), revision.unwrap_or(0)));
+            match record {
+                Some(record) => transaction.put.push((key.clone(), serde_json::to_string(&record)?)),
+                None => transaction.delete.push(key.clone()),
+            }
+            Ok(result)
+        })
+    }
+
+    /// Deletes a record if it exists.
+    pub(crate) fn delete(&self, host: &Host, name: &str) -> Result<()> {
+        records::delete(&host.home.store()?, &[self.key(name)])
+    }
+}
+
+/// Commits the transaction that `prepare` fills, and repeats both while one of its conditions does not hold.
+pub(crate) fn transact<R>(host: &Host, mut prepare: impl FnMut(&mut Transaction) -> Result<R>) -> Result<R> {
+    for _ in 0..ATTEMPTS_MAX {
+        let mut transaction = Transaction::default();
+        let result = prepare(&mut transaction)?;
+        let changes_nothing = transaction.put.is_empty() && transaction.delete.is_empty();
+        if changes_nothing || records::try_commit(&host.home.store()?, &transaction)?.is_some() {
+            return Ok(result);
+        }
+    }
+    fail!(Busy, "other requests keep changing the same resource"; "try again")
+}
