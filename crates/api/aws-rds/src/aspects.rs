@@ -7,8 +7,11 @@ use crate::tasks::Task;
 
 /// In the order in which their tasks run.
 pub(crate) const ALL: &[&dyn Aspect] = &[
+    &crate::options::Options,
     // Networks.
 
+    // The master user.
+    &crate::master_user::MasterUser,
     // Parameters and maintenance.
 
     // Backups.

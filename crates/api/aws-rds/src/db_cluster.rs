@@ -1,16 +1,19 @@
 //! A DB cluster: a Borealis cluster together with the API's record of it. Nothing here reads a file or the store.
 
 use anyhow::Result;
-use api_service::{ApiError, refuse};
+use api_service::listing::Filters;
+use api_service::{ApiError, Host, refuse};
 use cluster_config::identity::new_id;
 use cluster_config::layout::{Cluster, InstanceEntry, Layout, Stage, USUAL_TIER};
+use control_api::clusters::Resource;
 
+use crate::names::{self, Kind};
 use crate::records::{ClusterRecord, Failure, InstanceRecord};
 use crate::tag_sets::Tags;
 use crate::tasks::{Status, Task, Work};
 
 /// The actions that can wait in one cluster's queue.
-pub const QUEUE_LENGTH_MAX: usize = 64;
+const QUEUE_LENGTH_MAX: usize = 64;
 
 #[derive(Clone)]
 pub(crate) struct DbCluster {
@@ -90,14 +93,9 @@ impl DbCluster {
     /// Refuses a cluster that has failed, or is or will be stopped or deleted. Work on any other can wait in its queue.
     pub(crate) fn require_active(&self) -> Result<()> {
         let mut statuses = self.record.work_on(None).map(|work| work.status).chain([self.status()]);
-        match statuses.any(|status| {
-            matches!(
-                status,
-                Status::Deleting | Status::Failed | Status::Stopped | Status::Stopping
-            )
-        }) {
-            true => Err(self.invalid_state()),
-            false => Ok(()),
+        match statuses.all(Status::accepts_work) {
+            true => Ok(()),
+            false => Err(self.invalid_state()),
         }
     }
 
@@ -143,17 +141,19 @@ impl DbCluster {
         Ok(())
     }
 
-    /// The tags that an instance or the cluster has in Borealis.
-    pub(crate) fn actual_tags(&self, instance: Option<&InstanceRecord>) -> Option<&Tags> {
-        Some(match instance {
-            Some(instance) => &self.entry(instance)?.identity.tags,
-            None => &self.actual.as_ref()?.identity.tags,
-        })
+    /// What Borealis calls an instance or the cluster, and the tags that it has there.
+    pub(crate) fn tagged(&self, instance: Option<&InstanceRecord>) -> Option<(Resource, &Tags)> {
+        match instance {
+            Some(instance) => self
+                .entry(instance)
+                .map(|entry| (Resource::Instance(entry.name.clone()), &entry.identity.tags)),
+            None => Some((Resource::Cluster, &self.actual.as_ref()?.identity.tags)),
+        }
     }
 
-    /// The same after the queued changes.
+    /// Its tags after the queued changes.
     pub(crate) fn tags(&self, instance: Option<&InstanceRecord>) -> Tags {
-        let mut tags = self.actual_tags(instance).cloned().unwrap_or_default();
+        let mut tags = self.tagged(instance).map(|(_, tags)| tags.clone()).unwrap_or_default();
         for task in self.record.pending(instance) {
             if let Task::ChangeTags(change) = task {
                 tags.retain(|key, _| !change.remove.contains(key));
@@ -184,6 +184,22 @@ impl DbCluster {
                 Task::SetPromotionTier(tier) => *tier,
                 _ => earlier,
             })
+    }
+
+    /// The instances that are not being deleted.
+    pub(crate) fn lasting_instances(&self) -> impl Iterator<Item = &InstanceRecord> {
+        self.record
+            .instances
+            .iter()
+            .filter(|instance| self.instance_status(instance) != Status::Deleting)
+    }
+
+    /// Whether the filters on clusters admit it.
+    pub(crate) fn passes(&self, host: &Host, filters: &Filters<'_>) -> bool {
+        filters.admit("db-cluster-id", &[&self.name, &Kind::Cluster.arn(host, &self.name)])
+            && filters.admit("db-cluster-resource-id", &[&self.record.resource_id])
+            && filters.admit("engine", &[names::engine_name(self.record.engine)])
+            && filters.admit("domain", &[])
     }
 
     /// The port of the cluster endpoint, once it is known.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::thread::Thread;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use api_service::{Host, refuse};
@@ -15,11 +16,12 @@ use metadata_store::Transaction;
 use crate::db_cluster::DbCluster;
 use crate::matching;
 use crate::names::Kind;
-use crate::records::{CLUSTERS, InstanceRecord};
+use crate::records::{CLUSTERS, ClusterRecord, InstanceRecord};
 use crate::store::transact;
 
 /// The name of an empty entry among the records. A change that adds a cluster or an identifier rewrites it, so two of them conflict.
 const GUARD: &str = "";
+const POLL: Duration = Duration::from_millis(25);
 
 /// The thread that is woken when work is queued on this host.
 #[derive(Default)]
@@ -29,19 +31,34 @@ pub(crate) struct Dispatcher(pub(crate) OnceLock<Thread>);
 pub(crate) struct Inventory {
     /// In the order of their names.
     pub(crate) clusters: Vec<DbCluster>,
+    /// The records of clusters that the command line has removed.
+    pub(crate) obsolete: BTreeMap<String, ClusterRecord>,
     revisions: BTreeMap<String, u64>,
+}
+
+#[derive(Default)]
+struct Stored {
+    records: BTreeMap<String, ClusterRecord>,
+    revisions: BTreeMap<String, u64>,
+}
+
+impl Stored {
+    fn read(host: &Host) -> Result<Stored> {
+        let (prefix, mut all) = (CLUSTERS.key(""), Stored::default());
+        for entry in stored::read(&host.home.store()?, &prefix)? {
+            let name = &entry.key[prefix.len()..];
+            all.revisions.insert(name.to_owned(), entry.revision);
+            if name != GUARD {
+                all.records.insert(name.to_owned(), stored::parse(&entry)?);
+            }
+        }
+        Ok(all)
+    }
 }
 
 impl Inventory {
     pub(crate) fn load(host: &Host) -> Result<Inventory> {
-        let (prefix, mut records, mut revisions) = (CLUSTERS.key(""), BTreeMap::new(), BTreeMap::new());
-        for entry in stored::read(&host.home.store()?, &prefix)? {
-            let name = &entry.key[prefix.len()..];
-            revisions.insert(name.to_owned(), entry.revision);
-            if name != GUARD {
-                records.insert(name.to_owned(), stored::parse(&entry)?);
-            }
-        }
+        let Stored { mut records, revisions } = Stored::read(host)?;
         if !records.is_empty() && host.home.hosts_file().exists() {
             ask::<()>(&host.home, AgentRequest::Refresh)?;
         }
@@ -50,10 +67,11 @@ impl Inventory {
             .clusters()?
             .into_iter()
             .filter(|(_, cluster)| cluster.exists());
-        let actual = existing
+        let actual: BTreeMap<_, _> = existing
             .map(|(layout, cluster)| (layout.name().to_owned(), cluster))
             .collect();
         Ok(Inventory {
+            obsolete: matching::take_obsolete(&mut records, &actual),
             clusters: matching::combine(records, actual),
             revisions,
         })
@@ -155,6 +173,30 @@ pub(crate) fn commit(
     // A commit whose outcome is unknown may have queued work, too.
     wake_dispatcher(host);
     committed
+}
+
+/// The names of the clusters whose queues are not empty.
+pub(crate) fn with_work(host: &Host) -> Result<Vec<String>> {
+    let records = Stored::read(host)?.records.into_iter();
+    Ok(records
+        .filter(|(_, record)| !record.queue.is_empty())
+        .map(|(name, _)| name)
+        .collect())
+}
+
+/// Returns the cluster when it meets the condition, when its queue is empty, or after the timeout.
+pub(crate) fn wait(
+    host: &Host,
+    mut cluster: DbCluster,
+    timeout: Duration,
+    condition: impl Fn(&DbCluster) -> bool,
+) -> Result<DbCluster> {
+    let began = Instant::now();
+    while !condition(&cluster) && !cluster.record.queue.is_empty() && began.elapsed() < timeout {
+        std::thread::sleep(POLL.max(began.elapsed() / 8));
+        cluster = find(host, &cluster.record.resource_id)?;
+    }
+    Ok(cluster)
 }
 
 pub(crate) fn wake_dispatcher(host: &Host) {

@@ -7,21 +7,28 @@ mod backtracks;
 mod catalog;
 mod certificates;
 mod clusters;
+mod creation;
 mod db_cluster;
+mod descriptions;
 mod endpoints;
 mod events;
 mod exports;
+mod health;
 mod instances;
 mod inventory;
 mod logs;
 pub mod lookup;
 mod maintenance;
+mod master_user;
 mod matching;
 mod names;
+mod options;
 mod parameter_groups;
+mod progress;
 mod records;
 mod restores;
 mod snapshots;
+mod steps;
 mod store;
 mod subnet_groups;
 mod subscriptions;
@@ -29,6 +36,8 @@ mod tag_sets;
 mod tags;
 mod tasks;
 mod unsupported;
+mod worker;
+mod zones;
 
 use std::sync::Arc;
 
@@ -58,6 +67,6 @@ pub const ACTIONS: &[&[Action]] = &[
 ];
 
 /// Starts the background work.
-pub fn start(_host: &Arc<Host>) -> Result<()> {
-    Ok(())
+pub fn start(host: &Arc<Host>) -> Result<()> {
+    worker::start(host)
 }

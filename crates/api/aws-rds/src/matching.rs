@@ -8,12 +8,23 @@ use crate::db_cluster::DbCluster;
 use crate::records::{ClusterRecord, InstanceRecord};
 use crate::tasks::Task;
 
-/// All DB clusters in the order of their names. Records of what no longer exists are left out, and what has none gets the defaults.
+/// Takes out the records of clusters that no longer exist.
+pub(crate) fn take_obsolete(
+    records: &mut BTreeMap<String, ClusterRecord>,
+    actual: &BTreeMap<String, Cluster>,
+) -> BTreeMap<String, ClusterRecord> {
+    let obsolete;
+    (*records, obsolete) = std::mem::take(records)
+        .into_iter()
+        .partition(|(name, record)| is_current(record, actual.get(name)));
+    obsolete
+}
+
+/// All DB clusters in the order of their names. A cluster or an instance without a record gets the defaults.
 pub(crate) fn combine(
     mut records: BTreeMap<String, ClusterRecord>,
     mut actual: BTreeMap<String, Cluster>,
 ) -> Vec<DbCluster> {
-    records.retain(|name, record| is_current(record, actual.get(name)));
     for (name, cluster) in &actual {
         records.entry(name.clone()).or_insert_with(|| default_record(cluster));
     }

@@ -29,6 +29,8 @@ pub(crate) struct ClusterRecord {
     pub(crate) master_secret: Option<String>,
     pub(crate) database_name: Option<String>,
     pub(crate) has_http_endpoint: bool,
+    pub(crate) has_insights: bool,
+    pub(crate) is_io_optimized: bool,
     pub(crate) instances: Vec<InstanceRecord>,
     pub(crate) queue: Vec<Work>,
     /// The tasks that wait for the maintenance window.
@@ -48,6 +50,7 @@ pub(crate) struct InstanceRecord {
     pub(crate) resource_id: String,
     /// The lineage of the Borealis instance, once that exists.
     pub(crate) lineage: Option<String>,
+    pub(crate) has_insights: bool,
     pub(crate) created_at: Option<Time>,
     /// The tasks that wait for the maintenance window.
     pub(crate) deferred: Vec<Task>,

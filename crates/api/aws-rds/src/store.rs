@@ -51,19 +51,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         &self,
         host: &Host,
         name: &str,
-        mut change: impl FnMut(&mut Option<T>) -> Result<R>,
+        change: impl FnMut(&mut Option<T>) -> Result<R>,
     ) -> Result<R> {
-        let key = self.key(name);
-        transact(host, |transaction| {
-            let (mut record, revision) = records::get(&host.home.store()?, &key)?.unzip();
-            let result = change(&mut record)?;
-            transaction.expect.push((key.clone(), revision.unwrap_or(0)));
-            match record {
-                Some(record) => transaction.put.push((key.clone(), serde_json::to_string(&record)?)),
-                None => transaction.delete.push(key.clone()),
-            }
-            Ok(result)
-        })
+        records::update(&host.home.store()?, &self.key(name), change)
     }
 
     /// Deletes a record if it exists.

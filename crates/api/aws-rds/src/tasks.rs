@@ -44,6 +44,8 @@ pub(crate) struct Work {
 }
 
 /// One repeatable step on the cluster or the instance of its [`Work`]. `steps.rs` runs it.
+///
+/// It is not `Debug`, because it may hold a password.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Task {
@@ -58,10 +60,13 @@ pub(crate) enum Task {
         to: Option<String>,
     },
     SetDeletionProtection(bool),
-    /// Creates the master user and the initial database, or sets the password that is staged under this name.
+    /// Creates the master user or sets its password, which by default is the one in its secret.
     SetMasterUser {
-        staged_password: Option<String>,
+        password: Option<String>,
     },
+    CreateMasterSecret,
+    RotateMasterSecret,
+    DeleteMasterSecret,
     ChangeTags(TagChange),
 
     // Instances.
@@ -78,6 +83,16 @@ pub(crate) enum Task {
     // Backups.
 
     // Networks.
+}
+
+impl Status {
+    /// Whether further work can wait in the queue of a resource with this status.
+    pub(crate) fn accepts_work(self) -> bool {
+        !matches!(
+            self,
+            Status::Deleting | Status::Failed | Status::Stopped | Status::Stopping
+        )
+    }
 }
 
 impl std::fmt::Display for Status {

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use control_api::clusters::{
     ClusterDescription, ClusterOptions, CreateCluster, CreatedCluster, DescribeCluster, Described, ListClusters,
-    ListedCluster, RemoveCluster, StartCluster, StartedCluster, StopCluster,
+    ListedCluster, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster, StopCluster,
 };
 use control_api::engine::EngineName;
 use control_api::word;
@@ -22,6 +22,7 @@ cluster runs no server, also after `down` and `up`. Its volume is still repaired
 Examples:
   borealis cluster create shop --engine mariadb
   borealis cluster list
+  borealis cluster protect shop
   borealis cluster stop staging
   borealis cluster remove staging";
 
@@ -53,6 +54,16 @@ pub enum ClusterCommand {
     },
     /// Start a stopped cluster, and return when it answers.
     Start {
+        /// The cluster, such as main.
+        name: String,
+    },
+    /// Turn on deletion protection, so that the cluster cannot be removed.
+    Protect {
+        /// The cluster, such as main.
+        name: String,
+    },
+    /// Turn off deletion protection.
+    Unprotect {
         /// The cluster, such as main.
         name: String,
     },
@@ -108,10 +119,19 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
             println!("{} is stopped; the data is kept", stopped.name)
         }),
         ClusterCommand::Start { name } => session.run(StartCluster { name }, print_started),
+        ClusterCommand::Protect { name } => protect(session, name, true),
+        ClusterCommand::Unprotect { name } => protect(session, name, false),
         ClusterCommand::Remove { name } => session.run(RemoveCluster { name }, |removed| {
             println!("{} is removed", removed.name)
         }),
     }
+}
+
+fn protect(session: &Session, name: String, is_enabled: bool) -> Result<ExitCode> {
+    let state = if is_enabled { "on" } else { "off" };
+    session.run(SetDeletionProtection { name, is_enabled }, |changed| {
+        println!("the deletion protection of {} is {state}", changed.name)
+    })
 }
 
 pub fn print_created(created: &CreatedCluster) {
@@ -167,6 +187,9 @@ fn print_description(description: &ClusterDescription) {
         word(&description.engine),
         description.generation
     );
+    if description.has_deletion_protection {
+        println!("deletion  protected");
+    }
     description
         .instances
         .iter()

@@ -4,7 +4,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Subcommand;
-use control_api::instances::{AddReader, FailOver, FailedOver, ListReaders, Reader, RemoveReader, TIER_MAX};
+use control_api::instances::{
+    AddReader, FailOver, FailedOver, ListReaders, Reader, RemoveReader, SetPromotionTier, TIER_MAX,
+};
 use control_api::word;
 
 use crate::output;
@@ -18,6 +20,7 @@ distributes new connections among the readers. A cluster can have up to 15 reade
 Examples:
   borealis reader list
   borealis reader add --tier 0
+  borealis reader tier reader-1 15
   borealis reader remove reader-1";
 
 /// The help of `failover`.
@@ -46,6 +49,13 @@ pub enum ReaderCommand {
         #[arg(long, value_name = "NAME")]
         host: Option<String>,
     },
+    /// Change an instance's promotion tier.
+    Tier {
+        /// The instance, such as reader-1.
+        name: String,
+        /// The promotion tier, from 0 to 15.
+        tier: u8,
+    },
     /// Remove a reader, and close its sessions.
     Remove {
         /// The reader, such as reader-1.
@@ -60,6 +70,9 @@ pub fn run(session: &Session, command: ReaderCommand) -> Result<ExitCode> {
         ReaderCommand::Add { tier, host } => session.run(AddReader { tier, host }, |added| {
             println!("{} follows the writer", added.reader.name);
             println!("reader endpoint:  {}", added.reader_endpoint);
+        }),
+        ReaderCommand::Tier { name, tier } => session.run(SetPromotionTier { name, tier }, |changed| {
+            println!("{} is in promotion tier {tier}", changed.name)
         }),
         ReaderCommand::Remove { name } => {
             session.run(RemoveReader { name }, |removed| println!("{} is removed", removed.name))
