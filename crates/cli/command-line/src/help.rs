@@ -6,14 +6,26 @@ use clap::Command;
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "Run",
-        &["up", "down", "restart", "reload", "upgrade", "config", "settings"],
+        &[
+            "up",
+            "down",
+            "restart",
+            "reload",
+            "upgrade",
+            "config",
+            "parameter",
+            "settings",
+        ],
     ),
     (
         "Connect",
         &["sql", "psql", "connection-string", "endpoint", "clients", "password"],
     ),
     ("Monitor", &["status", "logs", "events", "subscription", "jobs"]),
-    ("Instances and storage", &["reader", "failover", "storage"]),
+    (
+        "Instances and storage",
+        &["reader", "instance-class", "failover", "storage"],
+    ),
     ("Console and AWS API", &["console", "api", "key"]),
     ("Hosts", &["host", "join", "metadata", "ca"]),
     (

@@ -172,6 +172,12 @@ enum Command {
     /// Show running and recent jobs, such as clones and restores.
     #[command(after_help = command::events::JOBS_HELP)]
     Jobs,
+    /// List, set or reset the database server's parameters.
+    #[command(subcommand, after_help = command::parameter::HELP)]
+    Parameter(command::parameter::ParameterCommand),
+    /// Size the memory of instances.
+    #[command(subcommand, after_help = command::parameter::CLASS_HELP)]
+    InstanceClass(command::parameter::ClassCommand),
     /// List, set or remove the tags of a cluster, an instance or an endpoint.
     Tag(command::tag::TagArguments),
     /// Create, list, describe, stop, start or remove clusters.
@@ -294,6 +300,8 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Events(arguments) => command::events::run(&session, arguments),
         Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),
+        Command::Parameter(command) => command::parameter::run(&session, command),
+        Command::InstanceClass(command) => command::parameter::run_class(&session, command),
         Command::Tag(arguments) => command::tag::run(&session, arguments),
         Command::Cluster { what } => command::cluster::run(&session, what),
         Command::Backup(arguments) => command::backup::run(&session, arguments),

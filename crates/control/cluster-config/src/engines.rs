@@ -4,16 +4,18 @@ mod mariadb;
 pub mod postgresql;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use compute::InstanceError;
 use compute_postgresql::config::InstanceConfig;
 use control_api::fail;
 use control_api::hosts::ClientCommand;
 use control_api::instances::SetMasterUser;
+use control_api::parameters::{Definition, Parameters};
 use supervision::Daemon;
 use tokio::sync::watch;
 use units::Lsn;
@@ -62,6 +64,9 @@ pub trait Engine: Sync {
     /// Refuses settings files that set what Borealis owns.
     /// A new `environment` counts in the place of that which was kept.
     fn check_settings(&self, layout: &Layout, environment: Option<&str>) -> Result<()>;
+
+    /// How its managed parameters are described and validated.
+    fn parameters(&self) -> &'static dyn ParameterRules;
 
     /// The settings files, and the files that they refer to.
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle>;
@@ -129,6 +134,21 @@ pub trait Maintenance: Send {
     fn restore_account(&mut self, password: &str) -> Result<()>;
 }
 
+/// The managed parameters of one engine. Its server runs briefly in the empty folder `scratch`, and may keep files in `cache`.
+pub trait ParameterRules: Sync {
+    /// The file with a cluster's managed parameters, relative to its directory.
+    fn file(&self) -> &'static str;
+
+    /// Asks the server for its parameters.
+    fn definitions(&self, scratch: &Path, cache: &Path) -> Result<Vec<Definition>>;
+
+    /// Refuses a parameter that the server would accept without the intended effect. One that it does not list has no `definition`.
+    fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()>;
+
+    /// The server's objections to a start with these parameters. [`ParameterRules::definitions`] has filled the `cache`.
+    fn objections(&self, parameters: &Parameters, scratch: &Path, cache: &Path) -> Result<Vec<String>>;
+}
+
 /// The engine of this name.
 pub fn of(name: EngineName) -> &'static dyn Engine {
     match name {
@@ -145,7 +165,7 @@ pub fn own_files(name: EngineName) -> impl Iterator<Item = &'static str> {
         EngineName::Mariadb => &[compute_mariadb::settings::ENVIRONMENT_FILE],
     };
     let first = of(name).first_files().iter().map(|(file, _)| *file);
-    first.chain(later.iter().copied())
+    first.chain(later.iter().copied()).chain([of(name).parameters().file()])
 }
 
 /// What a storage node makes pages with. It serves volumes of all engines.
@@ -157,6 +177,27 @@ pub fn redo() -> Vec<Arc<dyn engine::Engine>> {
 const GREETING_LIMIT: Duration = Duration::from_secs(3);
 /// What to do without a connection to a server that does not answer.
 const NO_SERVER: &str = "`borealis status` shows what is missing, `borealis up` starts the cluster";
+
+/// Why a parameter that names a file or a program cannot be managed.
+const OF_HOST: &str = "it depends on the host, so it belongs in the settings file";
+
+/// Runs a program with this input. Returns its output if it has succeeded, and its log in any case.
+fn run_trial(command: &mut Command, scratch: &Path, input: &str) -> Result<(Option<String>, String)> {
+    let path = scratch.join("input");
+    std::fs::write(&path, input)?;
+    command
+        .current_dir(scratch)
+        .env("LC_ALL", "C")
+        .stdin(std::fs::File::open(path)?);
+    let output = command
+        .output()
+        .with_context(|| format!("run {}", command.get_program().display()))?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    Ok((
+        output.status.success().then(|| text(&output.stdout)),
+        text(&output.stderr),
+    ))
+}
 
 /// The alias for the folder from which the writer's server resolves relative paths.
 fn data_directory_alias(layout: &Layout) -> Result<(&'static str, PathBuf)> {

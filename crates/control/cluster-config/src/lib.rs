@@ -25,6 +25,7 @@ pub mod locations;
 pub mod maintenance;
 pub mod metadata;
 pub mod network;
+pub mod parameters;
 pub mod place;
 pub mod probe;
 pub mod programs;

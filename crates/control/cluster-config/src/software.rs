@@ -28,10 +28,9 @@ impl Software {
     /// Runs this host's programs to learn their versions.
     pub fn installed(postgresql_bin: &std::path::Path) -> Result<Software> {
         let postgres = postgresql_bin.join("postgres");
-        let mariadbd = compute_mariadb::programs::SERVER;
         Ok(Software {
-            postgresql: version_after("(PostgreSQL) ", Command::new(&postgres).arg("--version"))?,
-            mariadb: version_after("Ver ", Command::new(mariadbd).args(["--no-defaults", "--version"]))?,
+            postgresql: engine_version(EngineName::Postgresql, postgresql_bin)?,
+            mariadb: engine_version(EngineName::Mariadb, postgresql_bin)?,
             glibc: version_after("glibc ", Command::new("/usr/bin/getconf").arg("GNU_LIBC_VERSION"))?,
             icu: version_after("libicui18n.so.", Command::new("/usr/bin/ldd").arg(&postgres))?,
         })
@@ -60,6 +59,15 @@ impl Software {
             EngineName::Postgresql => &self.postgresql,
             EngineName::Mariadb => &self.mariadb,
         }
+    }
+}
+
+/// The version of one engine, if it is installed.
+pub fn engine_version(engine: EngineName, postgresql_bin: &std::path::Path) -> Result<Option<String>> {
+    let (postgres, mariadbd) = (postgresql_bin.join("postgres"), compute_mariadb::programs::SERVER);
+    match engine {
+        EngineName::Postgresql => version_after("(PostgreSQL) ", Command::new(postgres).arg("--version")),
+        EngineName::Mariadb => version_after("Ver ", Command::new(mariadbd).args(["--no-defaults", "--version"])),
     }
 }
 

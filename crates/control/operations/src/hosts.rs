@@ -1,7 +1,7 @@
 //! Operations on a host's directory and its configuration.
 
 mod allow_list;
-mod config;
+pub(crate) mod config;
 mod connection;
 mod logs;
 mod network;

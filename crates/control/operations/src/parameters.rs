@@ -1,11 +1,272 @@
-//! Operations on managed parameters, instance classes and maintenance.
+//! Operations on managed parameters, instance classes and engine versions.
+//!
+//! Invariant: the engine has accepted a set of parameters before it is stored. A running instance then checks it together with the
+//! cluster's other settings, and the change is undone if they contradict each other.
 
-use anyhow::Result;
-use control_api::parameters::ParameterRequest;
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result};
+use cluster_config::agent_protocol::{AgentRequest, ask_host};
+use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_config::upgrade::UpgradeRequest;
+use cluster_config::{engines, hosts, maintenance, parameters, software, validation};
+use compute_postgresql::config::Managed;
+use control_api::engine::EngineName;
+use control_api::instances::{ReloadSettings, Reloaded};
+use control_api::parameters::{
+    CLUSTER_WIDE, ChangeParameters, CheckParameters, Definition, GetEngineVersion, GetParameters, InstanceClass,
+    InstanceParameters, ListEngineParameters, ListOutdatedInstances, ManagedParameters, ParameterRequest,
+    SetInstanceClass,
+};
+use control_api::{Error, ErrorCode, Plan, error, require};
 use serde_json::Value;
 
-use crate::context::Context;
+use crate::context::{Change, Context, Query, block_on};
+use crate::hosts::config;
+use crate::hosts::upgrade::local::Inventory;
+use crate::instances::restart::is_available;
+use crate::propagation;
 
-pub(crate) fn dispatch(_context: &Context<'_>, request: ParameterRequest) -> Result<Value> {
-    match request {}
+pub(crate) fn dispatch(context: &Context<'_>, request: ParameterRequest) -> Result<Value> {
+    match request {
+        ParameterRequest::ListEngineParameters(request) => context.query(*request),
+        ParameterRequest::CheckParameters(request) => context.query(*request),
+        ParameterRequest::GetParameters(request) => context.query(*request),
+        ParameterRequest::ChangeParameters(request) => context.change(*request),
+        ParameterRequest::SetInstanceClass(request) => context.change(*request),
+        ParameterRequest::GetEngineVersion(request) => context.query(*request),
+        ParameterRequest::ListOutdatedInstances(request) => context.query(*request),
+    }
+}
+
+impl Query for ListEngineParameters {
+    fn run(self, context: &Context<'_>) -> Result<Vec<Definition>> {
+        parameters::definitions(context.home, self.engine)
+    }
+}
+
+impl Query for CheckParameters {
+    fn run(self, context: &Context<'_>) -> Result<()> {
+        parameters::check(context.home, self.engine, &self.parameters)
+    }
+}
+
+impl Query for GetParameters {
+    fn run(self, context: &Context<'_>) -> Result<ManagedParameters> {
+        let target = Target::find(context, None)?;
+        let (engine, mut instances) = (target.cluster.engine, BTreeMap::new());
+        for name in target.instances() {
+            let Managed { class, parameters, .. } = parameters::read(&target.layout, engine, Some(&name))?;
+            instances.insert(name, InstanceParameters { class, parameters });
+        }
+        Ok(ManagedParameters {
+            engine,
+            cluster: target.read()?.parameters,
+            instances,
+        })
+    }
+}
+
+impl Change for ChangeParameters {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let target = Target::find(context, self.instance.as_deref())?;
+        with_parameters(self, &target, &target.read()?)?;
+        Ok(Plan::new(format!(
+            "change the parameters of {}, and reload the settings",
+            target.name()
+        )))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Reloaded> {
+        let target = Target::find(context, self.instance.as_deref())?;
+        target.change(context, |before| with_parameters(&self, &target, before))
+    }
+}
+
+impl Change for SetInstanceClass {
+    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
+        let target = Target::find(context, Some(&self.instance))?;
+        with_class(self, context, &target.read()?)?;
+        let source = self.class.as_deref().unwrap_or("its host");
+        Ok(Plan::new(format!("size {} from the memory of {source}", target.name())))
+    }
+
+    fn apply(self, context: &Context<'_>) -> Result<Reloaded> {
+        Target::find(context, Some(&self.instance))?.change(context, |before| with_class(&self, context, before))
+    }
+}
+
+impl Query for GetEngineVersion {
+    fn run(self, _: &Context<'_>) -> Result<Option<String>> {
+        software::engine_version(self.engine, &Layout::postgresql_bin())
+    }
+}
+
+impl Query for ListOutdatedInstances {
+    fn run(self, context: &Context<'_>) -> Result<BTreeMap<String, Vec<String>>> {
+        let members = hosts::Hosts::load(context.home)?.map(|hosts| hosts.members.into_keys().collect());
+        let mut daemons = Vec::new();
+        for host in members.unwrap_or_else(|| vec![hosts::FIRST_HOST.to_owned()]) {
+            let request = AgentRequest::Upgrade {
+                request: UpgradeRequest::Inspect,
+            };
+            let inventory: Inventory = ask_host(context.home, &host, request).context(host)?;
+            daemons.extend(
+                inventory
+                    .host
+                    .daemons
+                    .into_iter()
+                    .filter(|daemon| daemon.is_engine_outdated),
+            );
+        }
+        daemons.sort_by_key(|daemon| daemon.role);
+        let mut outdated = BTreeMap::<String, Vec<String>>::new();
+        for id in daemons.into_iter().map(|daemon| daemon.id) {
+            let cluster = id.cluster.unwrap_or_else(|| FIRST_NAME.to_owned());
+            match engines::of(Cluster::load(&context.named(&cluster)?)?.engine).check_programs() {
+                Ok(()) => outdated.entry(cluster).or_default().push(id.name),
+                Err(error) => context.warn(format!(
+                    "{cluster} keeps its engine version: {}",
+                    Error::from(error).message
+                )),
+            }
+        }
+        Ok(outdated)
+    }
+}
+
+fn with_parameters(request: &ChangeParameters, target: &Target, before: &Managed) -> Result<Managed> {
+    let (mut after, engine) = (before.clone(), target.cluster.engine);
+    after
+        .parameters
+        .retain(|name, _| !request.reset.iter().any(|reset| reset.eq_ignore_ascii_case(name)));
+    for (name, value) in &request.set {
+        let name = name.to_ascii_lowercase();
+        let is_cluster_wide = engine == EngineName::Postgresql && CLUSTER_WIDE.contains(&name.as_str());
+        require!(target.instance.is_none() || !is_cluster_wide,
+            InvalidArgument, "{name} has one value on all instances"; "set it for the cluster");
+        after.parameters.insert(name, value.clone());
+    }
+    if after != *before {
+        // An instance's parameters may depend on the cluster's, as a collation depends on its character set.
+        let mut combined = match target.instance {
+            Some(_) => parameters::read(&target.layout, engine, None)?.parameters,
+            None => BTreeMap::new(),
+        };
+        combined.extend(after.parameters.clone());
+        parameters::check(&target.layout.home(), engine, &combined)?;
+    }
+    Ok(after)
+}
+
+fn with_class(request: &SetInstanceClass, context: &Context<'_>, before: &Managed) -> Result<Managed> {
+    let memory_of = |name: &String| {
+        let unknown =
+            error!(InvalidArgument, "there is no instance class {name:?}"; "`borealis instance-class list` shows them");
+        InstanceClass::named(name)
+            .map(|class| class.memory_bytes)
+            .ok_or(unknown)
+    };
+    let after = Managed {
+        class: request.class.clone(),
+        memory_bytes: request.class.as_ref().map(memory_of).transpose()?,
+        parameters: before.parameters.clone(),
+    };
+    if after.usable_bytes() < after.memory_bytes {
+        context.note("this host has less spare memory than the class; an instance on it is sized from what it has");
+    }
+    Ok(after)
+}
+
+/// A cluster, or one of its instances.
+struct Target {
+    layout: Layout,
+    cluster: Cluster,
+    instance: Option<String>,
+}
+
+impl Target {
+    fn find(context: &Context<'_>, instance: Option<&str>) -> Result<Target> {
+        let layout = context.layout()?;
+        let cluster = Cluster::load(&layout)?;
+        let instance = match instance {
+            Some("writer") => Some(validation::writer(&cluster)?.name.clone()),
+            name => name.map(str::to_owned),
+        };
+        let target = Target {
+            layout,
+            cluster,
+            instance,
+        };
+        if let Some(name) = &target.instance {
+            require!(target.instances().contains(name), NotFound, "there is no instance {name:?}"; "`borealis status` shows the instances");
+        }
+        Ok(target)
+    }
+
+    fn name(&self) -> &str {
+        self.instance.as_deref().unwrap_or(self.layout.name())
+    }
+
+    fn instances(&self) -> Vec<String> {
+        let current = self.cluster.instances.iter().filter(|one| !one.retired);
+        current.map(|one| one.name.clone()).collect()
+    }
+
+    fn read(&self) -> Result<Managed> {
+        parameters::read(&self.layout, self.cluster.engine, self.instance.as_deref())
+    }
+
+    fn write(&self, context: &Context<'_>, managed: Managed) -> Result<()> {
+        parameters::write(&self.layout, self.cluster.engine, self.instance.as_deref(), managed)?;
+        propagation::distribute(context, &self.layout)
+            .map(drop)
+            .context("only this host has the change so far")
+    }
+
+    /// It reloads even if nothing changes, so that a repetition completes an interrupted change.
+    fn change(&self, context: &Context<'_>, change: impl FnOnce(&Managed) -> Result<Managed>) -> Result<Reloaded> {
+        let _lock = config::lock(&self.layout)?;
+        propagation::synchronize(&self.layout).context("nothing was changed")?;
+        let before = self.read()?;
+        let after = change(&before)?;
+        if after == before {
+            return self.reload(context);
+        }
+        self.write(context, after)?;
+        let reloaded = self.reload(context).map_err(Error::from);
+        if reloaded
+            .as_ref()
+            .is_err_and(|error| error.code == ErrorCode::InvalidConfiguration)
+        {
+            self.write(context, before)?;
+            return reloaded.map_err(|error| error.with_hint("the change was undone").into());
+        }
+        reloaded.context("the change is stored, and `borealis reload` applies it")
+    }
+
+    fn reload(&self, context: &Context<'_>) -> Result<Reloaded> {
+        let is_any_available = block_on(async {
+            let mut is_any_available = false;
+            for name in self.instances() {
+                let is_available = is_available(&self.layout, &name).await;
+                // The reload checks only the writer's settings.
+                if is_available
+                    && self.instance.as_ref() == Some(&name)
+                    && self.cluster.readers().any(|one| one.name == name)
+                {
+                    maintenance::ask::<()>(&self.layout, &name, maintenance::Request::CheckSettings).await?;
+                }
+                is_any_available |= is_available;
+            }
+            Ok(is_any_available)
+        })?;
+        match is_any_available {
+            true => ReloadSettings.apply(context),
+            false => Ok(Reloaded {
+                skipped: self.instances(),
+                ..Reloaded::default()
+            }),
+        }
+    }
 }

@@ -3,13 +3,15 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::settings::InstanceSource;
+
 /// The account in a cluster's URL.
 pub const ACCOUNT: &str = "admin";
 /// Where in the cluster's directory the library is that MariaDB loads.
 pub const LIBRARY: &str = "lib/borealis-mariadb.so";
 
 /// What follows from the cluster's directory.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Config {
     /// Such as `instance-1`.
     pub name: String,
@@ -17,6 +19,8 @@ pub struct Config {
     pub directory: PathBuf,
     /// The cluster is a clone or a restore beside the first one of its directory.
     pub is_further: bool,
+    /// Its instance class and its managed parameters.
+    pub settings: InstanceSource,
     /// Where MariaDB listens: a loopback address,
     pub listen_address: String,
     /// and a port.

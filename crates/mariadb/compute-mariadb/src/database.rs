@@ -169,7 +169,7 @@ impl Database for MariaDb {
 
     fn check_settings(&self) -> Result<(), Ended> {
         let directory = &self.config.directory;
-        let text = settings::text(directory, None);
+        let text = settings::instance_text(directory, &self.config.settings);
         self.checked.replace(Some(text.clone()));
         programs::check_series(&self.program).map_err(Ended::Refused)?;
         let settings = text.and_then(|text| Settings::read(directory, text));
@@ -213,7 +213,7 @@ impl Database for MariaDb {
         }
         let local = Local::begin(&folder, directory.clone(), log);
         let local = local.map_err(|error| broken("write the data directory", &error))?;
-        let settings = reset.prepare(&self.config.directory, &folder.join(DATA), settings);
+        let settings = reset.prepare(&self.config, &folder.join(DATA), settings);
         let settings = settings.map_err(|error| broken("reset replication", &error))?;
         let mut first = FlushBuilder::new(Default::default(), (opened.branch, log.first_lsn()), None);
         let flush = first.take_even_if_empty(now_us().unsigned_abs());
@@ -278,7 +278,7 @@ impl Database for MariaDb {
 
     async fn settings_changed(&self) {
         let checked = self.checked.take();
-        while checked == Some(settings::text(&self.config.directory, None)) {
+        while checked == Some(settings::instance_text(&self.config.directory, &self.config.settings)) {
             tokio::time::sleep(SETTINGS_POLL).await;
         }
     }

@@ -14,6 +14,7 @@ use std::path::Path;
 use compute::Ended;
 use volume::{FirstStart, ForkKind};
 
+use crate::config::Config;
 use crate::directory::Directory;
 use crate::local::make_file;
 use crate::settings::{ENVIRONMENT_FILE, FILE, Settings};
@@ -98,8 +99,9 @@ impl ReplicationReset {
         }
     }
 
-    /// Changes the files of the `cluster` directory and of the `data` directory, and returns the settings to start with.
-    pub(crate) fn prepare(&self, cluster: &Path, data: &Path, mut settings: Settings) -> io::Result<Settings> {
+    /// Changes the files of the cluster's directory and of the `data` directory, and returns the settings to start with.
+    pub(crate) fn prepare(&self, config: &Config, data: &Path, mut settings: Settings) -> io::Result<Settings> {
+        let cluster = &config.directory;
         if let Some(binlog) = &self.binlog {
             // MariaDB continues after the highest number that it finds in the directory. This file never reaches the volume.
             make_file(&data.join(binlog.file(0)))?;
@@ -112,7 +114,8 @@ impl ReplicationReset {
                     Vec::new()
                 };
                 compute::files::replace(&path, &[&before, STOP_REPLICATION.as_bytes()].concat())?;
-                let read = crate::settings::text(cluster, None).and_then(|text| Settings::read(cluster, text));
+                let read = crate::settings::instance_text(cluster, &config.settings)
+                    .and_then(|text| Settings::read(cluster, text));
                 settings = read.map_err(io::Error::other)?;
             }
         }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use wire_format::feed::Drain;
 
 pub(crate) use live_settings::APPLIED_OPTIONS;
-pub use live_settings::LiveSettings;
+pub use live_settings::{LiveSettings, option_name};
 pub use session::Session;
 
 const TRANSACTIONS: &str =

@@ -1,8 +1,9 @@
-//! What MariaDB is told: Borealis's defaults, then `DIR/mariadb.cnf`, then the environment of `up`, and last what Borealis owns.
+//! What MariaDB is told: Borealis's defaults, then `DIR/mariadb.cnf`, the managed parameters, the environment of `up`, and last what Borealis owns.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use compute::memory::{Room, sharers_count};
 
@@ -10,6 +11,8 @@ use crate::programs::SETTINGS_READER;
 
 /// A person's settings, in the cluster's directory.
 pub const FILE: &str = "mariadb.cnf";
+/// The cluster's managed parameters.
+pub const MANAGED_FILE: &str = "config/mariadb-parameters.cnf";
 /// Those from the environment of `up`.
 pub const ENVIRONMENT_FILE: &str = "config/mariadb-environment.cnf";
 
@@ -143,11 +146,37 @@ pub struct Settings {
     pub(crate) init_file: Option<String>,
 }
 
-/// What people have set in the cluster's directory, as one file. Neither of the two needs a first line that names a group.
+/// What is set for one instance alone.
+#[derive(Default)]
+pub struct InstanceSettings {
+    /// The usable memory of its instance class.
+    pub memory_bytes: Option<u64>,
+    /// Its managed parameters, as lines of a settings file.
+    pub lines: String,
+}
+
+/// Reads the latest [`InstanceSettings`], which change while the instance runs.
+pub type InstanceSource = Arc<dyn Fn() -> InstanceSettings + Send + Sync>;
+
+/// What people have set in the cluster's directory, as one file. No part needs a first line that names a group.
 /// A new `environment` takes the place of that which was kept.
 pub fn text(directory: &Path, environment: Option<&str>) -> Result<Vec<u8>, String> {
+    combine(directory, environment, &InstanceSettings::default())
+}
+
+/// The same with the settings of one instance.
+pub(crate) fn instance_text(directory: &Path, source: &InstanceSource) -> Result<Vec<u8>, String> {
+    combine(directory, None, &source())
+}
+
+fn combine(directory: &Path, environment: Option<&str>, instance: &InstanceSettings) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
-    for (name, given) in [(FILE, None), (ENVIRONMENT_FILE, environment)] {
+    if let Some(mib) = instance.memory_bytes.map(buffer_pool_mib) {
+        text.extend(format!("[mariadbd]\ninnodb_buffer_pool_size = {mib}M\n").bytes());
+    }
+    let own = (!instance.lines.is_empty()).then_some((MANAGED_FILE, Some(instance.lines.as_str())));
+    let parts = [(FILE, None), (MANAGED_FILE, None)].into_iter().chain(own);
+    for (name, given) in parts.chain([(ENVIRONMENT_FILE, environment)]) {
         let path = directory.join(name);
         let file = match given.map_or_else(|| std::fs::read(&path), |given| Ok(given.into())) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -240,8 +269,7 @@ impl Settings {
 
     /// The file that MariaDB reads. Its paths are seen from the data directory.
     pub(crate) fn file(&self, is_further: bool) -> Vec<u8> {
-        let share_bytes = Room::spare_bytes() / 4 / sharers_count(is_further) as u64;
-        let buffer_pool_mib = share_bytes.max(BUFFER_POOL_BYTES_MIN) >> 20;
+        let buffer_pool_mib = buffer_pool_mib(Room::spare_bytes() / sharers_count(is_further) as u64);
         let defaults = format!(
             "[mariadbd]\n\
              # No abbreviation stands for what Borealis owns.\n\
@@ -270,6 +298,10 @@ impl Settings {
     }
 }
 
+fn buffer_pool_mib(memory_bytes: u64) -> u64 {
+    (memory_bytes / 4).max(BUFFER_POOL_BYTES_MIN) >> 20
+}
+
 fn options(directory: &Path, text: &[u8]) -> std::io::Result<String> {
     // Not a pipe, and not one that others may write: MariaDB passes over such files.
     let mut file = std::fs::File::from(rustix::fs::memfd_create("settings", rustix::fs::MemfdFlags::CLOEXEC)?);
@@ -286,8 +318,8 @@ fn options(directory: &Path, text: &[u8]) -> std::io::Result<String> {
     }
 }
 
-/// Such as `96M`.
-fn size(text: &str) -> Option<u64> {
+/// The bytes of a size such as `96M`.
+pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
     let mut units = ["", "k", "m", "g"].iter();
     let power = units.position(|known| unit.eq_ignore_ascii_case(known))?;

@@ -1,8 +1,10 @@
 //! The configuration of an instance process.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compute::config::{HostsFile, Instance, Limits, Readers, StorageAddress};
+use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::Topology;
 use node_link::{Addresses, Caller, Credentials, Secret};
@@ -83,6 +85,9 @@ pub struct InstanceConfig {
     /// How much of the cluster's disk the page cache may take, for pages that it has no memory for: `up --cache-disk`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub cache_disk_bytes: u64,
+    /// What `borealis parameter` and `borealis instance-class` have set for this instance.
+    #[serde(default, skip_serializing_if = "Managed::is_empty")]
+    pub managed: Managed,
     /// The storage nodes a new volume is placed on: two in each of three zones. Not a setting.
     #[serde(default, skip_serializing)]
     pub storage: Vec<StorageAddress>,
@@ -112,6 +117,29 @@ pub struct InstanceConfig {
     pub limits: Limits,
 }
 
+/// The instance class and the managed parameters of one instance.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Managed {
+    /// The name of the class.
+    pub class: Option<String>,
+    /// The memory of the class.
+    pub memory_bytes: Option<u64>,
+    /// These override the cluster's managed parameters.
+    pub parameters: BTreeMap<String, String>,
+}
+
+impl Managed {
+    /// The memory of the class, as far as this host has it.
+    pub fn usable_bytes(&self) -> Option<u64> {
+        self.memory_bytes.map(|bytes| bytes.min(Room::spare_bytes()))
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Managed::default()
+    }
+}
+
 fn is_empty(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
@@ -121,6 +149,19 @@ fn is_zero(bytes: &u64) -> bool {
 }
 
 impl InstanceConfig {
+    /// Reads [`InstanceConfig::managed`] again, because it changes while the process runs. A file that an operator has damaged must
+    /// not prevent the server's recovery, so the value from the start of the process applies then.
+    pub fn latest_managed(&self) -> Managed {
+        let path = self.directory.join(format!("config/{}.json", self.name));
+        match std::fs::read(path).and_then(|text| Ok(serde_json::from_slice::<InstanceConfig>(&text)?)) {
+            Ok(latest) => latest.managed,
+            Err(error) => {
+                tracing::debug!(%error, "parameters.read");
+                self.managed.clone()
+            }
+        }
+    }
+
     /// What of it is not about PostgreSQL.
     pub fn instance(&self) -> Result<Instance, String> {
         let credentials = Credentials {

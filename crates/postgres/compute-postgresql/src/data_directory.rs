@@ -105,7 +105,12 @@ fn fill<'a>(
         file.set_len(piece.file_bytes).map_err(at(&path))?;
         file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
     }
-    user_settings::refer(&config.directory, &data, &default_settings(config, memory))
+    user_settings::refer(
+        &config.directory,
+        &data,
+        &default_settings(config, memory),
+        &config.latest_managed(),
+    )
 }
 
 /// The lines of settings that apply unless a user overrides them.

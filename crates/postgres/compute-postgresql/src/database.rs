@@ -19,7 +19,7 @@ use volume::{FlushParts, RecoveredVolume};
 
 use crate::cache::Cache;
 use crate::catalog::tablespaces;
-use crate::config::InstanceConfig;
+use crate::config::{InstanceConfig, Managed};
 use crate::derived_settings::raised_limits;
 use crate::first_flush::{checkpoint_flush, marks_of};
 use crate::first_start::Subscriptions;
@@ -40,7 +40,7 @@ pub(crate) struct PostgreSql {
     topology: Rc<Topology>,
     cache: Rc<RefCell<Cache>>,
     /// The files that were checked last,
-    checked: RefCell<Option<SettingsFiles>>,
+    checked: RefCell<Option<(SettingsFiles, Managed)>>,
     /// and their settings, if PostgreSQL takes them.
     accepted: RefCell<Option<SettingsThatWorked>>,
 }
@@ -55,6 +55,13 @@ impl PostgreSql {
             accepted: RefCell::default(),
         }
     }
+
+    fn settings(&self) -> (SettingsFiles, Managed) {
+        (
+            SettingsFiles::read(&self.config.directory),
+            self.config.latest_managed(),
+        )
+    }
 }
 
 impl Database for PostgreSql {
@@ -65,7 +72,7 @@ impl Database for PostgreSql {
     type Standby = HotStandby;
 
     fn check_settings(&self) -> Result<(), Ended> {
-        self.checked.replace(Some(SettingsFiles::read(&self.config.directory)));
+        self.checked.replace(Some(self.settings()));
         self.accepted.replace(Some(user_settings(&self.config, None)?));
         Ok(())
     }
@@ -157,7 +164,7 @@ impl Database for PostgreSql {
 
     async fn settings_changed(&self) {
         let checked = self.checked.take();
-        while checked == Some(SettingsFiles::read(&self.config.directory)) {
+        while checked == Some(self.settings()) {
             tokio::time::sleep(SETTINGS_POLL).await;
         }
     }

@@ -6,7 +6,7 @@
 //! | `server`, `standby` | a run as the writer, and as a reader |
 //! | `starting_point`, `standby_feed` | what a reader starts with, and the stream to its walreceiver |
 //! | [`config`], [`settings`] | the instance's configuration, and PostgreSQL's |
-//! | [`settings_files`], [`user_settings`] | what users tell PostgreSQL |
+//! | [`settings_files`], [`user_settings`], [`managed_settings`] | what users tell PostgreSQL |
 //! | [`settings_check`], [`settings_that_worked`] | whether it takes that, and what it took last |
 //! | `derived_settings`, `first_start` | settings that a start needs, and what the first start on a fork changes |
 //! | [`import`], `first_contents` | what a new volume begins with |
@@ -38,6 +38,7 @@ mod log_end;
 pub mod log_export;
 mod log_severity;
 pub mod maintenance;
+pub mod managed_settings;
 mod memory;
 mod postgresql;
 mod postgresql_log;

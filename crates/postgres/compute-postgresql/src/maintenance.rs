@@ -11,12 +11,14 @@ use wire_format::broker::drain_login;
 use wire_format::feed::Drain;
 
 use crate::config::InstanceConfig;
+use crate::managed_settings;
 pub use pending_restart::PendingRestart;
 use session::Session;
 pub use trial_start::trial_start;
 
 /// Makes the server read its settings files again. Sessions that begin afterwards have the new values.
 pub fn reload(config: &InstanceConfig) -> io::Result<()> {
+    managed_settings::refresh(config, &config.latest_managed())?;
     Session::open(config)?.execute("SELECT pg_reload_conf()")
 }
 

@@ -31,7 +31,8 @@ impl MemorySettings {
         MemorySettings::of_host().shared_by(sharers_count(config.cluster_key.is_some()))
     }
 
-    fn for_bytes(free: u64) -> MemorySettings {
+    /// For a server that may use this much memory.
+    pub(crate) fn for_bytes(free: u64) -> MemorySettings {
         MemorySettings {
             buffers_bytes: (free / 16).clamp(BUFFERS_BYTES_MIN, BUFFERS_BYTES_MAX),
             cache_bytes: (free / 4).max(CACHE_BYTES_MIN),

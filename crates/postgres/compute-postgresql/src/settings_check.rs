@@ -10,6 +10,7 @@ use std::process::{Command, Output, Stdio};
 
 use compute::files::{DirectoryError, at, make, remove};
 
+use crate::config::Managed;
 use crate::memory::MemorySettings;
 use crate::settings::PRELOAD;
 use crate::settings_files::{Setting, SettingsFiles};
@@ -63,7 +64,12 @@ fn ask(
     files: &SettingsFiles,
     scratch: &Path,
 ) -> Result<String, SettingsError> {
-    user_settings::refer(directory, scratch, &MemorySettings::of_host().lines())?;
+    user_settings::refer(
+        directory,
+        scratch,
+        &MemorySettings::of_host().lines(),
+        &Managed::default(),
+    )?;
     let ask = |setting: &str| -> Result<String, SettingsError> {
         let output = Command::new(postgresql_bin.join("postgres"))
             .args(["-C", setting, "-D"])

@@ -12,9 +12,11 @@ use std::path::{Component, Path, PathBuf};
 
 /// The file of a person's settings, in the cluster's directory.
 pub const SETTINGS: &str = "postgresql.conf";
+/// The cluster's managed parameters, which override only that file.
+pub const MANAGED_SETTINGS: &str = "config/postgresql-parameters.conf";
 /// What the environment of `borealis up` asked for; it wins over the person's file.
 pub const ENVIRONMENT_SETTINGS: &str = "config/postgresql-environment.conf";
-/// What `ALTER SYSTEM` writes; it wins over both.
+/// What `ALTER SYSTEM` writes; it wins over all of these.
 pub const AUTO_SETTINGS: &str = "postgresql.auto.conf";
 /// Files without settings that PostgreSQL does not start without, either.
 pub const AUTHENTICATION: [&str; 2] = ["pg_hba.conf", "pg_ident.conf"];
@@ -75,7 +77,7 @@ impl SettingsFiles {
     /// The same, from elsewhere.
     pub fn read_from(source: &impl Source, directory: &Path) -> SettingsFiles {
         let mut read = SettingsFiles::default();
-        for name in [SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS] {
+        for name in [SETTINGS, MANAGED_SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS] {
             read.file(source, directory.join(name), &mut Vec::new());
         }
         // First: the agent may rename it at any moment.

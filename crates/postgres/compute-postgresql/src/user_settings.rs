@@ -11,8 +11,9 @@ use std::time::SystemTime;
 
 use compute::files::{DirectoryError, at, replace};
 
-use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER};
-use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles};
+use crate::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, Managed};
+use crate::managed_settings::{self, CLASS_FILE, PARAMETERS_FILE};
+use crate::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, MANAGED_SETTINGS, SETTINGS, SettingsFiles};
 
 /// What some editors put before a text. PostgreSQL takes it for a letter of the first word.
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
@@ -29,7 +30,7 @@ pub(crate) fn prepare(directory: &Path) -> Result<SettingsFiles, DirectoryError>
 /// Reads the settings, once they are fit to be read by PostgreSQL.
 pub fn read(directory: &Path) -> Result<SettingsFiles, DirectoryError> {
     // PostgreSQL would pass over one that it may not read as if it were not there.
-    for path in [SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS].map(|name| directory.join(name)) {
+    for path in [SETTINGS, MANAGED_SETTINGS, ENVIRONMENT_SETTINGS, AUTO_SETTINGS].map(|name| directory.join(name)) {
         match File::open(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(&path)(error)),
             _ => {}
@@ -55,7 +56,7 @@ fn blank_mark(path: &Path) -> Result<(), DirectoryError> {
 
 /// Makes the settings files of a data directory, which send PostgreSQL to those of the cluster. `defaults` are lines that count where
 /// nobody says otherwise, beside those that are the same on every host.
-pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(), DirectoryError> {
+pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str, managed: &Managed) -> Result<(), DirectoryError> {
     let mut text = format!(
         "# Made at every start. Your settings stand in {}.\n{defaults}",
         directory.join(SETTINGS).display(),
@@ -70,7 +71,13 @@ pub(crate) fn refer(directory: &Path, data: &Path, defaults: &str) -> Result<(),
             text.push_str(&format!("{setting} = {}\n", quoted(&path)));
         }
     }
-    for path in [SETTINGS, ENVIRONMENT_SETTINGS].map(|name| directory.join(name)) {
+    managed_settings::write(directory, data, managed)?;
+    for path in [
+        data.join(CLASS_FILE),
+        directory.join(SETTINGS),
+        data.join(PARAMETERS_FILE),
+        directory.join(ENVIRONMENT_SETTINGS),
+    ] {
         // What is there must be readable, too. Only a person may add a file later.
         let include = match path.exists() {
             true => "include",
@@ -172,7 +179,13 @@ mod tests {
         // A data directory of this build has a link, however new what it points to.
         fs::remove_dir_all(directory.join("instances")).expect("it is ours");
         fs::create_dir_all(directory.join("instances/instance-3/data")).expect("a temporary folder");
-        refer(&directory, &directory.join("instances/instance-3/data"), "").expect("made");
+        refer(
+            &directory,
+            &directory.join("instances/instance-3/data"),
+            "",
+            &Managed::default(),
+        )
+        .expect("made");
         adopt(&directory).expect("nothing to take over");
         assert!(of("instance-3").is_symlink());
         fs::remove_dir_all(&directory).expect("it is ours");

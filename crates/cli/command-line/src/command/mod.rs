@@ -19,6 +19,7 @@ pub mod key;
 pub mod log;
 pub mod logs;
 pub mod metadata;
+pub mod parameter;
 pub mod password;
 pub mod reader;
 pub mod recovery_target;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
-use control_api::instances::{ReloadSettings, RestartDaemons};
+use control_api::instances::{ReloadSettings, Reloaded, RestartDaemons};
 
 use crate::session::Session;
 
@@ -29,16 +29,22 @@ pub fn restart(session: &Session, name: Option<String>) -> Result<ExitCode> {
 
 /// Makes all instances apply their settings files.
 pub fn reload(session: &Session) -> Result<ExitCode> {
-    session.run(ReloadSettings, |outcome| {
-        println!("the settings are reloaded on {}", outcome.reloaded.join(", "));
-        print_skipped(&outcome.skipped);
-        for (name, settings) in &outcome.pending_restart {
-            println!("pending restart of {name}: {}", settings.join(", "));
-        }
-        if !outcome.pending_restart.is_empty() {
-            println!("hint:  `borealis restart` applies them");
-        }
-    })
+    session.run(ReloadSettings, print_reloaded)
+}
+
+pub(super) fn print_reloaded(outcome: &Reloaded) {
+    if outcome.reloaded.is_empty() {
+        println!("the settings take effect at the next start");
+        return;
+    }
+    println!("the settings are reloaded on {}", outcome.reloaded.join(", "));
+    print_skipped(&outcome.skipped);
+    for (name, settings) in &outcome.pending_restart {
+        println!("pending restart of {name}: {}", settings.join(", "));
+    }
+    if !outcome.pending_restart.is_empty() {
+        println!("hint:  `borealis restart` applies them");
+    }
 }
 
 fn print_skipped(names: &[String]) {

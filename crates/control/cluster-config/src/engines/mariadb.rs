@@ -1,6 +1,7 @@
 //! MariaDB, as commands and the agent see it.
 
 mod maintenance;
+mod parameters;
 mod references;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,10 @@ impl Engine for MariaDb {
         read.map(drop).map_err(invalid)
     }
 
+    fn parameters(&self) -> &'static dyn super::ParameterRules {
+        &parameters::Rules
+    }
+
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {
         Bundle::collect(
             layout.directory(),
@@ -119,6 +124,7 @@ impl Engine for MariaDb {
     ) -> Running {
         let (instance, certificates) = (config.instance(), config.directory.join(CERTIFICATES_FOLDER));
         let config = Config {
+            settings: parameters::source(&config),
             name: config.name,
             directory: config.directory,
             is_further: config.cluster_key.is_some(),

@@ -3,6 +3,7 @@
 mod greeting;
 mod inheritance;
 mod maintenance;
+mod parameters;
 mod programs;
 mod references;
 mod remote_access;
@@ -72,6 +73,10 @@ impl Engine for PostgreSql {
     /// The environment was checked when it was read.
     fn check_settings(&self, layout: &Layout, _: Option<&str>) -> Result<()> {
         settings::check_files(layout.directory())
+    }
+
+    fn parameters(&self) -> &'static dyn super::ParameterRules {
+        &parameters::Rules
     }
 
     fn settings_files(&self, layout: &Layout, purpose: Purpose) -> Result<Bundle> {

@@ -160,6 +160,7 @@ fn configure_daemons(layout: &Layout, cluster: &mut Cluster, like: &Layout) -> R
     let mut settings: InstanceConfig = configuration::read(like, &writer.name)?;
     // The disk was measured out for one cluster.
     (settings.name, settings.cache_disk_bytes) = (entry.name.clone(), 0);
+    settings.managed = Default::default();
     if cluster.is_created_empty() {
         settings.initdb_arguments.clear();
     }

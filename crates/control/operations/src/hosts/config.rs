@@ -340,7 +340,7 @@ fn entry(setting: Setting) -> ConfigEntry {
 }
 
 /// Serializes changes, because several settings share a file.
-fn lock(home: &Layout) -> Result<File> {
+pub(crate) fn lock(home: &Layout) -> Result<File> {
     let folder = home.directory().join("config");
     let file = File::open(&folder).with_context(|| format!("open {}", folder.display()))?;
     file.lock().with_context(|| format!("lock {}", folder.display()))?;

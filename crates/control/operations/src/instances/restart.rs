@@ -202,7 +202,7 @@ fn read_configuration(layout: &Layout, cluster: &Cluster, kind: Kind, name: &str
     }
 }
 
-async fn is_available(layout: &Layout, instance: &str) -> bool {
+pub(crate) async fn is_available(layout: &Layout, instance: &str) -> bool {
     let status = probe::instance_status(layout, instance).await;
     status.is_ok_and(|status| status.state == InstanceState::Available)
 }

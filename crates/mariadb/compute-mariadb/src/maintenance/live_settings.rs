@@ -16,12 +16,18 @@ use super::session::{Session, literal};
 use crate::local::make_file;
 use crate::process::path_argument;
 use crate::programs::SERVER;
-use crate::settings::{self, FILE, Settings, plain_name};
+use crate::settings::{self, FILE, InstanceSource, Settings, plain_name};
 
 /// In an instance's folder: the options that the server started with, and those that reloads have applied since.
 pub(crate) const APPLIED_OPTIONS: &str = "temporary/applied-options";
 const DYNAMIC: &str = "SELECT LOWER(variable_name), variable_type FROM information_schema.system_variables
                        WHERE read_only = 'NO' AND variable_scope <> 'SESSION ONLY'";
+/// The options whose system variable has another name, each with that name.
+const RENAMED: [(&str, &str); 3] = [
+    ("default_time_zone", "time_zone"),
+    ("transaction_isolation", "tx_isolation"),
+    ("transaction_read_only", "tx_read_only"),
+];
 /// MariaDB does not start unless it can read these.
 const FILE_SETTINGS: [&str; 4] = ["ssl_cert", "ssl_key", "ssl_ca", "init_file"];
 /// How `--help` prints a null value.
@@ -37,6 +43,7 @@ pub struct LiveSettings {
     directory: PathBuf,
     folder: PathBuf,
     is_further: bool,
+    source: InstanceSource,
     session: Session,
     /// The changes that `SET GLOBAL` refused in the last reload.
     refused: BTreeSet<String>,
@@ -44,13 +51,14 @@ pub struct LiveSettings {
 
 impl LiveSettings {
     /// For the instance in `folder` of the cluster in `directory`.
-    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool) -> LiveSettings {
+    pub fn new(directory: PathBuf, folder: PathBuf, is_further: bool, source: InstanceSource) -> LiveSettings {
         LiveSettings {
             session: Session::of(&folder),
             refused: BTreeSet::new(),
             directory,
             folder,
             is_further,
+            source,
         }
     }
 
@@ -109,7 +117,7 @@ impl LiveSettings {
     }
 
     fn read(&self) -> io::Result<Settings> {
-        let text = settings::text(&self.directory, None);
+        let text = settings::instance_text(&self.directory, &self.source);
         text.and_then(|text| Settings::read(&self.directory, text))
             .map_err(io::Error::other)
     }
@@ -121,7 +129,9 @@ impl LiveSettings {
     fn dynamic_types(&self) -> io::Result<BTreeMap<String, String>> {
         let rows = self.session.run(&[DYNAMIC])?;
         let pairs = rows.iter().filter_map(|row| row.split_once('\t'));
-        Ok(pairs.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect())
+        Ok(pairs
+            .map(|(name, kind)| (option_name(name).to_owned(), kind.to_owned()))
+            .collect())
     }
 
     fn values(&self, settings: &Settings) -> io::Result<Values> {
@@ -181,6 +191,14 @@ impl LiveSettings {
     }
 }
 
+/// The option that sets a system variable.
+pub fn option_name(variable: &str) -> &str {
+    RENAMED
+        .iter()
+        .find(|(_, name)| *name == variable)
+        .map_or(variable, |(option, _)| option)
+}
+
 fn by_name(lines: &str) -> Options {
     let mut options = Options::new();
     for option in lines.lines().filter_map(|line| line.strip_prefix("--")) {
@@ -211,8 +229,14 @@ fn parse_values(help: &str) -> Values {
 
 /// `name` and `kind` come from `information_schema.system_variables`.
 fn assignment(name: &str, kind: &str, value: &str) -> String {
+    let name = RENAMED
+        .iter()
+        .find(|(option, _)| *option == name)
+        .map_or(name, |(_, variable)| variable);
     let is_number = (kind.contains("INT") || kind == "DOUBLE") && value.parse::<f64>().is_ok();
     match value {
+        // `DEFAULT` would be the zone with which the server has started.
+        NO_VALUE if name == "time_zone" => "SET GLOBAL time_zone = SYSTEM".to_owned(),
         NO_VALUE => format!("SET GLOBAL {name} = DEFAULT"),
         "TRUE" | "FALSE" if kind == "BOOLEAN" => format!("SET GLOBAL {name} = {value}"),
         _ if is_number => format!("SET GLOBAL {name} = {value}"),

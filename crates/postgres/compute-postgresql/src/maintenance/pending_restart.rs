@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use super::session::Session;
-use crate::config::InstanceConfig;
+use crate::config::{InstanceConfig, Managed};
+use crate::managed_settings::{self, CLASS_FILE, PARAMETERS_FILE};
 use crate::settings::{PRELOAD, preloaded, refusal};
 use crate::settings_files::SettingsFiles;
 use crate::settings_that_worked::SettingsThatWorked;
@@ -32,7 +33,7 @@ const RUNNING: &str = "SELECT name, setting, coalesce(boot_val, ''), source, pen
 #[derive(Default)]
 pub struct PendingRestart {
     /// The server's start and the files that `names` is about.
-    as_of: Option<(SystemTime, SettingsFiles)>,
+    as_of: Option<(SystemTime, SettingsFiles, Managed)>,
     names: Vec<String>,
 }
 
@@ -40,9 +41,10 @@ impl PendingRestart {
     /// Their names in alphabetical order.
     pub fn names(&mut self, config: &InstanceConfig) -> io::Result<Vec<String>> {
         let started = modified(&config.data_directory().join(START_FILE))?;
-        let now = (started, SettingsFiles::read(&config.directory));
+        let now = (started, SettingsFiles::read(&config.directory), config.latest_managed());
         if self.as_of.as_ref() != Some(&now) {
-            self.names = match are_unchanged(&config.directory, &now.1, started) {
+            managed_settings::refresh(config, &now.2)?;
+            self.names = match are_unchanged(config, &now.1, started) {
                 true => Vec::new(),
                 false => ask_server(config)?,
             };
@@ -57,10 +59,13 @@ fn modified(path: &Path) -> io::Result<SystemTime> {
 }
 
 /// Whether both this server and the last writer are known to have started with these files.
-fn are_unchanged(directory: &Path, files: &SettingsFiles, started: SystemTime) -> bool {
+fn are_unchanged(config: &InstanceConfig, files: &SettingsFiles, started: SystemTime) -> bool {
+    let directory = &config.directory;
+    let managed = [CLASS_FILE, PARAMETERS_FILE].map(|name| config.data_directory().join(name));
     files
         .files
         .keys()
+        .chain(&managed)
         .all(|path| modified(path).is_ok_and(|time| time < started))
         && matches!(SettingsThatWorked::read(directory), Ok(Some(worked)) if worked.are(directory, files))
 }

@@ -65,6 +65,7 @@ pub fn trial_start(config: &InstanceConfig) -> Result<(), SettingsError> {
         &config.directory,
         &scratch,
         &default_settings(config, MemorySettings::of(config)),
+        &config.latest_managed(),
     )?;
     let output = command(config, &files, &scratch).output();
     remove(&scratch)?;

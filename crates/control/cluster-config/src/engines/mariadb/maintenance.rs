@@ -17,7 +17,12 @@ impl Instance {
         let folder = config.instance_directory();
         Instance {
             session: Session::of(&folder),
-            settings: LiveSettings::new(config.directory.clone(), folder, config.cluster_key.is_some()),
+            settings: LiveSettings::new(
+                config.directory.clone(),
+                folder,
+                config.cluster_key.is_some(),
+                super::parameters::source(config),
+            ),
         }
     }
 }

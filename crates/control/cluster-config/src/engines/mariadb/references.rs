@@ -1,10 +1,10 @@
 //! The files that MariaDB's settings refer to (MariaDB 10.11, `search_default_file_with_ext` in my_default.c).
 
-use compute_mariadb::settings::{ENVIRONMENT_FILE, FILE};
+use compute_mariadb::settings::{ENVIRONMENT_FILE, FILE, MANAGED_FILE};
 
 use crate::settings_bundle::syntax::{Base, Kind, Reference, Roots, Syntax};
 
-pub(super) const ROOTS: &Roots = &[(FILE, OPTIONS), (ENVIRONMENT_FILE, OPTIONS)];
+pub(super) const ROOTS: &Roots = &[(FILE, OPTIONS), (MANAGED_FILE, OPTIONS), (ENVIRONMENT_FILE, OPTIONS)];
 
 const OPTIONS: Syntax = Syntax {
     references: |line| include(line).or_else(|| option(line)).into_iter().collect(),

@@ -1,7 +1,7 @@
 //! The files that PostgreSQL's settings refer to.
 
 use compute_postgresql::settings_files::{
-    AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, assignment, is_included,
+    AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, MANAGED_SETTINGS, SETTINGS, assignment, is_included,
 };
 
 use crate::settings_bundle::syntax::{Base, Kind, Reference, Roots, Syntax};
@@ -10,6 +10,7 @@ pub(super) const ROOTS: &Roots = &[
     (AUTHENTICATION[0], RULES),
     (AUTHENTICATION[1], RULES),
     (SETTINGS, CONFIGURATION),
+    (MANAGED_SETTINGS, CONFIGURATION),
     (ENVIRONMENT_SETTINGS, CONFIGURATION),
     (AUTO_SETTINGS, CONFIGURATION),
 ];

@@ -29,7 +29,7 @@ use crate::instances::restart;
 /// An agent's answer to every request of an upgrade.
 #[derive(Serialize, Deserialize)]
 pub struct Inventory {
-    pub(super) host: Host,
+    pub(crate) host: Host,
     pub(super) compatibility: Compatibility,
     pub(super) agent_pid: u32,
     /// An upgrade has installed a program here, and has not finished.

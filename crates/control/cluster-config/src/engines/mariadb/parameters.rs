@@ -1,0 +1,135 @@
+//! Describes and validates MariaDB's parameters without a cluster, by a bootstrap run on an empty data directory.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Result, ensure};
+use compute::memory::Room;
+use compute_mariadb::maintenance::option_name;
+use compute_mariadb::programs::SERVER;
+use compute_mariadb::settings::{InstanceSettings, InstanceSource, MANAGED_FILE, refusal, size};
+use compute_postgresql::config::InstanceConfig;
+use compute_postgresql::managed_settings::lines;
+use control_api::parameters::{DataType, Definition, Parameters};
+use control_api::{fail, require};
+
+use crate::engines::{OF_HOST, ParameterRules, run_trial};
+
+/// A bootstrap run crashes if it reads the variables of replication. The second pattern lists those that have an option, although
+/// the table shows none.
+const DEFINITIONS: &str = "SELECT JSON_ARRAYAGG(JSON_OBJECT(
+    'name', LOWER(variable_name),
+    'description', variable_comment,
+    'data_type', CASE WHEN variable_type LIKE '%INT%' THEN 'integer' WHEN variable_type = 'DOUBLE' THEN 'float'
+                      WHEN variable_type = 'BOOLEAN' THEN 'boolean' ELSE 'string' END,
+    'default', default_value,
+    'allowed_values', COALESCE(CONCAT(numeric_min_value, '-', numeric_max_value), enum_value_list),
+    'is_static', read_only = 'YES',
+    'refusal', IF(command_line_argument IS NULL AND variable_name NOT RLIKE
+                  '^(autocommit|time_zone)$|^(lc|tx)_|_(server|filesystem|storage_engine)$',
+                  'the server derives it from other settings', NULL)))
+    FROM information_schema.system_variables
+    WHERE variable_name NOT RLIKE 'slave|replicate|relay|wsrep|gtid' AND variable_scope <> 'SESSION ONLY'
+    INTO DUMPFILE './definitions.json';\n";
+/// These keep the run short and small.
+const ARGUMENTS: [&str; 8] = [
+    "--bootstrap",
+    "--silent-startup",
+    "--debug-no-sync",
+    "--innodb-flush-method=nosync",
+    "--innodb-doublewrite=0",
+    "--innodb-use-native-aio=0",
+    "--innodb-log-file-size=4M",
+    "--innodb-buffer-pool-size=16M",
+];
+
+pub(super) struct Rules;
+
+/// Reads an instance's class and parameters whenever its server needs them.
+pub(super) fn source(config: &InstanceConfig) -> InstanceSource {
+    let config = config.clone();
+    Arc::new(move || {
+        let managed = config.latest_managed();
+        InstanceSettings {
+            memory_bytes: managed.usable_bytes(),
+            lines: lines(&managed.parameters),
+        }
+    })
+}
+
+impl ParameterRules for Rules {
+    fn file(&self) -> &'static str {
+        MANAGED_FILE
+    }
+
+    fn definitions(&self, scratch: &Path, _: &Path) -> Result<Vec<Definition>> {
+        let (output, log) = bootstrap(scratch, &Parameters::new(), DEFINITIONS)?;
+        ensure!(output.is_some(), "mariadbd has failed: {log}");
+        let mut definitions: Vec<Definition> = serde_json::from_slice(&fs::read(scratch.join("definitions.json"))?)?;
+        for one in &mut definitions {
+            one.name = option_name(&one.name).to_owned();
+            let reason = refusal(&one.name).or(is_of_host(one).then_some(OF_HOST));
+            one.refusal = reason.map(str::to_owned).or(one.refusal.take());
+        }
+        Ok(definitions)
+    }
+
+    fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()> {
+        let Some(definition) = definition else {
+            fail!(InvalidArgument, "MariaDB has no parameter {name} that can be managed");
+        };
+        // The server takes any other word for off.
+        let is_boolean = ["0", "1", "on", "off", "true", "false"].contains(&value.to_ascii_lowercase().as_str());
+        require!(
+            definition.data_type != DataType::Boolean || is_boolean,
+            InvalidArgument,
+            "{name} is either 0 or 1"
+        );
+        if name == "innodb_buffer_pool_size" {
+            let fits = |bytes| 16 << 20 <= bytes && Room::of_host().is_none_or(|room| bytes <= room.bytes);
+            require!(
+                size(value).is_some_and(fits),
+                InvalidArgument,
+                "{name} is a size between 16M and the host's memory"
+            );
+        }
+        Ok(())
+    }
+
+    fn objections(&self, parameters: &Parameters, scratch: &Path, _: &Path) -> Result<Vec<String>> {
+        let (output, log) = bootstrap(scratch, parameters, "")?;
+        // The server only warns of a value that is out of range.
+        let marker = if output.is_some() { "option '" } else { "[ERROR]" };
+        let lines = log
+            .lines()
+            .filter(|line| line.contains(marker) && !line.ends_with("Aborting"));
+        let objections = Vec::from_iter(lines.filter_map(|line| Some(line.split_once("] ")?.1.to_owned())));
+        Ok(if output.is_none() && objections.is_empty() {
+            vec![log]
+        } else {
+            objections
+        })
+    }
+}
+
+fn bootstrap(scratch: &Path, parameters: &Parameters, statements: &str) -> Result<(Option<String>, String)> {
+    let file = scratch.join("trial.cnf");
+    let text = format!("[mariadbd]\ncharacter_set_server = utf8mb4\n{}", lines(parameters));
+    // MariaDB ignores a file that others may write.
+    compute::files::replace(&file, text.as_bytes())?;
+    let mut command = Command::new(SERVER);
+    command.arg(format!("--defaults-file={}", file.display()));
+    command.arg(format!("--datadir={}", scratch.display()));
+    run_trial(command.args(ARGUMENTS).env("TMPDIR", scratch), scratch, statements)
+}
+
+fn is_of_host(Definition { name, data_type, .. }: &Definition) -> bool {
+    let is_path = name.starts_with("ssl_")
+        || ["_file", "filename", "dir", "_priv"]
+            .iter()
+            .any(|end| name.ends_with(end));
+    (is_path && *data_type == DataType::String)
+        || ["extra_port", "skip_grant_tables", "proxy_protocol_networks"].contains(&name.as_str())
+}

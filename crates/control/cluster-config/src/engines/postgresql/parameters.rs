@@ -1,0 +1,145 @@
+//! Describes and validates PostgreSQL's parameters without a cluster.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use compute::memory::Room;
+use compute_postgresql::managed_settings::lines;
+use compute_postgresql::settings::refusal;
+use compute_postgresql::settings_files::{MANAGED_SETTINGS, SETTINGS};
+use control_api::parameters::{DataType, Definition, Parameters};
+use control_api::{fail, require};
+
+use crate::engines::{OF_HOST, ParameterRules, run_trial};
+use crate::files::make_folder;
+use crate::layout::{Layout, write_atomically};
+
+const PRELOAD: &str = "shared_preload_libraries";
+/// These modules come with PostgreSQL, and define their parameters only when they are loaded.
+const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];
+/// The server needs these files of a data directory before it loads libraries.
+const CACHED_FILES: [&str; 2] = ["PG_VERSION", "global/pg_control"];
+/// Unlike `COPY`, `lo_export` escapes nothing.
+const DEFINITIONS: &str = "SELECT lo_export(lo_from_bytea(0, convert_to(json_agg(json_build_object(
+    'name', lower(name),
+    'description', concat('(' || unit || ') ', short_desc),
+    'data_type', CASE vartype WHEN 'bool' THEN 'boolean' WHEN 'real' THEN 'float' WHEN 'enum' THEN 'string' ELSE vartype END,
+    'default', boot_val,
+    'allowed_values', coalesce(min_val || '-' || max_val, array_to_string(enumvals, ',')),
+    'is_static', context IN ('postmaster', 'internal'),
+    'refusal', CASE context WHEN 'internal' THEN 'it is read-only' END))::text, 'UTF8')), 'definitions.json')
+    FROM pg_settings WHERE name NOT LIKE 'transaction%'";
+
+pub(super) struct Rules;
+
+impl ParameterRules for Rules {
+    fn file(&self) -> &'static str {
+        MANAGED_SETTINGS
+    }
+
+    fn definitions(&self, scratch: &Path, cache: &Path) -> Result<Vec<Definition>> {
+        let preload = format!("--{PRELOAD}={}", MODULES.join(","));
+        for (name, arguments) in [
+            (
+                "initdb",
+                ["--no-sync", "--no-locale", "--encoding=UTF8", "--auth=reject", "-Ddata"],
+            ),
+            (
+                "postgres",
+                ["--single", "-FjDdata", "--exit-on-error=on", &preload, "postgres"],
+            ),
+        ] {
+            // With a time zone, initdb does not search for the host's.
+            let (output, log) = run_trial(program(name).args(arguments).env("TZ", "UTC"), scratch, DEFINITIONS)?;
+            ensure!(output.is_some(), "{name} has failed: {log}");
+        }
+        let data = scratch.join("data");
+        make_folder(&cache.join("global"))?;
+        for name in CACHED_FILES {
+            write_atomically(&cache.join(name), &fs::read(data.join(name))?)?;
+        }
+        let mut definitions: Vec<Definition> = serde_json::from_slice(&fs::read(data.join("definitions.json"))?)?;
+        for one in definitions.iter_mut().filter(|one| one.refusal.is_none()) {
+            one.refusal = refusal(&one.name)
+                .or(is_of_host(one).then_some(OF_HOST))
+                .map(str::to_owned);
+        }
+        Ok(definitions)
+    }
+
+    fn check(&self, name: &str, value: &str, definition: Option<&Definition>) -> Result<()> {
+        if let Some(reason) = refusal(name) {
+            fail!(InvalidArgument, "{name} cannot be modified: {reason}");
+        }
+        // A name with a dot belongs to an extension or to the application.
+        require!(
+            definition.is_some() || name.contains('.'),
+            InvalidArgument,
+            "PostgreSQL has no parameter {name}"
+        );
+        let is_of_aws = ["rds.", "apg_", "aurora", "babelfishpg_"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix));
+        require!(
+            !is_of_aws || ["0", "off"].contains(&value),
+            InvalidArgument,
+            "{name} exists only in Amazon's PostgreSQL"
+        );
+        require!(
+            !(name.ends_with("_libraries") && value.contains('/')),
+            InvalidArgument,
+            "{name} takes names, not paths"
+        );
+        Ok(())
+    }
+
+    fn objections(&self, parameters: &Parameters, scratch: &Path, cache: &Path) -> Result<Vec<String>> {
+        make_folder(&scratch.join("global"))?;
+        for name in CACHED_FILES {
+            fs::copy(cache.join(name), scratch.join(name))?;
+        }
+        fs::write(scratch.join(SETTINGS), lines(parameters))?;
+        let mut libraries = Vec::from(MODULES);
+        libraries.extend(
+            parameters
+                .get(PRELOAD)
+                .map(|names| names.trim())
+                .filter(|names| !names.is_empty()),
+        );
+        let mut command = program("postgres");
+        // The server computes this value after it has checked all settings and loaded the libraries.
+        command.args([
+            "-C",
+            "shared_memory_size",
+            "-D.",
+            &format!("--{PRELOAD}={}", libraries.join(",")),
+        ]);
+        command.args(["--log-line-prefix=", "--lc-messages=C", "--log-error-verbosity=default"]);
+        let (output, log) = run_trial(&mut command, scratch, "")?;
+        let Some(output) = output else {
+            let lines = log.split('\n').filter(|line| !line.ends_with("contains errors"));
+            return Ok(lines
+                .map(|line| line.split_once(":  ").map_or(line, |(_, text)| text).to_owned())
+                .collect());
+        };
+        let needed_mib: u64 = output.parse()?;
+        let is_too_large = Room::of_host().is_some_and(|room| room.bytes >> 20 < needed_mib);
+        Ok(Vec::from_iter(is_too_large.then(|| {
+            format!("it needs {needed_mib} MB of shared memory, more than the host has")
+        })))
+    }
+}
+
+fn program(name: &str) -> Command {
+    Command::new(Layout::postgresql_bin().join(name))
+}
+
+fn is_of_host(Definition { name, data_type, .. }: &Definition) -> bool {
+    let is_path = ["file", "dir", "directory", "command", "provider"]
+        .iter()
+        .any(|end| name.ends_with(end));
+    let prefixes = ["huge_page", "primary_", "recovery_target", "unix_socket_"];
+    (is_path && *data_type == DataType::String) || prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
