@@ -1,15 +1,30 @@
 //! The background work of the API process.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use api_service::Host;
+use monitoring::config::{EVALUATION_PAUSE, EXPIRY_PAUSE};
 
 /// Starts every background thread.
 pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
     host.start_election()?;
     aws_rds::start(host)?;
+    start_monitoring(host)?;
     aws_ec2::start(host)?;
     aws_secrets::start(host)?;
     aws_data::start(host)
+}
+
+fn start_monitoring(host: &Arc<Host>) -> Result<()> {
+    monitoring::serve(&host.home)?;
+    let mut collector = monitoring::Collector::new(host.home.clone())?;
+    host.every("metrics", Duration::ZERO, move |_| collector.sample_next_second())?;
+    host.every("metrics-expiry", EXPIRY_PAUSE, |host| monitoring::expire(&host.home))?;
+    let mut evaluator = monitoring::alarms::Evaluator::default();
+    host.every("alarms", EVALUATION_PAUSE, move |host| match host.is_coordinator() {
+        true => evaluator.run(&host.home),
+        false => Ok(()),
+    })
 }

@@ -21,7 +21,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Connect",
         &["sql", "psql", "connection-string", "endpoint", "clients", "password"],
     ),
-    ("Monitor", &["status", "logs", "events", "subscription", "jobs"]),
+    (
+        "Monitor",
+        &["status", "metrics", "alarm", "logs", "events", "subscription", "jobs"],
+    ),
     (
         "Instances and storage",
         &["reader", "instance-class", "failover", "storage"],

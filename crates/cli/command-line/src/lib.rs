@@ -161,6 +161,14 @@ enum Command {
     Backtrack(command::backtrack::BacktrackArguments),
     /// Create a copy-on-write clone of a cluster, as it is or was.
     Clone(command::clone::CloneArguments),
+    /// Show the history of metrics.
+    Metrics(command::metrics::MetricsArguments),
+    /// List, set, mute or remove alarms.
+    #[command(after_help = command::alarm::HELP)]
+    Alarm {
+        #[command(subcommand)]
+        what: Option<command::alarm::AlarmCommand>,
+    },
     /// Show the event log: changes, jobs and failovers.
     Events(command::events::EventsArguments),
     /// Send events to a URL: add, list or remove event subscriptions.
@@ -297,6 +305,8 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Retention { time } => command::retention::run(&session, time),
         Command::Backtrack(arguments) => command::backtrack::run(&session, arguments),
         Command::Clone(arguments) => command::clone::run(&session, arguments),
+        Command::Metrics(arguments) => command::metrics::run(&session, arguments),
+        Command::Alarm { what } => command::alarm::run(&session, what),
         Command::Events(arguments) => command::events::run(&session, arguments),
         Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),

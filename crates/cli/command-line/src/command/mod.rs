@@ -1,5 +1,6 @@
 //! The commands: each module has the arguments, the help and the text output of one.
 
+pub mod alarm;
 pub mod api;
 pub mod backtrack;
 pub mod backup;
@@ -19,6 +20,7 @@ pub mod key;
 pub mod log;
 pub mod logs;
 pub mod metadata;
+pub mod metrics;
 pub mod parameter;
 pub mod password;
 pub mod reader;

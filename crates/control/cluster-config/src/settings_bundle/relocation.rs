@@ -13,7 +13,7 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 16] = [
+const RESERVED: [&str; 17] = [
     "backups",
     "bin",
     "cluster.json",
@@ -25,6 +25,7 @@ const RESERVED: [&str; 16] = [
     "instances",
     "lib",
     "log",
+    "metrics",
     "run",
     "running",
     "secrets",

@@ -1,0 +1,165 @@
+//! Samples this host's instances once a second.
+
+mod host;
+mod instance;
+mod processes;
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster_config::engine_name::EngineFacts;
+use cluster_config::hosts::{self, Hosts};
+use cluster_config::layout::{Cluster, InstanceEntry, Layout};
+use cluster_config::scrape::{PendingScrape, Scrape};
+use control_api::monitoring::Metric;
+use control_api::time::Time;
+use supervision::Process;
+
+use crate::config::CONCURRENT_SCRAPES_MAX;
+use crate::files;
+use crate::ring::Sample;
+use instance::Reading;
+use processes::CpuMeter;
+
+/// A daemon that takes longer has no sample in this second.
+const SCRAPE_TIMEOUT: Duration = Duration::from_millis(800);
+/// The storage disks, the other hosts and the backups are sampled at this interval.
+const SLOW_INTERVAL_SECONDS: u64 = 5;
+
+/// What the next sample needs from the previous one.
+pub struct Collector {
+    home: Layout,
+    cpus_count: f64,
+    cpu: CpuMeter,
+    /// By the instance's ID.
+    readings: HashMap<String, Reading>,
+    slow_sampled_at: i64,
+}
+
+struct Target<'a> {
+    layout: &'a Layout,
+    cluster: &'a Cluster,
+    instance: &'a InstanceEntry,
+    pid: Option<u32>,
+}
+
+impl Collector {
+    /// A collector for the host's directory.
+    pub fn new(home: Layout) -> Result<Collector> {
+        let cpus_count = std::thread::available_parallelism()?.get() as f64;
+        Ok(Collector {
+            home,
+            cpus_count,
+            cpu: CpuMeter::default(),
+            readings: HashMap::new(),
+            slow_sampled_at: 0,
+        })
+    }
+
+    /// Waits for the next second to begin, and records its samples. An error concerning one file does not keep the others from being written.
+    pub fn sample_next_second(&mut self) -> Result<()> {
+        let elapsed = Duration::new(0, Time::now().0.subsec_nanosecond().unsigned_abs());
+        std::thread::sleep(Duration::from_secs(1) - elapsed);
+        let (time, hosts, clusters) = (
+            Time::now().0.as_second(),
+            Hosts::load(&self.home)?,
+            self.home.clusters()?,
+        );
+        let is_slow_due = SLOW_INTERVAL_SECONDS <= time.abs_diff(self.slow_sampled_at);
+        let (targets, memory) = (targets(&clusters, hosts.as_ref()), host::memory()?);
+        self.cpu
+            .measure(&Vec::from_iter(targets.iter().filter_map(|target| target.pid)))?;
+        let (mut previous, mut outcome) = (std::mem::take(&mut self.readings), Ok(()));
+        for batch in targets.chunks(CONCURRENT_SCRAPES_MAX) {
+            let pending = Vec::from_iter(batch.iter().map(|target| target.request(is_slow_due)));
+            let deadline = Instant::now() + SCRAPE_TIMEOUT;
+            for (target, pending) in batch.iter().zip(pending) {
+                let Target { cluster, instance, .. } = target;
+                let [scrape, backup] = pending.map(|pending| pending?.receive(deadline).ok());
+                let mut sample = Sample {
+                    is_reader: instance.reader,
+                    values: memory.values.clone(),
+                };
+                let mut reading = previous.remove(&instance.identity.id).unwrap_or_default();
+                reading.add_daemon(
+                    &mut sample,
+                    scrape.as_ref(),
+                    cluster.engine.facts().id.page_bytes() as f64,
+                    Instant::now(),
+                );
+                self.add_surroundings(&mut sample, target, backup);
+                self.readings.insert(instance.identity.id.clone(), reading);
+                outcome = outcome.and(files::record(
+                    &self.home,
+                    &cluster.identity.id,
+                    instance.identity.lineage(),
+                    time,
+                    &sample,
+                ));
+            }
+        }
+        if is_slow_due {
+            self.slow_sampled_at = time;
+            let sample = host::sample(
+                &self.home,
+                &clusters[0].1,
+                hosts.as_ref(),
+                Instant::now() + SCRAPE_TIMEOUT,
+            )?;
+            files::record(&self.home, files::HOST, files::HOST, time, &sample)?;
+        }
+        outcome
+    }
+
+    /// Adds what neither the instance process nor its server reports.
+    fn add_surroundings(&self, sample: &mut Sample, target: &Target<'_>, backup: Option<Scrape>) {
+        let busy_cpus = target.pid.and_then(|pid| self.cpu.busy_cpus(pid));
+        sample.set(
+            Metric::CPUUtilization,
+            busy_cpus.map(|busy| (100.0 * busy / self.cpus_count).min(100.0)),
+        );
+        let space = host::space(&target.layout.directory().join("instances"));
+        sample.set(Metric::FreeLocalStorage, space.map(|space| space.free_bytes));
+        if let Some(backup) = backup {
+            sample.set(Metric::BackupAge, backup.value("backup_age_seconds"));
+            sample.set(
+                Metric::BackupRetentionPeriodStorageUsed,
+                backup.value("backup_stored_bytes"),
+            );
+        }
+    }
+}
+
+impl Target<'_> {
+    /// Requests the metrics of the instance process, and of the backup process, which runs beside the writer.
+    fn request(&self, with_backup: bool) -> [Option<PendingScrape>; 2] {
+        let daemons = [
+            Some(self.instance.name.as_str()),
+            (with_backup && !self.instance.reader).then_some("backup"),
+        ];
+        daemons.map(|daemon| PendingScrape::send(self.layout, self.cluster, daemon?).ok())
+    }
+}
+
+/// The instances that should be running on this host.
+fn targets<'a>(clusters: &'a [(Layout, Cluster)], hosts: Option<&Hosts>) -> Vec<Target<'a>> {
+    let mut targets = Vec::new();
+    for (layout, cluster) in clusters.iter().filter(|(_, cluster)| cluster.serves()) {
+        for instance in cluster
+            .instances
+            .iter()
+            .filter(|one| !one.retired && hosts::is_local(hosts, &one.host))
+        {
+            let pid =
+                Process::from_file(&layout.pid_file(&instance.name), layout.directory()).map(|process| process.pid());
+            targets.push(Target {
+                layout,
+                cluster,
+                instance,
+                pid,
+            });
+        }
+    }
+    targets
+}

@@ -1,0 +1,72 @@
+//! The metrics of the host: its memory, its disks, and its connections to the other hosts.
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use cluster_config::hosts::{self, Hosts};
+use cluster_config::layout::{Cluster, Layout};
+use cluster_config::scrape::PendingScrape;
+use cluster_config::setup::configuration;
+use control_api::monitoring::Metric;
+
+use crate::ring::Sample;
+
+/// The space of a file system, without what is reserved for root.
+pub(super) struct Space {
+    pub(super) free_bytes: f64,
+    used_bytes: f64,
+}
+
+/// The metrics that all instances of the host have in common.
+pub(super) fn memory() -> Result<Sample> {
+    let text = std::fs::read_to_string("/proc/meminfo").context("read /proc/meminfo")?;
+    let bytes = |name: &str| {
+        let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(rest.split_whitespace().next()?.parse::<f64>().ok()? * 1024.0)
+    };
+    let mut sample = Sample::default();
+    sample.set(Metric::FreeableMemory, bytes("MemAvailable:"));
+    sample.set(
+        Metric::SwapUsage,
+        bytes("SwapTotal:")
+            .zip(bytes("SwapFree:"))
+            .map(|(total, free)| total - free),
+    );
+    Ok(sample)
+}
+
+/// `None` if the directory does not exist yet, or its disk has failed.
+pub(super) fn space(directory: &Path) -> Option<Space> {
+    let system = rustix::fs::statvfs(directory).ok()?;
+    let bytes = |blocks: u64| blocks as f64 * system.f_frsize as f64;
+    Some(Space {
+        free_bytes: bytes(system.f_bavail),
+        used_bytes: bytes(system.f_blocks) - bytes(system.f_bfree),
+    })
+}
+
+/// The metrics that belong to no cluster. `first` lists the storage nodes.
+pub(super) fn sample(home: &Layout, first: &Cluster, hosts: Option<&Hosts>, deadline: Instant) -> Result<Sample> {
+    let (mut sample, mut spaces) = (Sample::default(), Vec::new());
+    for node in first.storage.iter().filter(|node| hosts::is_local(hosts, &node.host)) {
+        spaces.extend(space(&configuration::of_storage(home, first, &node.name)?.directory));
+    }
+    let percentages = spaces
+        .iter()
+        .map(|space| 100.0 * space.used_bytes / (space.used_bytes + space.free_bytes));
+    sample.set(Metric::StorageDiskUtilization, percentages.reduce(f64::max));
+    if let Some(hosts) = hosts {
+        // Without its gateway, this host reaches no other.
+        let gateway = PendingScrape::send(home, first, "gateway").and_then(|pending| pending.receive(deadline));
+        let reachable: f64 = gateway
+            .iter()
+            .flat_map(|scrape| scrape.values("gateway_host_reachable"))
+            .sum();
+        sample.set(
+            Metric::UnreachableHosts,
+            Some((hosts.others().count() as f64 - reachable).max(0.0)),
+        );
+    }
+    Ok(sample)
+}

@@ -1,0 +1,126 @@
+//! Derives an instance's sample from the gauges and totals of its process and of its database server.
+
+use std::collections::HashMap;
+use std::time::Instant;
+
+use cluster_config::scrape::Scrape;
+use control_api::monitoring::Metric;
+
+use crate::ring::Sample;
+
+/// The latest reading of each total, by name.
+#[derive(Default)]
+pub(super) struct Reading(HashMap<&'static str, (Instant, f64)>);
+
+/// How much a total has grown since its previous reading.
+#[derive(Clone, Copy)]
+struct Increase {
+    amount: f64,
+    seconds: f64,
+}
+
+impl Reading {
+    /// Adds what the instance process reports, if it has answered.
+    pub(super) fn add_daemon(&mut self, sample: &mut Sample, scrape: Option<&Scrape>, page_bytes: f64, at: Instant) {
+        let is_available = scrape.is_some_and(|scrape| scrape.value("instance_available") == Some(1.0));
+        sample.set(Metric::InstanceAvailable, Some(is_available.into()));
+        let Some(scrape) = scrape else { return };
+        let mut increase = |name| self.increase(name, at, scrape.value(name));
+        let pages = increase("instance_pages_read_total");
+        sample.set(Metric::VolumeReadIOPs, amount(pages));
+        sample.set(Metric::ReadIOPS, rate(pages));
+        sample.set(Metric::ReadThroughput, rate(pages).map(|pages| pages * page_bytes));
+        sample.set(
+            Metric::ReadLatency,
+            ratio(
+                increase("instance_page_read_seconds_sum"),
+                increase("instance_page_read_seconds_count"),
+            ),
+        );
+        if sample.is_reader {
+            let lag_ms = scrape
+                .value("instance_reader_lag_seconds")
+                .map(|seconds| seconds * 1000.0);
+            for metric in [
+                Metric::AuroraReplicaLag,
+                Metric::AuroraReplicaLagMaximum,
+                Metric::AuroraReplicaLagMinimum,
+            ] {
+                sample.set(metric, lag_ms);
+            }
+            return;
+        }
+        let latency = ratio(
+            increase("volume_commit_seconds_sum"),
+            increase("volume_commit_seconds_count"),
+        );
+        sample.set(Metric::CommitLatency, latency.map(|seconds| seconds * 1000.0));
+        sample.set(Metric::WriteIOPS, rate(increase("volume_flush_bytes_count")));
+        sample.set(
+            Metric::WriteThroughput,
+            rate(increase("instance_log_received_bytes_total")),
+        );
+        sample.set(
+            Metric::StorageNetworkTransmitThroughput,
+            rate(increase("instance_log_sent_bytes_total")),
+        );
+        sample.set(Metric::WriteQuorum, scrape.value("volume_quorum{kind=\"write\"}"));
+        // A writer knows its volume only after volume recovery.
+        if is_available {
+            let unavailable = scrape.values("volume_copy_live").filter(|live| *live == 0.0);
+            sample.set(Metric::UnavailableSegments, Some(unavailable.count() as f64));
+            sample.set(Metric::VolumeBytesUsed, scrape.value("volume_size_bytes"));
+        }
+    }
+
+    /// `None` for the first reading, for a repeated one, and for a total that a restart has reset.
+    fn increase(&mut self, name: &'static str, at: Instant, total: Option<f64>) -> Option<Increase> {
+        let (earlier, before) = self.0.insert(name, (at, total?))?;
+        let (amount, seconds) = (total? - before, (at - earlier).as_secs_f64());
+        (0.0 <= amount && 0.0 < seconds).then_some(Increase { amount, seconds })
+    }
+}
+
+fn amount(increase: Option<Increase>) -> Option<f64> {
+    Some(increase?.amount)
+}
+
+fn rate(increase: Option<Increase>) -> Option<f64> {
+    Some(increase?.amount / increase?.seconds)
+}
+
+fn ratio(part: Option<Increase>, whole: Option<Increase>) -> Option<f64> {
+    Some(part?.amount / whole?.amount)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn neither_a_restart_nor_an_idle_second_yields_a_false_value() {
+        let (mut reading, start) = (Reading::default(), Instant::now());
+        let mut measure = |second, flushes: u32| {
+            let names = [
+                "volume_flush_bytes_count",
+                "volume_commit_seconds_sum",
+                "volume_commit_seconds_count",
+            ];
+            let (scrape, mut sample) = (
+                Scrape(names.map(|name| format!("{name} {flushes}\n")).concat()),
+                Sample::default(),
+            );
+            reading.add_daemon(&mut sample, Some(&scrape), 8192.0, start + Duration::from_secs(second));
+            sample.values.split_off(1)
+        };
+        assert_eq!(measure(0, 100), []);
+        assert_eq!(
+            measure(2, 110),
+            [(Metric::CommitLatency, 1000.0), (Metric::WriteIOPS, 5.0)]
+        );
+        assert_eq!(measure(3, 110), [(Metric::WriteIOPS, 0.0)]);
+        assert_eq!(measure(4, 3), []);
+    }
+}
