@@ -13,7 +13,9 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     // The master user.
     &crate::master_user::MasterUser,
     // Parameters and maintenance.
-
+    &crate::maintenance::Maintenance,
+    &crate::parameter_groups::attachment::ParameterGroups,
+    &crate::instance_classes::InstanceClasses,
     // Backups.
 ];
 

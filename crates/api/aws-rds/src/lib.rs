@@ -11,14 +11,17 @@ mod creation;
 mod db_cluster;
 mod descriptions;
 mod endpoints;
+mod engine_versions;
 mod events;
 mod exports;
 mod health;
+mod instance_classes;
 mod instances;
 mod inventory;
 mod logs;
 pub mod lookup;
 mod maintenance;
+mod maintenance_window;
 mod master_user;
 mod matching;
 mod names;
@@ -68,5 +71,6 @@ pub const ACTIONS: &[&[Action]] = &[
 
 /// Starts the background work.
 pub fn start(host: &Arc<Host>) -> Result<()> {
+    maintenance::start(host)?;
     worker::start(host)
 }

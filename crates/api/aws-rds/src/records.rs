@@ -3,10 +3,13 @@
 //! One record holds the cluster, its instances and its queue, so one compare-and-swap validates an action and records its work. A cluster
 //! that the API has never changed has no record, and gets the defaults.
 
+use std::collections::BTreeSet;
+
 use control_api::engine::EngineName;
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 
+use crate::maintenance_window::Window;
 use crate::store::Table;
 use crate::tasks::{Task, Work};
 
@@ -37,7 +40,17 @@ pub(crate) struct ClusterRecord {
     pub(crate) deferred: Vec<Task>,
     pub(crate) failure: Option<Failure>,
     // Parameters and maintenance.
-
+    /// `None` is the default group.
+    pub(crate) parameter_group: Option<String>,
+    /// The managed parameters that groups may have set; `None` until a group is applied.
+    pub(crate) group_parameters: Option<BTreeSet<String>>,
+    pub(crate) engine_version: Option<String>,
+    pub(crate) maintenance_window: Window,
+    /// The default for new instances.
+    pub(crate) upgrades_automatically: bool,
+    /// The next window applies the pending minor update in any case.
+    pub(crate) has_upgrade_opt_in: bool,
+    pub(crate) upgrade_attempted_at: Option<Time>,
     // Backups.
 
     // Networks.
@@ -56,7 +69,11 @@ pub(crate) struct InstanceRecord {
     pub(crate) deferred: Vec<Task>,
     pub(crate) failure: Option<Failure>,
     // Parameters and maintenance.
-
+    /// `None` is the default group.
+    pub(crate) parameter_group: Option<String>,
+    /// `None` is the cluster's window.
+    pub(crate) maintenance_window: Option<Window>,
+    pub(crate) upgrades_automatically: bool,
     // Backups.
 
     // Networks.

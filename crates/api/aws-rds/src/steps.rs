@@ -9,9 +9,10 @@ use control_api::error;
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
 
 use crate::aspect::Step;
+use crate::parameter_groups::attachment;
 use crate::tag_sets::{TagChange, Tags};
 use crate::tasks::{Status, Task};
-use crate::{health, master_user};
+use crate::{health, instance_classes, maintenance, master_user};
 
 pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
     let name = step.cluster.name.clone();
@@ -43,7 +44,10 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::SetPromotionTier(tier) => set_tier(step, *tier),
         Task::RemoveInstance => remove_instance(step),
         // Parameters and maintenance.
-
+        Task::ApplyParameters => attachment::apply(step),
+        Task::ResetParameters => attachment::reset(step),
+        Task::SetInstanceClass(class) => instance_classes::apply(step, class),
+        Task::UpgradeEngine(version) => maintenance::upgrade_engine(step, version.as_deref()),
         // Backups.
 
         // Networks.

@@ -79,7 +79,13 @@ pub(crate) enum Task {
     SetPromotionTier(u8),
     RemoveInstance,
     // Parameters and maintenance.
-
+    /// Gives the cluster and all its instances the parameters of their groups.
+    ApplyParameters,
+    /// Removes the managed parameters that a restored cluster has inherited.
+    ResetParameters,
+    SetInstanceClass(String),
+    /// Restarts the outdated instances, and records this version or else the installed one.
+    UpgradeEngine(Option<String>),
     // Backups.
 
     // Networks.

@@ -33,6 +33,7 @@ operations! {
         Query GetParameters -> ManagedParameters;
         Change ChangeParameters -> Reloaded;
         Change SetInstanceClass -> Reloaded;
+        Query ListPendingRestarts -> BTreeMap<String, Vec<String>>;
         Query GetEngineVersion -> Option<String>;
         Query ListOutdatedInstances -> BTreeMap<String, Vec<String>>;
     }
@@ -133,6 +134,10 @@ pub struct SetInstanceClass {
     /// The name of an [`InstanceClass`]; null sizes the instance from its host's memory.
     pub class: Option<String>,
 }
+
+/// Lists, for each instance that answers, the changed settings that only a restart applies.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListPendingRestarts;
 
 /// Returns the version of an engine on this host, such as `15.20`, or null if it is not installed.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -12,12 +12,13 @@ use cluster_config::upgrade::UpgradeRequest;
 use cluster_config::{engines, hosts, maintenance, parameters, software, validation};
 use compute_postgresql::config::Managed;
 use control_api::engine::EngineName;
-use control_api::instances::{ReloadSettings, Reloaded};
+use control_api::instances::{ReloadSettings, Reloaded, State};
 use control_api::parameters::{
     CLUSTER_WIDE, ChangeParameters, CheckParameters, Definition, GetEngineVersion, GetParameters, InstanceClass,
-    InstanceParameters, ListEngineParameters, ListOutdatedInstances, ManagedParameters, ParameterRequest,
-    SetInstanceClass,
+    InstanceParameters, ListEngineParameters, ListOutdatedInstances, ListPendingRestarts, ManagedParameters,
+    ParameterRequest, SetInstanceClass,
 };
+use control_api::status::Instance;
 use control_api::{Error, ErrorCode, Plan, error, require};
 use serde_json::Value;
 
@@ -26,6 +27,7 @@ use crate::hosts::config;
 use crate::hosts::upgrade::local::Inventory;
 use crate::instances::restart::is_available;
 use crate::propagation;
+use crate::status::instances::add_pending_restarts;
 
 pub(crate) fn dispatch(context: &Context<'_>, request: ParameterRequest) -> Result<Value> {
     match request {
@@ -34,6 +36,7 @@ pub(crate) fn dispatch(context: &Context<'_>, request: ParameterRequest) -> Resu
         ParameterRequest::GetParameters(request) => context.query(*request),
         ParameterRequest::ChangeParameters(request) => context.change(*request),
         ParameterRequest::SetInstanceClass(request) => context.change(*request),
+        ParameterRequest::ListPendingRestarts(request) => context.query(*request),
         ParameterRequest::GetEngineVersion(request) => context.query(*request),
         ParameterRequest::ListOutdatedInstances(request) => context.query(*request),
     }
@@ -93,6 +96,27 @@ impl Change for SetInstanceClass {
 
     fn apply(self, context: &Context<'_>) -> Result<Reloaded> {
         Target::find(context, Some(&self.instance))?.change(context, |before| with_class(&self, context, before))
+    }
+}
+
+impl Query for ListPendingRestarts {
+    fn run(self, context: &Context<'_>) -> Result<BTreeMap<String, Vec<String>>> {
+        let target = Target::find(context, None)?;
+        let state = if target.cluster.serves() {
+            State::Available
+        } else {
+            State::Stopped
+        };
+        let mut instances = Vec::from_iter(target.instances().into_iter().map(|name| Instance {
+            name,
+            state,
+            ..Instance::default()
+        }));
+        block_on(add_pending_restarts(&target.layout, &mut instances))?;
+        Ok(instances
+            .into_iter()
+            .filter_map(|one| Some((one.name, one.pending_restart?)))
+            .collect())
     }
 }
 

@@ -3,7 +3,7 @@
 //! Invariant: a daemon that does not answer never fails the query. Its fields stay empty.
 
 mod health;
-mod instances;
+pub(crate) mod instances;
 mod storage;
 mod survey;
 

@@ -82,7 +82,7 @@ pub(super) async fn collect(survey: &Survey) -> Result<(Vec<Instance>, Option<In
 }
 
 /// Asks all available instances at once. The answer of one that fails or is slow stays null.
-pub(super) async fn add_pending_restarts(layout: &Layout, instances: &mut [Instance]) -> Result<()> {
+pub(crate) async fn add_pending_restarts(layout: &Layout, instances: &mut [Instance]) -> Result<()> {
     let mut asked = Vec::new();
     for instance in instances
         .iter_mut()
