@@ -11,10 +11,10 @@ use crate::session::Session;
 
 /// The help of `settings`.
 pub const HELP: &str = "\
-PostgreSQL reads its settings from DIR/postgresql.conf and the files that it includes, then from the environment of the last
-`borealis up` that set any (DIR/config/postgresql-environment.conf), then from DIR/postgresql.auto.conf, which ALTER SYSTEM
-writes. The last value takes effect. After each successful start, these files are saved, together with DIR/pg_hba.conf and
-DIR/pg_ident.conf. The exit code is 1 if PostgreSQL would not start.
+PostgreSQL reads its settings from DIR/postgresql.conf and the files that it includes, then those of `borealis parameter`, then
+the environment of the last `borealis up` that set any (DIR/config/postgresql-environment.conf), then DIR/postgresql.auto.conf,
+which ALTER SYSTEM writes. The last value takes effect. After each successful start, the cluster's files are saved, together with
+DIR/pg_hba.conf and DIR/pg_ident.conf. The exit code is 1 if PostgreSQL would not start.
 
 Examples:
   borealis settings            check the settings before a restart, and list the changes
