@@ -25,7 +25,8 @@ impl ApiError {
         ApiError::new("InvalidParameterValue", message)
     }
 
-    pub(crate) fn missing(name: &str) -> ApiError {
+    /// A required parameter is absent.
+    pub fn missing(name: &str) -> ApiError {
         ApiError::new("MissingParameter", format!("The parameter {name} is required."))
     }
 

@@ -9,7 +9,7 @@ use crate::tasks::Task;
 pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::options::Options,
     // Networks.
-
+    &crate::network::Networking,
     // The master user.
     &crate::master_user::MasterUser,
     // Parameters and maintenance.

@@ -1,5 +1,6 @@
 //! Translates the RDS API to the typed operations.
 
+mod addresses;
 mod aspect;
 mod aspects;
 mod automated_backups;
@@ -25,6 +26,7 @@ mod maintenance_window;
 mod master_user;
 mod matching;
 mod names;
+mod network;
 mod options;
 mod parameter_groups;
 mod progress;

@@ -54,6 +54,7 @@ pub(crate) struct ClusterRecord {
     // Backups.
 
     // Networks.
+    pub(crate) subnet_group: Option<String>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -77,6 +78,7 @@ pub(crate) struct InstanceRecord {
     // Backups.
 
     // Networks.
+    pub(crate) is_publicly_accessible: bool,
 }
 
 /// Why the latest work on a resource has failed.

@@ -12,7 +12,7 @@ use crate::aspect::Step;
 use crate::parameter_groups::attachment;
 use crate::tag_sets::{TagChange, Tags};
 use crate::tasks::{Status, Task};
-use crate::{health, instance_classes, maintenance, master_user};
+use crate::{health, instance_classes, maintenance, master_user, network};
 
 pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
     let name = step.cluster.name.clone();
@@ -51,6 +51,8 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Backups.
 
         // Networks.
+        Task::SetSecurityGroups(groups) => network::set_security_groups(step, groups),
+        Task::AddInstanceEndpoint => network::add_instance_endpoint(step),
     }
 }
 

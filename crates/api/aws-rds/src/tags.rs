@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::aspects;
 use crate::db_cluster::DbCluster;
+use crate::endpoints::{self, Custom};
 use crate::inventory::{self, Inventory};
 use crate::names::{self, Kind};
 use crate::records::InstanceRecord;
@@ -78,18 +79,10 @@ fn find(host: &Host, arn: &str) -> Result<(Holder, Tags)> {
             .instance(host, name)
             .map(|(cluster, instance)| of_cluster(cluster, Some(instance))),
         Kind::Endpoint => {
-            let found = Inventory::load(host)?.clusters.into_iter().find_map(|cluster| {
-                let endpoint = cluster
-                    .actual?
-                    .endpoints
-                    .into_iter()
-                    .find(|endpoint| endpoint.name == name)?;
-                Some((
-                    Holder::Borealis(cluster.name, Resource::Endpoint(endpoint.name)),
-                    endpoint.identity.tags,
-                ))
-            });
-            found.ok_or_else(|| kind.not_found(name))
+            let inventory = Inventory::load(host)?;
+            let Custom { cluster, entry, .. } = endpoints::find(&inventory, name)?;
+            let holder = Holder::Borealis(cluster.name.clone(), Resource::Endpoint(entry.name.clone()));
+            Ok((holder, entry.identity.tags.clone()))
         }
         _ => {
             for aspect in aspects::ALL {

@@ -89,6 +89,8 @@ pub(crate) enum Task {
     // Backups.
 
     // Networks.
+    SetSecurityGroups(Vec<String>),
+    AddInstanceEndpoint,
 }
 
 impl Status {

@@ -47,6 +47,13 @@ pub fn provide(directory: &Path) -> Result<Option<PathBuf>> {
     Ok(Some(folder.join(AUTHORITY_FILE)).filter(|path| path.exists()))
 }
 
+/// The authority's certificate in DER, if there is one.
+pub fn read_authority(directory: &Path) -> Result<Option<Vec<u8>>> {
+    let path = directory.join(CERTIFICATES_FOLDER).join(AUTHORITY_FILE);
+    let read = || CertificateDer::from_pem_file(&path).with_context(|| format!("read {}", path.display()));
+    Ok(path.try_exists()?.then(read).transpose()?.map(|der| der.to_vec()))
+}
+
 /// The certificates and keys by their file names, for a host that joins. Clients then trust every host with the same authority.
 pub fn export(directory: &Path) -> Result<BTreeMap<String, String>> {
     let mut files = BTreeMap::new();
