@@ -14,6 +14,7 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
     start_monitoring(host)?;
     aws_ec2::start(host)?;
     aws_secrets::start(host)?;
+    cluster_config::log_files::serve(&host.home)?;
     aws_data::start(host)
 }
 

@@ -22,6 +22,7 @@ pub mod identity;
 pub mod layout;
 pub mod links;
 pub mod locations;
+pub mod log_files;
 pub mod maintenance;
 pub mod metadata;
 pub mod network;

@@ -1,6 +1,7 @@
 //! Operations on a host's directory and its configuration.
 
 mod connection;
+mod logs;
 mod settings;
 mod start;
 mod upgrade;
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 pub use connection::*;
+pub use logs::*;
 pub use settings::*;
 pub use start::*;
 pub use upgrade::*;
@@ -29,6 +31,8 @@ operations! {
         Query GetClientCommand -> ClientCommand;
         Query DiagnoseClient -> Option<String>;
         Query FindLog -> LogFile;
+        Query ListLogFiles -> Vec<LogFileStatus>;
+        Query ReadLog -> LogPortion;
         Query GetVersions -> Versions;
     }
 }

@@ -30,6 +30,8 @@ pub(crate) fn dispatch(context: &Context<'_>, request: HostRequest) -> Result<Va
         HostRequest::GetConnectionString(request) => context.query(*request),
         HostRequest::GetClientCommand(request) => context.query(*request),
         HostRequest::DiagnoseClient(request) => context.query(*request),
+        HostRequest::ListLogFiles(request) => context.query(*request),
+        HostRequest::ReadLog(request) => context.query(*request),
         HostRequest::FindLog(request) => context.query(*request),
         HostRequest::GetVersions(request) => context.query(*request),
     }

@@ -5,38 +5,18 @@ use std::io::ErrorKind;
 use anyhow::{Context as _, Result};
 use cluster_config::hosts::{self, Hosts};
 use cluster_config::layout::{Cluster, Layout};
+use cluster_config::log_files::{self, LogQuery};
 use cluster_config::{daemon, validation};
-use control_api::hosts::{FindLog, LogFile};
-use control_api::require;
+use control_api::hosts::{FindLog, ListLogFiles, LogFile, LogFileStatus, LogPortion, ReadLog};
+use control_api::{fail, require};
 
 use crate::context::{Context, Query};
 
 impl Query for FindLog {
     fn run(self, context: &Context<'_>) -> Result<LogFile> {
-        let is_shared = self.name == "agent" || daemon::serves_all_clusters(&self.name);
-        let layout = if is_shared {
-            context.home.clone()
-        } else {
-            context.layout()?
-        };
-        let cluster = Cluster::load(&layout)?;
-        let name = match self.name.as_str() {
-            "writer" => validation::writer(&cluster)?.name.clone(),
-            _ => self.name,
-        };
-        let nodes = cluster.storage.iter().map(|node| (&node.name, &node.host));
-        let instances = cluster.instances.iter().map(|one| (&one.name, &one.host));
-        let backup = cluster
-            .writer()
-            .filter(|_| name == backup_service::NAME)
-            .map(|writer| (&name, &writer.host));
-        if let Some((_, host)) = nodes
-            .chain(instances)
-            .chain(backup)
-            .find(|(daemon, _)| **daemon == name)
-        {
-            require!(hosts::is_local(Hosts::load(&layout)?.as_ref(), host), NotFound,
-                "the log of {name} is on {}", hosts::name_of(host); "run this command there");
+        let (layout, name, remote_host) = locate(context, &self.name)?;
+        if let Some(host) = remote_host {
+            fail!(NotFound, "the log of {name} is on {host}"; "run this command there");
         }
         let path = layout.log_file(&name);
         let exists = !name.contains('/') && path.try_exists().with_context(|| format!("read {}", path.display()))?;
@@ -44,6 +24,55 @@ impl Query for FindLog {
             "there are logs of {}", names_of_logs(&layout)?.join(", "));
         Ok(LogFile { name, path })
     }
+}
+
+impl Query for ListLogFiles {
+    fn run(self, context: &Context<'_>) -> Result<Vec<LogFileStatus>> {
+        let (layout, name, remote_host) = locate(context, &self.name)?;
+        log_files::ask(&layout, remote_host.as_deref(), LogQuery::List(ListLogFiles { name }))
+    }
+}
+
+impl Query for ReadLog {
+    fn run(self, context: &Context<'_>) -> Result<LogPortion> {
+        let (layout, name, remote_host) = locate(context, &self.name)?;
+        log_files::ask(
+            &layout,
+            remote_host.as_deref(),
+            LogQuery::Read(ReadLog { name, ..self }),
+        )
+    }
+}
+
+/// The cluster whose folder has a daemon's log, the daemon's own name, and its host if that is another one.
+fn locate(context: &Context<'_>, name: &str) -> Result<(Layout, String, Option<String>)> {
+    let is_shared = name == "agent" || daemon::serves_all_clusters(name);
+    let layout = if is_shared {
+        context.home.clone()
+    } else {
+        context.layout()?
+    };
+    let cluster = Cluster::load(&layout)?;
+    let name = match name {
+        "writer" => validation::writer(&cluster)?.name.clone(),
+        _ => name.to_owned(),
+    };
+    let nodes = cluster.storage.iter().map(|node| (&node.name, &node.host));
+    let instances = cluster.instances.iter().map(|one| (&one.name, &one.host));
+    let backup = cluster
+        .writer()
+        .filter(|_| name == backup_service::NAME)
+        .map(|writer| (&name, &writer.host));
+    let (found, members) = (
+        nodes
+            .chain(instances)
+            .chain(backup)
+            .find(|(daemon, _)| **daemon == name),
+        Hosts::load(&layout)?,
+    );
+    let remote = found.filter(|(_, host)| !hosts::is_local(members.as_ref(), host));
+    let remote_host = remote.map(|(_, host)| hosts::name_of(host).to_owned());
+    Ok((layout, name, remote_host))
 }
 
 fn names_of_logs(layout: &Layout) -> Result<Vec<String>> {
