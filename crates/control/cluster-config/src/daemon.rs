@@ -1,12 +1,13 @@
 //! The daemons of a cluster: their kinds, and the states that they are in.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use control_api::instances::State;
-use control_api::{Error, ErrorCode};
+use control_api::{Error, ErrorCode, require};
 use serde::{Deserialize, Serialize};
-use supervision::Process;
+use supervision::{Listener, Process};
 
 use crate::agent_protocol::{self, AgentRequest};
 use crate::frozen;
@@ -166,6 +167,18 @@ fn unsupervised(layout: &Layout) -> Result<Vec<Listed>> {
         failing: false,
     };
     Ok(living(layout)?.into_iter().map(describe).collect())
+}
+
+/// Fails if a process other than the proxy has the port, because it could ask the client for the password.
+pub fn refuse_unknown_listener(layout: &Layout, port: u16) -> Result<()> {
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let proxy = Process::from_file(&layout.pid_file("proxy"), layout.directory());
+    let is_proxy = |listener: Listener| proxy.is_some_and(|proxy| listener.is_held_by(proxy.pid()));
+    let listener = Listener::at(address).with_context(|| format!("find the listener on {address}"))?;
+    require!(listener.is_none_or(is_proxy), InvalidState,
+        "port {port} belongs to another process, not to this cluster's endpoint";
+        "`borealis status` shows what runs, and `borealis logs proxy` why the endpoint does not");
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,18 +1,16 @@
 //! Connection strings, and the engine's own client.
 
-use std::net::SocketAddr;
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use cluster_config::daemon::refuse_unknown_listener;
 use cluster_config::engine_name::{EngineFacts, Feature};
 use cluster_config::engines::{self, RemoteEndpoint};
 use cluster_config::hosts::Hosts;
 use cluster_config::layout::{Cluster, Layout};
 use cluster_config::setup::certificates::AUTHORITY_FILE;
 use compute_postgresql::config::CERTIFICATES_FOLDER;
+use control_api::fail;
 use control_api::hosts::{ClientCommand, ConnectionString, DiagnoseClient, GetClientCommand, GetConnectionString};
 use control_api::membership::HostRole;
-use control_api::{fail, require};
-use supervision::{Listener, Process};
 
 use crate::context::{Context, Query, block_on};
 use crate::membership::listing;
@@ -89,16 +87,4 @@ fn remote_endpoint(home: &Layout) -> Result<Option<RemoteEndpoint>> {
             .display()
             .to_string(),
     }))
-}
-
-/// Fails if a process other than the proxy has the port, because it could ask the client for the password.
-fn refuse_unknown_listener(layout: &Layout, port: u16) -> Result<()> {
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let proxy = Process::from_file(&layout.pid_file("proxy"), layout.directory());
-    let is_proxy = |listener: Listener| proxy.is_some_and(|proxy| listener.is_held_by(proxy.pid()));
-    let listener = Listener::at(address).with_context(|| format!("find the listener on {address}"))?;
-    require!(listener.is_none_or(is_proxy), InvalidState,
-        "port {port} belongs to another process, not to this cluster's endpoint";
-        "`borealis status` shows what runs, and `borealis logs proxy` why the endpoint does not");
-    Ok(())
 }

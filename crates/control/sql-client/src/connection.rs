@@ -1,0 +1,116 @@
+//! A connection to either engine, and its cancellation.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cluster_config::daemon;
+use cluster_config::hosts::Hosts;
+use cluster_config::layout::{Cluster, Layout};
+use control_api::engine::EngineName;
+use control_api::require;
+
+use crate::driver::{Canceller, Driver, Login, Result, ResultOptions, SqlError};
+use crate::values::{Parameter, ResultSet};
+use crate::{mariadb, placeholders, postgresql};
+
+/// A session on a cluster's writer. Dropping it rolls back its transaction.
+pub struct Connection {
+    engine: EngineName,
+    driver: Box<dyn Driver>,
+    cancellation: Cancellation,
+    is_broken: bool,
+}
+
+/// Lets another thread cancel a connection's running statement, and prevent all later ones.
+#[derive(Clone, Default)]
+pub struct Cancellation(Arc<Mutex<CancellationState>>);
+
+#[derive(Default)]
+struct CancellationState {
+    is_requested: bool,
+    canceller: Option<Canceller>,
+}
+
+impl Connection {
+    /// Logs in. If that fails, the error is a [`SqlError`].
+    pub fn open(layout: &Layout, login: &Login, cancellation: Cancellation) -> anyhow::Result<Connection> {
+        require!(Hosts::load(layout)?.is_none_or(|hosts| hosts.runs_proxies()), Unsupported, "this host serves no endpoints";
+            "send the request to a host with the role endpoint");
+        require!(
+            !login
+                .database
+                .iter()
+                .chain([&login.user])
+                .any(|name| name.contains('\0')),
+            InvalidArgument,
+            "the name of a user or a database cannot contain a null character"
+        );
+        let Cluster { engine, port, .. } = Cluster::load(layout)?;
+        daemon::refuse_unknown_listener(layout, port)?;
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        let driver: Box<dyn Driver> = match engine {
+            EngineName::Postgresql => Box::new(postgresql::Session::open(address, login)?),
+            EngineName::Mariadb => Box::new(mariadb::Session::open(address, login)?),
+        };
+        cancellation.state().canceller = Some(driver.canceller());
+        Ok(Connection {
+            engine,
+            driver,
+            cancellation,
+            is_broken: false,
+        })
+    }
+
+    /// Runs one statement, in which `:name` stands for a parameter.
+    pub fn run(&mut self, sql: &str, parameters: &[Parameter], options: ResultOptions) -> Result<ResultSet> {
+        let (sql, bound) = placeholders::replace(self.engine, sql, parameters)?;
+        self.call(|driver| driver.run(&sql, &bound, options))
+    }
+
+    /// Starts a transaction.
+    pub fn begin(&mut self) -> Result<()> {
+        self.call(|driver| driver.begin())
+    }
+
+    /// Commits the transaction. It fails if an earlier error has aborted that.
+    pub fn commit(mut self) -> Result<()> {
+        self.call(|driver| driver.commit())
+    }
+
+    /// Rolls the transaction back, and waits until its locks are released.
+    pub fn roll_back(mut self) -> Result<()> {
+        self.call(|driver| driver.execute("ROLLBACK"))
+    }
+
+    /// Whether the transaction can take another statement.
+    pub fn is_in_transaction(&self) -> bool {
+        !self.is_broken && !self.cancellation.state().is_requested && self.driver.is_in_transaction()
+    }
+
+    /// The cancellation that it was opened with.
+    pub fn cancellation(&self) -> Cancellation {
+        self.cancellation.clone()
+    }
+
+    fn call<T>(&mut self, call: impl FnOnce(&mut dyn Driver) -> Result<T>) -> Result<T> {
+        if self.is_broken || self.cancellation.state().is_requested {
+            return Err(SqlError::Cancelled);
+        }
+        let outcome = call(&mut *self.driver);
+        self.is_broken = matches!(outcome, Err(SqlError::TooLarge | SqlError::Connection(_)));
+        outcome
+    }
+}
+
+impl Cancellation {
+    /// Sends the request, and does not wait for the statement to end.
+    pub fn cancel(&self) -> Result<()> {
+        self.state().is_requested = true;
+        let canceller = self.state().canceller.take();
+        canceller.map_or(Ok(()), |cancel| cancel())
+    }
+
+    fn state(&self) -> MutexGuard<'_, CancellationState> {
+        self.0.lock().expect("no holder of the lock has panicked")
+    }
+}

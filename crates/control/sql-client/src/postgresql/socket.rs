@@ -1,0 +1,149 @@
+//! The messages of PostgreSQL's protocol on a socket, and the login.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use bytes::BytesMut;
+use postgres::fallible_iterator::FallibleIterator;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::{ErrorResponseBody, Message};
+use postgres_protocol::message::frontend;
+
+use crate::driver::{Login, MESSAGE_BYTES_MAX, NETWORK_TIMEOUT, READ_TIMEOUT, Result, SqlError};
+
+/// The text of values depends on these settings.
+const SETTINGS: [(&str, &str); 4] = [
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO"),
+    ("bytea_output", "hex"),
+    ("extra_float_digits", "3"),
+];
+
+pub(super) struct Socket(BufReader<TcpStream>);
+
+/// Identifies a session in a cancel request.
+#[derive(Clone, Copy)]
+pub(super) struct CancelKey {
+    address: SocketAddr,
+    process_id: i32,
+    secret: i32,
+}
+
+impl Socket {
+    pub(super) fn connect(address: SocketAddr) -> io::Result<Socket> {
+        let stream = TcpStream::connect_timeout(&address, NETWORK_TIMEOUT)?;
+        stream.set_nodelay(true)?;
+        stream.set_write_timeout(Some(NETWORK_TIMEOUT))?;
+        stream.set_read_timeout(Some(READ_TIMEOUT))?;
+        Ok(Socket(BufReader::new(stream)))
+    }
+
+    pub(super) fn log_in(&mut self, login: &Login) -> Result<CancelKey> {
+        let names = [
+            ("user", &*login.user),
+            ("database", login.database.as_deref().unwrap_or("postgres")),
+        ];
+        self.send(|buffer| frontend::startup_message(names.into_iter().chain(SETTINGS), buffer))?;
+        let password = login.password.as_bytes();
+        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+        let mut key = CancelKey {
+            address: self.0.get_ref().peer_addr()?,
+            process_id: 0,
+            secret: 0,
+        };
+        loop {
+            match self.receive()? {
+                Message::AuthenticationSasl(_) => {
+                    self.send(|buffer| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), buffer))?
+                }
+                Message::AuthenticationSaslContinue(body) => {
+                    scram.update(body.data())?;
+                    self.send(|buffer| frontend::sasl_response(scram.message(), buffer))?;
+                }
+                Message::AuthenticationSaslFinal(body) => scram.finish(body.data())?,
+                Message::AuthenticationMd5Password(body) => {
+                    let hash = md5_hash(login.user.as_bytes(), password, body.salt());
+                    self.send(|buffer| frontend::password_message(hash.as_bytes(), buffer))?;
+                }
+                Message::AuthenticationCleartextPassword => {
+                    self.send(|buffer| frontend::password_message(password, buffer))?
+                }
+                Message::AuthenticationOk | Message::ParameterStatus(_) | Message::NoticeResponse(_) => {}
+                Message::BackendKeyData(body) => (key.process_id, key.secret) = (body.process_id(), body.secret_key()),
+                Message::ReadyForQuery(_) => return Ok(key),
+                Message::ErrorResponse(body) => return Err(server_error(&body)?),
+                _ => {
+                    return Err(SqlError::Invalid(
+                        "pg_hba.conf requires more than a password.".to_owned(),
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Sends all that `encode` writes, or nothing if it fails.
+    pub(super) fn send(&mut self, encode: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
+        let mut buffer = BytesMut::new();
+        encode(&mut buffer).map_err(|error| SqlError::Invalid(format!("The request cannot be encoded: {error}.")))?;
+        Ok(self.0.get_mut().write_all(&buffer)?)
+    }
+
+    pub(super) fn receive(&mut self) -> Result<Message> {
+        let mut header = [0; 5];
+        self.0.read_exact(&mut header)?;
+        let [_, length @ ..] = header;
+        let body_bytes = (u32::from_be_bytes(length) as usize).saturating_sub(length.len());
+        if MESSAGE_BYTES_MAX < body_bytes {
+            return Err(SqlError::TooLarge);
+        }
+        let mut message = BytesMut::from(&header[..]);
+        message.resize(header.len() + body_bytes, 0);
+        self.0.read_exact(&mut message[header.len()..])?;
+        Ok(Message::parse(&mut message)?.ok_or(io::Error::from(io::ErrorKind::InvalidData))?)
+    }
+
+    /// Announces the end of the session, which the server would otherwise log.
+    pub(super) fn terminate(&mut self) {
+        // This fails only if the server has closed the connection already.
+        let _ = self.send(|buffer| {
+            frontend::terminate(buffer);
+            Ok(())
+        });
+    }
+}
+
+impl CancelKey {
+    pub(super) fn cancel(self) -> Result<()> {
+        let mut socket = Socket::connect(self.address)?;
+        socket.0.get_ref().set_read_timeout(Some(NETWORK_TIMEOUT))?;
+        socket.send(|buffer| {
+            frontend::cancel_request(self.process_id, self.secret, buffer);
+            Ok(())
+        })?;
+        // The server closes the connection when it has passed the request on.
+        io::copy(&mut socket.0, &mut io::sink())?;
+        Ok(())
+    }
+}
+
+pub(super) fn server_error(body: &ErrorResponseBody) -> io::Result<SqlError> {
+    let fields = body
+        .fields()
+        .map(|field| Ok((field.type_(), String::from_utf8_lossy(field.value_bytes()).into_owned())));
+    let mut fields: BTreeMap<u8, String> = fields.collect()?;
+    let parts = [
+        (b'S', ""),
+        (b'M', ": "),
+        (b'D', "; Detail: "),
+        (b'H', "; Hint: "),
+        (b'P', "; Position: "),
+    ];
+    let message = parts
+        .iter()
+        .filter_map(|(code, label)| Some(format!("{label}{}", fields.get(code)?)))
+        .collect();
+    let state = fields.remove(&b'C').unwrap_or_default();
+    Ok(SqlError::Server { state, message })
+}
