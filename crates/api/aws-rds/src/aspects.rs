@@ -7,6 +7,7 @@ use crate::tasks::Task;
 
 /// In the order in which their tasks run.
 pub(crate) const ALL: &[&dyn Aspect] = &[
+    &crate::subscriptions::Subscriptions,
     &crate::options::Options,
     // Networks.
     &crate::network::Networking,

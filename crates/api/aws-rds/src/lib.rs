@@ -74,5 +74,6 @@ pub const ACTIONS: &[&[Action]] = &[
 /// Starts the background work.
 pub fn start(host: &Arc<Host>) -> Result<()> {
     maintenance::start(host)?;
+    subscriptions::start(host)?;
     worker::start(host)
 }
