@@ -42,11 +42,12 @@ pub(crate) fn of_each<T: Sync>(resources: &[T], status_of: impl Fn(&T) -> Status
     })
 }
 
-fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
+/// The status of an instance, whatever work is queued.
+pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
     if cluster
         .actual
         .as_ref()
-        .is_some_and(|actual| actual.stopped.contains(&entry.name))
+        .is_some_and(|actual| actual.is_stopped || actual.stopped.contains(&entry.name))
     {
         return Status::Stopped;
     }

@@ -135,6 +135,12 @@ impl Inventory {
         transaction.delete.push(key);
     }
 
+    /// Deletes the master secret of a removed cluster of this name, before its record is deleted or overwritten.
+    pub(crate) fn delete_obsolete_secret(&self, host: &Host, name: &str) -> Result<()> {
+        let secret = self.obsolete.get(name).and_then(|record| record.master_secret.as_ref());
+        secret.map_or(Ok(()), |arn| aws_secrets::delete_managed(host, arn))
+    }
+
     fn expect(&self, transaction: &mut Transaction, name: &str) -> String {
         transaction
             .expect
@@ -168,6 +174,7 @@ pub(crate) fn commit(
     let committed = transact(host, |transaction| {
         let inventory = Inventory::load(host)?;
         let cluster = prepare(&inventory, transaction)?;
+        inventory.delete_obsolete_secret(host, &cluster.name)?;
         inventory.put(transaction, &cluster).map(|()| cluster)
     });
     // A commit whose outcome is unknown may have queued work, too.

@@ -119,3 +119,60 @@ fn default_instance(cluster: &DbCluster, entry: &InstanceEntry, taken: &mut BTre
         ..InstanceRecord::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::tasks::Status;
+
+    /// Each instance is a name and a lineage.
+    fn actual(is_stopped: bool, instances: &[(&str, &str)]) -> BTreeMap<String, Cluster> {
+        let entry = |(name, lineage): &(&str, &str)| {
+            let (id, reader) = (format!("{name:0>14}{lineage}"), name.starts_with("reader"));
+            json!({"identity": {"id": id}, "name": name, "port": 1, "retired": false, "reader": reader})
+        };
+        let cluster = json!({
+            "format_version": 0, "cluster": "", "identity": {"id": "c"}, "port": 1, "storage": [], "stopped": [],
+            "is_stopped": is_stopped, "instances": Vec::from_iter(instances.iter().map(entry)),
+        });
+        serde_json::from_value(json!({"shop": cluster})).expect("the cluster is valid")
+    }
+
+    fn matched(record: ClusterRecord, actual: BTreeMap<String, Cluster>) -> DbCluster {
+        combine(BTreeMap::from([("shop".to_owned(), record)]), actual).remove(0)
+    }
+
+    #[test]
+    fn an_identifier_follows_its_lineage_and_is_never_given_twice() {
+        let mut record = matched(
+            ClusterRecord::default(),
+            actual(false, &[("instance-1", "a"), ("reader-1", "b")]),
+        )
+        .record;
+        record.instances[0].identifier = "shop-reader-2".to_owned();
+        let later = matched(record, actual(false, &[("instance-2", "a"), ("reader-2", "c")]));
+        assert_eq!(identifiers(&later.record), ["shop-reader-2", "shop-reader-2-c"]);
+        assert!(
+            later
+                .entry(&later.record.instances[0])
+                .is_some_and(|entry| entry.name == "instance-2")
+        );
+    }
+
+    #[test]
+    fn the_writer_of_a_cluster_without_instances_is_listed_once_the_command_line_starts_it() {
+        let record = ClusterRecord {
+            is_dormant: true,
+            ..ClusterRecord::default()
+        };
+        let stopped = matched(record, actual(true, &[("instance-1", "a")]));
+        assert_eq!(
+            (stopped.status(), stopped.record.instances.len()),
+            (Status::Available, 0)
+        );
+        let started = matched(stopped.record, actual(false, &[("instance-1", "a")]));
+        assert_eq!(identifiers(&started.record), ["shop-instance-1"]);
+    }
+}

@@ -47,7 +47,6 @@ fn complete(record: &mut ClusterRecord, work: &Work, task: Task) {
         (Task::RemoveInstance, _) => {
             record.instances.retain(|instance| instance.resource_id != *id);
             record.queue.retain(|later| later.instance != work.instance);
-            record.is_dormant |= record.instances.iter().all(|instance| instance.lineage.is_none());
         }
         _ => {}
     }

@@ -1,18 +1,19 @@
 //! Runs one task. Each step first looks at what exists, so that it can be repeated.
 
 use anyhow::{Context, Result};
-use cluster_config::layout::USUAL_TIER;
+use api_service::errors::code_of;
+use cluster_config::layout::{InstanceEntry, USUAL_TIER};
 use control_api::clusters::{
     ClusterOptions, CreateCluster, RemoveCluster, SetDeletionProtection, StartCluster, StopCluster,
 };
-use control_api::error;
 use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, SetPromotionTier};
+use control_api::{ErrorCode, error, fail, require};
 
 use crate::aspect::Step;
 use crate::parameter_groups::attachment;
 use crate::tag_sets::{TagChange, Tags};
 use crate::tasks::{Status, Task};
-use crate::{health, instance_classes, maintenance, master_user, network};
+use crate::{health, instance_classes, inventory, maintenance, master_user, network};
 
 pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
     let name = step.cluster.name.clone();
@@ -34,11 +35,7 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         // Instances.
         Task::AddInstance { host } => add_instance(step, host.clone()),
         Task::StartInstance => step.start_server(),
-        Task::RebootInstance => step
-            .run(RestartDaemons {
-                name: Some(instance_name(step)?),
-            })
-            .map(drop),
+        Task::RebootInstance => reboot_instance(step),
         // Only the record changes, which `progress.rs` does.
         Task::RenameInstance(_) => Ok(()),
         Task::SetPromotionTier(tier) => set_tier(step, *tier),
@@ -83,19 +80,39 @@ fn fail_over(step: &Step<'_>, from: &str, to: Option<&str>) -> Result<()> {
     let target = to
         .map(|id| entry(id).context(error!(NotFound, "the target was removed meanwhile")))
         .transpose()?;
-    let is_done = match target {
-        Some(target) => !target.reader,
-        None => cluster
+    match target {
+        Some(target) if target.reader => promote(step, target),
+        None if cluster
             .require_actual()?
             .writer()
-            .is_some_and(|writer| writer.identity.id != from),
-    };
-    if !is_done {
-        step.run(FailOver {
-            to: target.map(|target| target.name.clone()),
-        })?;
+            .is_none_or(|writer| writer.identity.id == from) =>
+        {
+            step.run(FailOver { to: None }).map(drop)
+        }
+        _ => Ok(()),
     }
-    Ok(())
+}
+
+fn promote(step: &Step<'_>, reader: &InstanceEntry) -> Result<()> {
+    let name = reader.name.clone();
+    require!(
+        health::probe(step.cluster, reader) != Status::Rebooting,
+        Busy,
+        "{name} is not ready to be promoted"
+    );
+    step.run(FailOver { to: Some(name) }).map(drop)
+}
+
+fn reboot_instance(step: &Step<'_>) -> Result<()> {
+    let entry = step.cluster.require_entry(step.instance()?)?;
+    let is_meant_to_run = || health::probe(step.cluster, entry) != Status::Stopped;
+    match step.run(RestartDaemons {
+        name: Some(entry.name.clone()),
+    }) {
+        // The agent may still be carrying out an earlier attempt.
+        Err(error) if code_of(&error) == Some(ErrorCode::InvalidState) && is_meant_to_run() => fail!(Busy, "{error:#}"),
+        outcome => outcome.map(drop),
+    }
 }
 
 fn change_tags(step: &Step<'_>, change: &TagChange) -> Result<()> {
@@ -152,9 +169,7 @@ fn remove_instance(step: &Step<'_>) -> Result<()> {
         let Some((_, successor)) = best else {
             return release_writer(step, &entry.identity.tags);
         };
-        step.run(FailOver {
-            to: Some(successor.name.clone()),
-        })?;
+        promote(step, successor)?;
     }
     step.run(RemoveReader {
         name: entry.name.clone(),
@@ -164,6 +179,11 @@ fn remove_instance(step: &Step<'_>) -> Result<()> {
 
 /// Borealis keeps the last instance, because it maintains the volume. The next DB instance takes it over.
 fn release_writer(step: &Step<'_>, tags: &Tags) -> Result<()> {
+    // This comes first, so that the cluster is never described as stopped.
+    inventory::update(step.host, &step.cluster.record.resource_id, |cluster| {
+        cluster.record.is_dormant = true;
+        Ok(())
+    })?;
     stop_cluster(step)?;
     if !tags.is_empty() {
         change_tags(
@@ -175,8 +195,4 @@ fn release_writer(step: &Step<'_>, tags: &Tags) -> Result<()> {
         )?;
     }
     set_tier(step, USUAL_TIER)
-}
-
-fn instance_name(step: &Step<'_>) -> Result<String> {
-    Ok(step.cluster.require_entry(step.instance()?)?.name.clone())
 }

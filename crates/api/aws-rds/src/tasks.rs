@@ -93,6 +93,12 @@ pub(crate) enum Task {
     AddInstanceEndpoint,
 }
 
+impl Work {
+    pub(crate) fn deletes_cluster(&self) -> bool {
+        self.instance.is_none() && self.status == Status::Deleting
+    }
+}
+
 impl Status {
     /// Whether further work can wait in the queue of a resource with this status.
     pub(crate) fn accepts_work(self) -> bool {

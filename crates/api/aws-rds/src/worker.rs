@@ -72,11 +72,8 @@ fn dispatch(host: &Arc<Host>) -> Result<()> {
 fn sweep(host: &Host) -> Result<()> {
     transact(host, |transaction| {
         let inventory = Inventory::load(host)?;
-        for (name, record) in &inventory.obsolete {
-            record
-                .master_secret
-                .iter()
-                .try_for_each(|arn| aws_secrets::delete_managed(host, arn))?;
+        for name in inventory.obsolete.keys() {
+            inventory.delete_obsolete_secret(host, name)?;
             inventory.delete(transaction, name);
         }
         Ok(())
@@ -133,6 +130,16 @@ fn attempt(step: &Step<'_>) -> Result<()> {
         InvalidState,
         "the creation of the cluster has failed"
     );
+    let is_protected = step
+        .cluster
+        .actual
+        .as_ref()
+        .is_some_and(|actual| actual.has_deletion_protection);
+    require!(
+        !(is_protected && step.work.deletes_cluster()),
+        InvalidState,
+        "deletion protection was turned on meanwhile"
+    );
     steps::run(step, task)
 }
 
@@ -153,7 +160,7 @@ fn finish(host: &Host, before: &DbCluster, work: &Work, error: Option<&str>) -> 
             events::add(transaction, &event)?;
         }
         let is_last = error.is_none() && work.tasks.len() == 1;
-        if is_last && work.instance.is_none() && work.status == Status::Deleting {
+        if is_last && work.deletes_cluster() {
             inventory.delete(transaction, &cluster.name);
             return Ok(());
         }
