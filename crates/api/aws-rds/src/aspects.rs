@@ -18,6 +18,7 @@ pub(crate) const ALL: &[&dyn Aspect] = &[
     &crate::parameter_groups::attachment::ParameterGroups,
     &crate::instance_classes::InstanceClasses,
     // Backups.
+    &crate::backups::settings::Backups,
 ];
 
 /// The tasks of all aspects.

@@ -36,6 +36,15 @@ impl DbCluster {
             .ok_or_else(|| self.invalid_state())
     }
 
+    /// Its folder, unless it is being created or removed.
+    pub(crate) fn ready_layout(&self) -> Option<&Layout> {
+        self.actual
+            .as_ref()
+            .filter(|actual| actual.stage() == Stage::Ready)?
+            .layout
+            .as_ref()
+    }
+
     /// Whether it is meant to have a running server now.
     pub(crate) fn serves(&self) -> bool {
         self.actual.as_ref().is_some_and(Cluster::serves)

@@ -3,8 +3,8 @@
 mod addresses;
 mod aspect;
 mod aspects;
-mod automated_backups;
-mod backtracks;
+mod backup_tasks;
+mod backups;
 mod catalog;
 mod certificates;
 mod clusters;
@@ -14,7 +14,6 @@ mod descriptions;
 mod endpoints;
 mod engine_versions;
 mod events;
-mod exports;
 mod health;
 mod instance_classes;
 mod instances;
@@ -32,7 +31,6 @@ mod parameter_groups;
 mod progress;
 mod records;
 mod restores;
-mod snapshots;
 mod steps;
 mod store;
 mod subnet_groups;
@@ -51,20 +49,20 @@ use api_service::{Action, Host};
 
 /// The actions of RDS.
 pub const ACTIONS: &[&[Action]] = &[
-    automated_backups::ACTIONS,
-    backtracks::ACTIONS,
+    backups::automated::ACTIONS,
+    backups::backtracks::ACTIONS,
+    backups::exports::ACTIONS,
+    backups::snapshots::ACTIONS,
     catalog::ACTIONS,
     certificates::ACTIONS,
     clusters::ACTIONS,
     endpoints::ACTIONS,
     events::ACTIONS,
-    exports::ACTIONS,
     instances::ACTIONS,
     logs::ACTIONS,
     maintenance::ACTIONS,
     parameter_groups::ACTIONS,
     restores::ACTIONS,
-    snapshots::ACTIONS,
     subnet_groups::ACTIONS,
     subscriptions::ACTIONS,
     tags::ACTIONS,
@@ -75,5 +73,6 @@ pub const ACTIONS: &[&[Action]] = &[
 pub fn start(host: &Arc<Host>) -> Result<()> {
     maintenance::start(host)?;
     subscriptions::start(host)?;
+    backups::upkeep::start(host)?;
     worker::start(host)
 }

@@ -9,6 +9,7 @@ use control_api::engine::EngineName;
 use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 
+use crate::backup_tasks::BacktrackRecord;
 use crate::maintenance_window::Window;
 use crate::store::Table;
 use crate::tasks::{Task, Work};
@@ -52,6 +53,13 @@ pub(crate) struct ClusterRecord {
     pub(crate) has_upgrade_opt_in: bool,
     pub(crate) upgrade_attempted_at: Option<Time>,
     // Backups.
+    pub(crate) backup_window: Option<String>,
+    pub(crate) copies_tags: bool,
+    pub(crate) has_backtrack_window: bool,
+    /// When the creation had set up the master user.
+    pub(crate) initialized_at: Option<Time>,
+    /// Newest first.
+    pub(crate) backtracks: Vec<BacktrackRecord>,
 
     // Networks.
     pub(crate) subnet_group: Option<String>,
@@ -76,6 +84,7 @@ pub(crate) struct InstanceRecord {
     pub(crate) maintenance_window: Option<Window>,
     pub(crate) upgrades_automatically: bool,
     // Backups.
+    pub(crate) copies_tags: bool,
 
     // Networks.
     pub(crate) is_publicly_accessible: bool,

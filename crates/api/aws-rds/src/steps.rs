@@ -10,6 +10,7 @@ use control_api::instances::{AddReader, FailOver, RemoveReader, RestartDaemons, 
 use control_api::{ErrorCode, error, fail, require};
 
 use crate::aspect::Step;
+use crate::backups::{self, automated, backtracks, restore_steps, snapshot_steps};
 use crate::parameter_groups::attachment;
 use crate::tag_sets::{TagChange, Tags};
 use crate::tasks::{Status, Task};
@@ -46,6 +47,13 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
         Task::SetInstanceClass(class) => instance_classes::apply(step, class),
         Task::UpgradeEngine(version) => maintenance::upgrade_engine(step, version.as_deref()),
         // Backups.
+        Task::Restore(restore) => restore_steps::create(step, restore),
+        Task::SetBackupRetention(days) => backups::settings::set_retention(step, *days),
+        Task::CreateSnapshot { identifier, id } => snapshot_steps::create(step, identifier, id),
+        Task::RetireBackup { deletes_history } => automated::retire(step, *deletes_history),
+        Task::SetBacktrackWindow(seconds) => backtracks::set_window(step, *seconds),
+        Task::OpenBacktrackWindow => backtracks::open_window(step),
+        Task::Backtrack(id) => backtracks::apply(step, id),
 
         // Networks.
         Task::SetSecurityGroups(groups) => network::set_security_groups(step, groups),

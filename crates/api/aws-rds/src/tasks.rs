@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::backup_tasks::Restore;
 use crate::tag_sets::TagChange;
 
 /// The status of a cluster or an instance, as RDS spells it.
@@ -87,6 +88,22 @@ pub(crate) enum Task {
     /// Restarts the outdated instances, and records this version or else the installed one.
     UpgradeEngine(Option<String>),
     // Backups.
+    Restore(Box<Restore>),
+    /// In days.
+    SetBackupRetention(u64),
+    CreateSnapshot {
+        identifier: String,
+        id: String,
+    },
+    /// It precedes the removal, and has the parameter `DeleteAutomatedBackups`.
+    RetireBackup {
+        deletes_history: Option<bool>,
+    },
+    /// In seconds.
+    SetBacktrackWindow(u64),
+    OpenBacktrackWindow,
+    /// The ID of one of the record's backtracks.
+    Backtrack(String),
 
     // Networks.
     SetSecurityGroups(Vec<String>),

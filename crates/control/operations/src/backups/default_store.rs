@@ -5,12 +5,13 @@ use archive::ArchiveError;
 use backup_service::{config, explain, random, shared_folder};
 use cluster_config::agent_protocol::{AgentRequest, ask};
 use cluster_config::backup::{BackupSettings, repository_name};
+use cluster_config::identity::new_id;
 use cluster_config::layout::Cluster;
 use control_api::backups::{
     BackUpToDefaultStore, BackupConfigured, ConfigureBackup, DescribeStores, ForgetStore, RememberStore,
     SetDefaultStore, StoreOptions, Stores,
 };
-use control_api::{Plan, error, fail, require};
+use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use object_store::{Access, Location, Store};
 
 use super::repository::backed_up;
@@ -98,26 +99,29 @@ impl Change for BackUpToDefaultStore {
 
 fn configuration(context: &Context<'_>, request: &BackUpToDefaultStore) -> Result<ConfigureBackup> {
     let layout = context.layout()?;
-    let url = match config::load(&layout)? {
-        Some(config) => config.settings.location.to_string(),
-        None => {
-            let missing = error!(InvalidConfiguration, "there is no default backup store"; "`borealis backup store set URL` sets one");
-            let store = Remembered::load(context.home)?
-                .default_store(context.home)?
-                .context(missing)?;
-            format!(
-                "{store}/{}",
-                repository_name(layout.name(), &Cluster::load(&layout)?.identity.id)
-            )
-        }
-    };
-    Ok(ConfigureBackup {
+    let at = |url| ConfigureBackup {
         url,
         store: StoreOptions::stored(),
         keep_seconds: request.keep_seconds,
         every_seconds: None,
         backlog_bytes: None,
-    })
+    };
+    if let Some(config) = config::load(&layout)? {
+        return Ok(at(config.settings.location.to_string()));
+    }
+    let missing =
+        error!(InvalidConfiguration, "there is no default backup store"; "`borealis backup store set URL` sets one");
+    let store = Remembered::load(context.home)?
+        .default_store(context.home)?
+        .context(missing)?;
+    let name = repository_name(layout.name(), &Cluster::load(&layout)?.identity.id);
+    let usual = at(format!("{store}/{name}"));
+    match usual.plan(context).map_err(Error::from) {
+        Ok(_) => Ok(usual),
+        // That repository was pruned, or belongs to the directory of which this one is a copy.
+        Err(error) if error.code == ErrorCode::AlreadyExists => Ok(at(format!("{store}/{}-{name}", new_id()?))),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Makes the checks that need no write.

@@ -1,0 +1,96 @@
+//! Reads the state of a cluster's backup repository.
+//!
+//! The settings and the report are read directly, because a typed operation would read every cluster's file for each cluster.
+
+use anyhow::Result;
+use api_service::{Host, refuse};
+use backup_service::config;
+use backup_service::protocol::{Request, ask};
+use cluster_config::layout::Layout;
+use control_api::backups::{DescribeStores, ListSnapshots, Report, Snapshot, Span, StoreOptions};
+
+use crate::db_cluster::DbCluster;
+
+pub(super) const DAY_SECONDS: u64 = 86_400;
+
+/// The repository to which a cluster is backed up now.
+pub(crate) struct Repository<'a> {
+    layout: &'a Layout,
+    pub(crate) url: String,
+    pub(super) retention_days: u64,
+}
+
+impl Repository<'_> {
+    pub(crate) fn of(cluster: &DbCluster) -> Result<Option<Repository<'_>>> {
+        let Some(layout) = cluster.ready_layout() else {
+            return Ok(None);
+        };
+        Ok(config::load(layout)?.map(|config| Repository {
+            layout,
+            url: config.settings.location.to_string(),
+            retention_days: config.settings.keep_seconds.div_ceil(DAY_SECONDS),
+        }))
+    }
+
+    /// A backup process that does not answer knows of no restorable times. `borealis status` reports its failure.
+    pub(crate) fn report(&self) -> Report {
+        ask(self.layout, &Request::Report).unwrap_or_default()
+    }
+
+    pub(super) fn snapshots(&self, host: &Host) -> Result<Vec<Snapshot>> {
+        host.run(
+            Some(self.layout.name()),
+            ListSnapshots {
+                url: None,
+                store: StoreOptions::default(),
+            },
+        )
+    }
+
+    /// The same, unless the store seems unavailable, in which case the listing would be retried for minutes.
+    pub(super) fn snapshots_if_reachable(&self, host: &Host) -> Option<Vec<Snapshot>> {
+        match self.report() {
+            report if !report.is_read || !report.troubles.is_empty() => None,
+            Report { snapshots: 0, .. } => Some(Vec::new()),
+            _ => self.snapshots_or_warn(host),
+        }
+    }
+
+    /// The same without regard to the report. A failure is logged.
+    pub(super) fn snapshots_or_warn(&self, host: &Host) -> Option<Vec<Snapshot>> {
+        match self.snapshots(host) {
+            Ok(snapshots) => Some(snapshots),
+            Err(error) => {
+                tracing::warn!(url = self.url, "snapshots.unlisted: {error:#}");
+                None
+            }
+        }
+    }
+}
+
+/// From the earliest to the latest restorable time. RDS has no member for the gaps between them.
+pub(crate) fn window(report: &Report) -> Option<Span> {
+    Some(Span {
+        from: report.spans.first()?.from,
+        until: report.spans.last()?.until,
+    })
+}
+
+/// The URL of the default store.
+pub(super) fn default_store(host: &Host) -> Result<String> {
+    match host.run(None, DescribeStores)?.default {
+        Some(url) => Ok(url),
+        None => refuse!(
+            "InvalidParameterCombination",
+            "There is no default backup store. Set one that all hosts reach with `borealis backup store set URL`."
+        ),
+    }
+}
+
+/// Refuses a cluster that has no backup and cannot get one.
+pub(super) fn require_store(host: &Host, cluster: &DbCluster) -> Result<()> {
+    match Repository::of(cluster)? {
+        Some(_) => Ok(()),
+        None => default_store(host).map(drop),
+    }
+}

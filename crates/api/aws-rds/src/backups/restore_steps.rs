@@ -1,0 +1,81 @@
+//! Creates the Borealis cluster of a restore or a clone.
+
+use anyhow::Result;
+use api_service::Host;
+use control_api::backups::StoreOptions;
+use control_api::clusters::{CloneCluster, ClusterOptions, RestoreCluster, RestoreSource};
+use control_api::instances::SetMasterUser;
+use control_api::time::RecoveryTarget;
+use control_api::{Call, Request};
+
+use crate::aspect::Step;
+use crate::backup_tasks::Restore;
+
+/// Refuses a state that cannot be restored.
+pub(crate) fn check(host: &Host, name: &str, restore: &Restore) -> Result<()> {
+    host.call(Call {
+        is_dry_run: true,
+        ..call(name, None, restore)
+    })
+    .map(drop)
+}
+
+pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
+    let (cluster, record) = (&step.cluster.name, &step.cluster.record);
+    step.create_with(|| step.host.call(call(cluster, record.port, restore)))?;
+    if let Some((name, password)) = record
+        .master_username
+        .clone()
+        .zip(restore.administrator_password.clone())
+    {
+        step.host.run(
+            Some(cluster),
+            SetMasterUser {
+                name,
+                password,
+                database: None,
+            },
+        )?;
+    }
+    Ok(())
+}
+
+fn call(name: &str, port: Option<u16>, restore: &Restore) -> Call {
+    let (options, at, with_jobs) = (
+        ClusterOptions {
+            name: name.to_owned(),
+            port,
+        },
+        restore.at.map(RecoveryTarget::Time),
+        false,
+    );
+    let request = match restore.url.clone() {
+        None => Request::of(CloneCluster {
+            options,
+            from: None,
+            at,
+            with_jobs,
+        }),
+        url => {
+            let source = RestoreSource {
+                url,
+                link: None,
+                at,
+                snapshot: restore.snapshot.clone(),
+                fetch_first: false,
+                store: StoreOptions::stored(),
+            };
+            Request::of(RestoreCluster {
+                options,
+                source,
+                with_jobs,
+            })
+        }
+    };
+    Call {
+        cluster: restore.original.clone(),
+        idempotency_key: None,
+        is_dry_run: false,
+        request,
+    }
+}

@@ -1,0 +1,165 @@
+//! The records of snapshots and retained backups, which outlive their clusters.
+
+use anyhow::Result;
+use api_service::{Host, refuse};
+use control_api::backups::Span;
+use control_api::engine::EngineName;
+use control_api::time::Time;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::db_cluster::DbCluster;
+use crate::store::Table;
+use crate::{engine_versions, master_user, names, zones};
+
+/// The most backups that deleted clusters can leave.
+const RETAINED_BACKUPS_MAX: usize = 1000;
+
+/// By their identifiers.
+pub(super) const SNAPSHOTS: Table<SnapshotRecord> = Table::new("snapshots");
+/// The deleted snapshots that their repositories may still have, by unique IDs.
+pub(super) const DISPOSALS: Table<Place> = Table::new("deleted-snapshots");
+/// By the resource IDs of their clusters.
+pub(super) const RETAINED: Table<AutomatedBackup> = Table::new("retained-backups");
+
+/// The cluster that was backed up. It is not `Debug`, because it may hold a password.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub(crate) cluster: String,
+    pub(crate) resource_id: String,
+    pub(crate) engine: EngineName,
+    pub(crate) engine_version: Option<String>,
+    pub(crate) master_username: String,
+    pub(crate) database_name: Option<String>,
+    /// The master password, if the master user is Borealis's own administrator.
+    pub(crate) administrator_password: Option<String>,
+    pub(super) port: Option<u16>,
+    pub(super) created_at: Option<Time>,
+}
+
+/// A Borealis snapshot.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) url: String,
+    pub(crate) name: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct SnapshotRecord {
+    /// A later snapshot with the same identifier has another ID.
+    pub(super) id: String,
+    pub(crate) origin: Origin,
+    pub(super) status: SnapshotStatus,
+    /// It is chosen before the snapshot is taken.
+    pub(super) place: Option<Place>,
+    pub(super) at: Time,
+    pub(super) bytes: u64,
+    /// The identifier and the place of the original, if this is a copy.
+    pub(super) copy_of: Option<(String, Place)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum SnapshotStatus {
+    Creating,
+    Copying,
+    Available,
+    Failed,
+    Deleted,
+}
+
+/// The restorable times in a repository.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct AutomatedBackup {
+    pub(crate) origin: Origin,
+    pub(crate) url: String,
+    pub(super) retention_days: u64,
+    pub(super) window: Option<Span>,
+    pub(super) bytes: u64,
+    /// When they are deleted, if the cluster is gone by then.
+    pub(super) expires_at: Option<Time>,
+}
+
+impl Origin {
+    pub(crate) fn of(host: &Host, cluster: &DbCluster) -> Result<Origin> {
+        let record = &cluster.record;
+        let is_administrator = master_user::name(record) == record.engine.administrator();
+        let layout = cluster.ready_layout().filter(|_| is_administrator);
+        Ok(Origin {
+            cluster: cluster.name.clone(),
+            resource_id: record.resource_id.clone(),
+            engine: record.engine,
+            engine_version: engine_versions::of(host, cluster)?,
+            master_username: master_user::name(record).to_owned(),
+            database_name: record.database_name.clone(),
+            administrator_password: layout.map(|layout| layout.password()).transpose()?,
+            port: cluster.port(),
+            created_at: record.created_at,
+        })
+    }
+
+    /// The members that snapshots and automated backups share.
+    pub(super) fn describe(&self, host: &Host, bytes: u64) -> Value {
+        json!({
+            "AllocatedStorage": bytes.div_ceil(1 << 30),
+            "AvailabilityZones": zones::all(host),
+            "ClusterCreateTime": self.created_at,
+            "DBClusterIdentifier": self.cluster,
+            "DbClusterResourceId": self.resource_id,
+            "Engine": names::engine_name(self.engine),
+            "EngineMode": "provisioned",
+            "EngineVersion": self.engine_version,
+            "IAMDatabaseAuthenticationEnabled": false,
+            "MasterUsername": self.master_username,
+            "Port": self.port,
+            "StorageEncrypted": false,
+        })
+    }
+}
+
+impl SnapshotRecord {
+    /// A snapshot that is about to be taken.
+    pub(super) fn creating(id: &str, origin: Origin) -> SnapshotRecord {
+        SnapshotRecord {
+            id: id.to_owned(),
+            origin,
+            status: SnapshotStatus::Creating,
+            place: None,
+            at: Time::now(),
+            bytes: 0,
+            copy_of: None,
+        }
+    }
+
+    /// Where it is, if it can be read.
+    pub(crate) fn available_place(&self) -> Option<&Place> {
+        self.place.as_ref().filter(|_| self.status == SnapshotStatus::Available)
+    }
+
+    /// Replaces the stored version of this snapshot, unless it was deleted meanwhile.
+    pub(super) fn save(&self, host: &Host, identifier: &str) -> Result<()> {
+        SNAPSHOTS.update(host, identifier, |stored| {
+            if let Some(stored) = stored.as_mut().filter(|stored| stored.id == self.id) {
+                *stored = self.clone();
+            }
+            Ok(())
+        })
+    }
+}
+
+impl AutomatedBackup {
+    pub(super) fn has_expired(&self) -> bool {
+        self.expires_at.is_some_and(|at| at <= Time::now())
+    }
+}
+
+/// Refuses the deletion of a cluster whose backup could not be recorded.
+pub(super) fn require_room_to_retain(host: &Host) -> Result<()> {
+    if RETAINED_BACKUPS_MAX <= RETAINED.list(host)?.len() {
+        refuse!(
+            "DBClusterAutomatedBackupQuotaExceededFault",
+            "{RETAINED_BACKUPS_MAX} automated backups are retained already."
+        );
+    }
+    Ok(())
+}

@@ -1,5 +1,0 @@
-//! The actions on snapshots.
-
-use api_service::Action;
-
-pub(crate) const ACTIONS: &[Action] = &[];
