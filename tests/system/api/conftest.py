@@ -2,6 +2,7 @@
 
 import pytest
 from installation import Installation
+from receiver import receiving
 
 
 @pytest.fixture(scope="session")
@@ -14,6 +15,20 @@ def borealis():
 @pytest.fixture(scope="session")
 def rds(borealis):
     return borealis.client("rds")
+
+
+@pytest.fixture
+def receiver():
+    with receiving() as server:
+        yield server
+
+
+@pytest.fixture
+def read_only(borealis):
+    """Creates clients that have a read-only key."""
+    key = borealis.json("key", "add", "read-only", "--read-only")
+    yield lambda service: borealis.client(service, key["access_key_id"], key["secret_access_key"])
+    borealis.run("key", "remove", "read-only")
 
 
 def create_shared_cluster(borealis, name, engine):
