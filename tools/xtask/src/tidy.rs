@@ -59,6 +59,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("metadata-store", &["units", "io", "telemetry"]),
     ("pg-settings", &[]),
     ("lease-deadline", &[]),
+    ("load-sample", &[]),
     ("page-cache", &["units"]),
     // No crate of an engine.
     (
@@ -80,6 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "compute-postgresql",
         &[
+            "load-sample",
             "compute",
             "units",
             "engine",
@@ -128,6 +130,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "pg-extension",
         &[
+            "load-sample",
             "lease-deadline",
             "io",
             "units",
@@ -143,7 +146,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     // It lives in a program under the GPL 2, so it links only crates that may be taken under the MIT licence.
     (
         "mariadb-library",
-        &["innodb-log", "mariadb-messages", "file-passing", "lease-deadline"],
+        &[
+            "load-sample",
+            "innodb-log",
+            "mariadb-messages",
+            "file-passing",
+            "lease-deadline",
+        ],
     ),
     ("pgrx-pg-config", &[]),
     ("shipped-library", &[]),
@@ -160,7 +169,10 @@ const SHELLS: &[(&str, &[&str])] = &[
     ("backup-service", &["control-api", "cluster-config"]),
     ("gateway", &["cluster-config"]),
     ("sql-client", &["control-api", "cluster-config"]),
-    ("insights", &["control-api", "cluster-config", "sql-client"]),
+    (
+        "insights",
+        &["control-api", "cluster-config", "load-sample", "supervision"],
+    ),
     ("notifications", &["control-api", "cluster-config"]),
     (
         "monitoring",

@@ -21,8 +21,8 @@ use crate::calls::{self, errno_of, told};
 use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
 use crate::logins;
-use crate::maintenance;
 use crate::pages::WAS_READ;
+use crate::{load, maintenance};
 
 /// After a connection could not be accepted, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -64,6 +64,16 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
         let begun = UnixListener::bind(instance.setup.folder.join(mariadb_messages::maintenance::SOCKET));
         if let Err(error) = begun.and_then(|listener| without_signals(move || maintenance::serve(&listener))) {
             calls::end(format_args!("maintenance requests cannot be served: {error}"));
+        }
+        let begun = UnixListener::bind(
+            instance
+                .setup
+                .folder
+                .join(socket::CLIENTS)
+                .with_file_name(load_sample::SOCKET),
+        );
+        if let Err(error) = begun.and_then(|listener| without_signals(move || load::serve(&listener))) {
+            calls::complain(format_args!("the load cannot be sampled: {error}"));
         }
     }
     listened

@@ -10,6 +10,7 @@
 //! | `clients` | the endpoint's clients, whom MariaDB accepts as its own |
 //! | `read_lease` | answers wait while the writer has no read lease |
 //! | `maintenance`, `protected_settings` | SQL that the instance runs without an account; settings that no account may change |
+//! | `load`, `accounting` | the samples and query counts of Performance Insights |
 //! | `calls`, `symbols` | the functions that were replaced, and what the server exports |
 //!
 //! Invariants:
@@ -17,11 +18,13 @@
 //! - The log and the tablespaces are open for reading only, so a write that comes around this library fails.
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 
+mod accounting;
 mod calls;
 mod clients;
 mod contents;
 mod handles;
 mod instance;
+mod load;
 mod log;
 mod logins;
 mod maintenance;

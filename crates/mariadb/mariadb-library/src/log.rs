@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use innodb_log::{LogFile, MiniTransaction, RECORDS_OFFSET, Tail};
 use mariadb_messages::Change;
 
-use crate::calls;
 use crate::instance::{Instance, locked};
+use crate::{accounting, calls};
 
 /// A message ends with the first mini-transaction that reaches this length.
 const PIECE_BYTES: usize = 256 << 10;
@@ -63,6 +63,8 @@ pub(crate) unsafe fn write(instance: &Instance, offset: u64, buffer: *mut u8, co
         start += log.len() as u64;
     }
     END.store(start, Ordering::Release);
+    drop(order);
+    accounting::note_log(start - taken.start);
 }
 
 fn piece_bytes(log: &[u8]) -> usize {

@@ -14,8 +14,10 @@ use crate::calls;
 use crate::symbols::find;
 
 /// The pause after a failed connection, for example when file descriptors have run out.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The fields of a row. A null value is the text `NULL`.
+pub(crate) type Row = Vec<String>;
 type Connection = *mut c_void;
 type ResultSet = *mut c_void;
 
@@ -63,14 +65,28 @@ fn answer(mut stream: UnixStream) -> io::Result<()> {
     stream.write_all(reply.as_bytes())
 }
 
-/// Runs statements in one session, up to the first error.
+/// Returns a line for each row, with tabs between its fields.
 fn run(request: &[u8]) -> io::Result<String> {
-    // SAFETY: the symbols have these types in mysqld.h, my_pthread.h and service_sql.h. This thread is registered with MariaDB for
+    let rows = rows(request.split(|byte| char::from(*byte) == SEPARATOR))?;
+    Ok(rows.iter().map(|row| row.join("\t") + "\n").collect())
+}
+
+/// Whether MariaDB has started, and is not stopping.
+pub(crate) fn is_open() -> bool {
+    // SAFETY: the symbols have these types in mysqld.h.
+    unsafe {
+        find::<c_int>(c"mysqld_server_started").read_volatile() != 0 && !find::<bool>(c"abort_loop").read_volatile()
+    }
+}
+
+/// Runs statements in one session, up to the first error. It needs a thread that is not MariaDB's.
+pub(crate) fn rows<'a>(statements: impl IntoIterator<Item = &'a [u8]>) -> io::Result<Vec<Row>> {
+    if !is_open() {
+        return Err(io::Error::other("MariaDB is starting or stopping"));
+    }
+    // SAFETY: the symbols have these types in my_pthread.h and service_sql.h. This thread is registered with MariaDB for
     // as long as its connection is open.
     unsafe {
-        if find::<c_int>(c"mysqld_server_started").read_volatile() == 0 || find::<bool>(c"abort_loop").read_volatile() {
-            return Err(io::Error::other("MariaDB is starting or stopping"));
-        }
         let enter = std::mem::transmute::<*mut c_void, extern "C" fn() -> c_char>(find(c"my_thread_init"));
         let leave = std::mem::transmute::<*mut c_void, extern "C" fn()>(find(c"my_thread_end"));
         let service = &*find::<SqlService>(c"sql_service_handler");
@@ -81,10 +97,10 @@ fn run(request: &[u8]) -> io::Result<String> {
         let rows = if connection.is_null() || (service.connect_local)(connection).is_null() {
             Err(io::Error::other("MariaDB opens no local session"))
         } else {
-            let statements = request.split(|byte| char::from(*byte) == SEPARATOR);
-            statements
-                .map(|statement| query(service, connection, statement))
-                .collect()
+            statements.into_iter().try_fold(Vec::new(), |mut rows, statement| {
+                rows.extend(query(service, connection, statement)?);
+                Ok(rows)
+            })
         };
         (service.close)(connection);
         leave();
@@ -92,11 +108,11 @@ fn run(request: &[u8]) -> io::Result<String> {
     }
 }
 
-/// Returns a line for each row, with tabs between its fields.
+/// Runs one statement.
 ///
 /// # Safety
 /// `connection` must be open, and belong to this thread.
-unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) -> io::Result<String> {
+unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) -> io::Result<Vec<Row>> {
     // SAFETY: these are the calls of MariaDB's C client. A row has one pointer for each field, to a C string or null, and lives until
     // its result is freed.
     unsafe {
@@ -104,7 +120,7 @@ unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) 
             if field.is_null() {
                 "NULL".into()
             } else {
-                CStr::from_ptr(*field).to_string_lossy()
+                CStr::from_ptr(*field).to_string_lossy().into_owned()
             }
         };
         // The parser reads one byte beyond the statement.
@@ -112,7 +128,7 @@ unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) 
         if (service.query)(connection, terminated.as_ptr(), statement.len() as c_ulong) != 0 {
             return Err(io::Error::other(text(&(service.error)(connection))));
         }
-        let (result, mut rows) = ((service.store_result)(connection), String::new());
+        let (result, mut rows) = ((service.store_result)(connection), Vec::new());
         if result.is_null() {
             return Ok(rows);
         }
@@ -122,8 +138,7 @@ unsafe fn query(service: &SqlService, connection: Connection, statement: &[u8]) 
                 break;
             }
             let fields = std::slice::from_raw_parts(row, (service.fields_count)(result) as usize);
-            rows += &fields.iter().map(text).collect::<Vec<_>>().join("\t");
-            rows.push('\n');
+            rows.push(fields.iter().map(text).collect());
         }
         (service.free_result)(result);
         Ok(rows)

@@ -9,6 +9,7 @@ use innodb_log::page::{self, PAGE_BYTES};
 use mariadb_messages::{Answer, PAGES_MAX, Question};
 use rustix::io::{Errno, Result};
 
+use crate::accounting::StorageRead;
 use crate::instance::Instance;
 use crate::{calls, log};
 
@@ -29,6 +30,7 @@ pub(crate) fn read(instance: &Instance, space: u32, offset: u64, into: &mut [u8]
         return Err(Errno::INVAL);
     };
     let mut block = block_at(offset)?;
+    let _waiting = StorageRead::begin(pages.len() as u64);
     for run in pages.chunks_mut(PAGES_MAX as usize) {
         let (count, into) = (run.len() as u32, run.as_flattened_mut());
         instance.ask(Question::Read { space, block, count }, |answer| match answer {

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::fs::File;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -77,6 +78,8 @@ pub(crate) struct HotStandby {
     parameters: Parameters,
     wal_file_bytes: u64,
     began: Instant,
+    /// It exists while the load sampler runs, which is one more process of the server's own.
+    sampler_socket: PathBuf,
     has_opened: Cell<bool>,
     /// The signal would kill a postmaster that has only just begun.
     is_reload_due: Cell<bool>,
@@ -96,6 +99,7 @@ impl HotStandby {
         start: ReaderStart<'_>,
         user_preload_libraries: &str,
     ) -> Result<HotStandby, Ended> {
+        let sampler_socket = config.socket_directory().join(load_sample::SOCKET);
         let unfit = |error: &dyn Display| broken("the state at the starting point", error);
         let state = starting_point::state_of(start.point, start.catalog).map_err(|error| unfit(&error))?;
         let marks = Marks::decode(&state.marks).map_err(|error| unfit(&error))?;
@@ -149,6 +153,7 @@ impl HotStandby {
             followed: Some(marks.parameters),
         };
         Ok(HotStandby {
+            sampler_socket,
             launched: RefCell::new(launch.start()?),
             writers_cache: Cell::new(writers_cache),
             parameters: marks.parameters,
@@ -279,7 +284,8 @@ impl Standby for HotStandby {
 
     fn has_sessions(&self) -> bool {
         let count = self.launched.borrow().postmaster.children_count();
-        FIRST_LOGINS < self.began.elapsed() && count.is_none_or(|count| OWN_PROCESSES_COUNT < count)
+        let own_count = OWN_PROCESSES_COUNT + usize::from(self.sampler_socket.exists());
+        FIRST_LOGINS < self.began.elapsed() && count.is_none_or(|count| own_count < count)
     }
 
     fn reload(&self) -> Result<(), Ended> {

@@ -10,6 +10,7 @@
 //! | `session` | authentication, the handover from the proxy, connection pooling and the commit guard |
 //! | `replica` | WAL replay on a reader, and promotion |
 //! | `sql` | SQL functions, and statements that are changed or refused |
+//! | `load` | the samples and query counts of Performance Insights |
 //! | `configuration` | settings |
 //! | `memory`, `server` | shared memory, and access to PostgreSQL's internals |
 //!
@@ -20,6 +21,7 @@
 
 mod configuration;
 mod hooks;
+mod load;
 mod memory;
 mod replica;
 mod server;
@@ -84,6 +86,7 @@ pub extern "C-unwind" fn _PG_init() {
     tablespaces::install();
     subscriptions::install();
     initial_privileges::install();
+    load::worker::install();
     if promotion::is_reader() {
         replay::install();
         promotion::install();

@@ -13,4 +13,5 @@ pub mod process;
 pub mod self_check;
 pub mod shared_catalogs;
 pub mod timeouts;
+pub mod wait_events;
 pub mod wait_set;

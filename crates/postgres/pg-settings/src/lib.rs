@@ -108,6 +108,7 @@ pub const LIBRARY_SETTINGS: &[&str] = &[
     "compare",
     "readahead_blocks",
     "warm_start",
+    "insights",
     "poolable_libraries",
 ];
 

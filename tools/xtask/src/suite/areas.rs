@@ -29,7 +29,7 @@ const AREAS: &[Area] = &[
     Area::new("pooling", "proxy"),
     Area::new(
         "postgresql",
-        "compute-postgresql page-cache pg-datadir pg-extension replication-protocol suites",
+        "compute-postgresql load-sample page-cache pg-datadir pg-extension replication-protocol suites",
     ),
     Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-wal recorded"),

@@ -27,6 +27,7 @@ static mut RELATION_SIZES: c_int = 0;
 static mut READAHEAD_BLOCKS: c_int = 0;
 static mut INSTANCE_PID: c_int = 0;
 static mut WARM_START: bool = true;
+static mut INSIGHTS: bool = true;
 static mut COMPARE: bool = false;
 
 /// Tells PostgreSQL about the settings, and takes over what the command line says.
@@ -136,6 +137,12 @@ pub fn define() {
         c"borealis.warm_start",
         c"Whether a new server automatically loads pages from the page cache into shared buffers.",
         &raw mut WARM_START,
+        true,
+    );
+    switch(
+        c"borealis.insights",
+        c"Whether sessions are sampled and queries are counted for Performance Insights.",
+        &raw mut INSIGHTS,
         true,
     );
     switch(
@@ -340,6 +347,12 @@ pub fn instance_pid() -> Option<libc::pid_t> {
 pub fn warm_start() -> bool {
     // SAFETY: see `broker_socket`.
     unsafe { WARM_START }
+}
+
+/// Whether sessions are sampled and queries are counted.
+pub fn insights() -> bool {
+    // SAFETY: see `broker_socket`.
+    unsafe { INSIGHTS }
 }
 
 /// Whether to keep the files of the cluster too, and compare.

@@ -4,7 +4,8 @@ use std::ffi::c_int;
 
 use pgrx::{pg_guard, pg_sys};
 
-use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK};
+use crate::load::accounting;
+use crate::session::client_socket::{AuthenticationHook, CLIENT_AUTHENTICATION_HOOK, Port};
 use crate::session::{builtin_hba, handover, pooling, send_guard, shipper_login};
 use crate::sql::physical_backups;
 
@@ -36,6 +37,8 @@ unsafe extern "C-unwind" fn dispatch(port: *mut pg_sys::Port, status: c_int) {
             handover::refuse_foreign_trust();
             shipper_login::admit(port.cast());
             physical_backups::refuse_foreign_replication();
+            let login = port.cast::<Port>();
+            accounting::note_login((*login).user_name, (*login).database_name);
         }
         send_guard::begin();
         if is_authenticated && handover::is_enabled() {

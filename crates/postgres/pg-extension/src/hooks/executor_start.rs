@@ -5,6 +5,7 @@ use std::ffi::c_int;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, QueryDesc};
 
+use crate::load::accounting;
 use crate::session::{drain, pooling, read_lease};
 
 static mut PREVIOUS: pg_sys::ExecutorStart_hook_type = None;
@@ -29,6 +30,7 @@ unsafe extern "C-unwind" fn dispatch(query: *mut QueryDesc, flags: c_int) {
     unsafe {
         guarded(|| {
             pooling::before_execution();
+            accounting::note_execution((*query).sourceText);
             drain::hold_if_late();
             read_lease::wait();
         });

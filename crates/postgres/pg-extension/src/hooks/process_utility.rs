@@ -5,6 +5,7 @@ use std::ffi::c_char;
 use pgrx::pg_sys::panic::pgrx_extern_c_guard as guarded;
 use pgrx::pg_sys::{self, PlannedStmt};
 
+use crate::load::accounting;
 use crate::session::pooling;
 use crate::sql::utility_statements;
 
@@ -49,6 +50,7 @@ unsafe extern "C-unwind" fn dispatch(
     // SAFETY: the arguments are PostgreSQL's own, and `PREVIOUS` was set in `install`.
     unsafe {
         let is_at_top = context == pg_sys::ProcessUtilityContext::PROCESS_UTILITY_TOPLEVEL;
+        guarded(|| accounting::note_execution(query));
         let pooled = guarded(|| pooling::Utility::begin(planned, query, is_at_top));
         let prepared = guarded(|| utility_statements::prepare(planned, read_only, context));
         PREVIOUS.unwrap_or(standard_ProcessUtility)(

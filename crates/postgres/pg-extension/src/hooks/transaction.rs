@@ -7,6 +7,7 @@ use std::ffi::c_void;
 use pgrx::pg_guard;
 use pgrx::pg_sys::{self, XactEvent};
 
+use crate::load::accounting;
 use crate::session::{commit_guard, pooling};
 use crate::sql::subscriptions;
 use crate::storage::{databases, file_numbers, free_space, logged_later};
@@ -27,4 +28,5 @@ unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_v
     databases::on_transaction_event(event);
     commit_guard::on_transaction_event(event);
     file_numbers::on_transaction_event(event);
+    accounting::on_transaction_event(event);
 }

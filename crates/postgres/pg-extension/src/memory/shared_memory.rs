@@ -10,6 +10,7 @@ use std::mem::MaybeUninit;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64};
 
+use load_sample::{QueryTable, SharedText};
 use pgrx::pg_sys;
 use units::{ForkKey, PageKey};
 
@@ -40,6 +41,8 @@ struct Shared {
     cache_adopted_at: *mut AtomicU64,
     held_since: *mut AtomicI64,
     direct_clients: *mut AtomicU32,
+    queries: *mut QueryTable,
+    logins: *mut [Login],
     sizes: Vec<SizesMemory>,
     overlay: Vec<OverlayMemory>,
     locks: *mut pg_sys::LWLockPadded,
@@ -50,6 +53,12 @@ struct Shared {
 unsafe impl Send for Shared {}
 // SAFETY: as above.
 unsafe impl Sync for Shared {}
+
+/// The names with which a backend's client has logged in.
+pub struct Login {
+    pub user: SharedText<{ pg_sys::NAMEDATALEN as usize }>,
+    pub database: SharedText<{ pg_sys::NAMEDATALEN as usize }>,
+}
 
 struct SizesMemory {
     header: *mut TableHeader,
@@ -125,6 +134,9 @@ fn lay_out(arena: &mut Arena, locks: *mut pg_sys::LWLockPadded) -> Shared {
         cache_adopted_at: arena.take(1),
         held_since: arena.take(1),
         direct_clients: arena.take(1),
+        queries: arena.take(1),
+        // SAFETY: a plain variable that is fixed when the server starts.
+        logins: arena.zeros(unsafe { pg_sys::MaxConnections } as usize),
         sizes: (0..SIZES_PARTITIONS)
             .map(|_| SizesMemory {
                 header: arena.one(SizesTable::HEADER),
@@ -208,6 +220,18 @@ pub fn exists() -> bool {
 pub fn counters() -> &'static Counters {
     // SAFETY: laid out by `create`, lives as long as the process, and consists of atomics only.
     unsafe { &*shared().counters }
+}
+
+/// The work of the queries since the previous load sample.
+pub fn queries() -> &'static QueryTable {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().queries }
+}
+
+/// The logins of the client backends, by the number of their `PGPROC`.
+pub fn logins() -> &'static [Login] {
+    // SAFETY: as in `counters`.
+    unsafe { &*shared().logins }
 }
 
 /// The last-written LSNs.

@@ -14,6 +14,7 @@ use pgrx::pg_sys;
 use wire_format::feed::Drain;
 
 use crate::memory::shared_memory;
+use crate::server::wait_events::SWITCHOVER;
 use crate::server::{log_position, process};
 use crate::session::client_places::{self, Client};
 
@@ -21,8 +22,6 @@ use crate::session::client_places::{self, Client};
 const HOLD_US: i64 = 2_000_000;
 /// How long answers wait for durable WAL. On a busy host, the writer may be fenced well after new transactions have resumed.
 const DURABLE_ANSWERS_US: i64 = 10_000_000;
-/// What new transactions wait for; `pg_stat_activity` calls it `Extension`.
-const HELD: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB0;
 /// `WAIT_EVENT_CLIENT_READ`.
 const IDLE: u32 = pg_sys::PG_WAIT_CLIENT;
 const PAUSE: Duration = Duration::from_micros(500);
@@ -75,7 +74,7 @@ fn hold(since: i64, take_interrupts: impl Fn()) {
     unsafe {
         while is_holding(since) {
             let events = pg_sys::WL_LATCH_SET | pg_sys::WL_TIMEOUT | pg_sys::WL_EXIT_ON_PM_DEATH;
-            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, HELD);
+            pg_sys::WaitLatch(pg_sys::MyLatch, events as c_int, HELD_PAUSE_MS, SWITCHOVER);
             pg_sys::ResetLatch(pg_sys::MyLatch);
             take_interrupts();
         }
@@ -127,7 +126,7 @@ pub fn take(step: Drain) {
     }
     let is_busy = |(now, before): (Option<Client>, &Option<Client>)| match (step, now, before) {
         (Drain::Finish, Some(now), Some(before)) => now.transaction != 0 && now.transaction == before.transaction,
-        (Drain::Hold, Some(now), _) => now.waits_for != HELD && (now.transaction, now.waits_for) != (0, IDLE),
+        (Drain::Hold, Some(now), _) => now.waits_for != SWITCHOVER && (now.transaction, now.waits_for) != (0, IDLE),
         _ => false,
     };
     while client_places::all().zip(&before).any(is_busy) && began.elapsed() < step.limit() {

@@ -11,10 +11,8 @@ use std::sync::OnceLock;
 use lease_deadline::{Deadline, POLL_INTERVAL, VARIABLE};
 use pgrx::pg_sys;
 
+use crate::server::wait_events::READ_LEASE;
 use crate::server::{errors, process};
-
-/// `pg_stat_activity` calls this wait event `Extension`.
-const WAITS_FOR_LEASE: u32 = pg_sys::PG_WAIT_EXTENSION | 0xB7;
 
 static DEADLINE: OnceLock<&Deadline> = OnceLock::new();
 
@@ -57,7 +55,7 @@ pub fn wait() {
                 pg_sys::MyLatch,
                 events as c_int,
                 POLL_INTERVAL.as_millis() as i64,
-                WAITS_FOR_LEASE,
+                READ_LEASE,
             );
             pg_sys::ResetLatch(pg_sys::MyLatch);
         }

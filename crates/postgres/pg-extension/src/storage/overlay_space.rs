@@ -15,6 +15,7 @@ use units::{Lsn, PageKey};
 use crate::configuration::settings;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
+use crate::server::wait_events::{OVERLAY_SPACE, ShownWait};
 use crate::server::{errors, log_position, process};
 use crate::storage::overlay_partition::Keep;
 use crate::storage::overlay_retention::{Reason, Retention};
@@ -22,8 +23,6 @@ use crate::storage::overlay_retention::{Reason, Retention};
 /// How long the volume may stand still before a writer gives up.
 const STANDSTILL_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(1);
-/// `PG_WAIT_EXTENSION` (wait_event.h): shown in pg_stat_activity while a writer waits here.
-const WAIT_EVENT: u32 = 0x0700_0000;
 
 /// What holds the room of a partition, and the page that has none.
 #[derive(Default)]
@@ -105,7 +104,7 @@ impl WaitForRoom {
             log_position::flush(holders.last);
         }
         count(&shared_memory::counters().writer_waits_for_room);
-        let _shown = ShownWait::begin();
+        let _shown = ShownWait::begin(OVERLAY_SPACE);
         loop {
             let durable = log_position::durable();
             if first <= durable {
@@ -174,22 +173,4 @@ fn refuse(key: &PageKey, holders: &Holders, why: &str) -> ! {
         ),
         "Raise borealis.spill_size_max, or let transactions write less.",
     )
-}
-
-/// Shows in pg_stat_activity that this process waits.
-struct ShownWait;
-
-impl ShownWait {
-    fn begin() -> ShownWait {
-        // SAFETY: points to a word of this process's own (`pgstat_report_wait_start`); others read it at any time.
-        unsafe { pg_sys::my_wait_event_info.write_volatile(WAIT_EVENT) };
-        ShownWait
-    }
-}
-
-impl Drop for ShownWait {
-    fn drop(&mut self) {
-        // SAFETY: as above.
-        unsafe { pg_sys::my_wait_event_info.write_volatile(0) };
-    }
 }

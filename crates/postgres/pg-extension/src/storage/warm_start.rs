@@ -41,7 +41,7 @@ unsafe extern "C-unwind" {
     /// The relation that has a file (relfilenodemap.h).
     fn RelidByRelfilenode(tablespace: Oid, file: Oid) -> Oid;
     /// Notes that this process is to end (interrupt.h).
-    fn SignalHandlerForShutdownRequest(signal: c_int);
+    pub fn SignalHandlerForShutdownRequest(signal: c_int);
 }
 
 /// Starts the first worker, if there is anything for it to do and a place is free; in any process of a new server.

@@ -10,8 +10,10 @@ use units::{ForkKey, Lsn, PageKey, RelationKey, fork};
 
 use super::relation_key;
 use crate::configuration::settings;
+use crate::load::accounting;
 use crate::memory::counters::count;
 use crate::memory::shared_memory;
+use crate::server::wait_events::{STORAGE_READ, ShownWait};
 use crate::server::{errors, log_position, process};
 use crate::storage::broker_client::Soon;
 use crate::storage::overlay_partition::Keep;
@@ -137,11 +139,15 @@ pub(crate) fn read_from_volume(relation: SMgrRelation, key: &PageKey, page: &mut
         },
         has_room: cache::pages_max() != (0, 0),
     };
+    let (waiting, mut pages_count) = (ShownWait::begin(STORAGE_READ), 1);
     let given = broker_client::read_page(*key, needed, soon, page, |key, page, complete| {
         page::clear_spent_prune_hint(page);
         cache::keep_ahead(key, page, complete);
         count(&shared_memory::counters().pages_read_from_volume);
+        pages_count += 1;
     });
+    drop(waiting);
+    accounting::note_reads(pages_count);
     READAHEAD.with_borrow_mut(|readahead| readahead.given(*key, given));
     page::clear_spent_prune_hint(page);
     cache::keep_read(*key, page, needed);

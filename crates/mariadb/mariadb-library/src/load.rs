@@ -1,0 +1,141 @@
+//! Answers requests for a sample, from the process list and the status variables.
+//!
+//! Its SQL runs in a local session, which has no account or connection slot and is not in the process list.
+
+use std::io;
+use std::os::unix::net::UnixListener;
+use std::time::{Duration, Instant};
+
+use load_sample::{CPU, Counters, Dialect, STORAGE_READ, Sample, Session, normalize};
+
+use crate::accounting::{QUERIES, READING};
+use crate::calls;
+use crate::instance::locked;
+use crate::maintenance::{self, RETRY_PAUSE, Row};
+use crate::symbols::find;
+
+const SETTINGS: &str = "SET sql_log_off = 1, slow_query_log = 0, sql_select_limit = 100000, max_statement_time = 0, \
+                        sql_big_selects = 1, NAMES utf8mb4";
+/// Unlike `information_schema.processlist`, this statement creates no temporary table on disk.
+const PROCESSES: &str = "SHOW FULL PROCESSLIST";
+const STATUS: &str = "SHOW GLOBAL STATUS";
+const LOCK_WAITS: &str = "SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'";
+/// For how long the counters of a server that runs no statements are reused.
+const IDLE_REFRESH: Duration = Duration::from_secs(10);
+
+/// The counters at a time when no session was active.
+struct Idle {
+    since: Instant,
+    query_id: i64,
+    counters: Counters,
+}
+
+/// Answers each connection with a sample. It needs a thread that is not MariaDB's.
+pub(crate) fn serve(listener: &UnixListener) {
+    let (mut idle, mut is_failing) = (None, false);
+    for stream in listener.incoming() {
+        let failure = stream.and_then(|stream| sample(&mut idle)?.send(stream)).err();
+        if let Some(error) = &failure {
+            if !is_failing && maintenance::is_open() {
+                calls::complain(format_args!("a load sample was not delivered: {error}"));
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+        is_failing = failure.is_some();
+    }
+}
+
+fn sample(idle: &mut Option<Idle>) -> io::Result<Sample> {
+    // SAFETY: the symbol is an atomic 64-bit counter in mysqld.h, which each command and each local statement increments.
+    let query_id = unsafe { find::<i64>(c"global_query_id").read_volatile() };
+    idle.take_if(|idle| idle.query_id != query_id || IDLE_REFRESH <= idle.since.elapsed());
+    if let Some(Idle {
+        since, mut counters, ..
+    }) = *idle
+    {
+        counters.uptime_seconds += since.elapsed().as_secs();
+        return Ok(Sample::new(Vec::new(), QUERIES.drain(), counters));
+    }
+    let reading = locked(&READING).clone();
+    let statements = [SETTINGS, PROCESSES, STATUS].map(str::as_bytes);
+    let rows = maintenance::rows(statements)?;
+    let mut blocked = Vec::new();
+    if Some(0) < status(&rows, "Innodb_row_lock_current_waits") {
+        blocked = maintenance::rows([SETTINGS, LOCK_WAITS].map(str::as_bytes))?.concat();
+    }
+    let sessions = Vec::from_iter(rows.iter().filter_map(|row| session(row, &reading, &blocked)));
+    let counters = counters(&rows);
+    *idle = sessions.is_empty().then(|| Idle {
+        since: Instant::now(),
+        query_id: query_id + statements.len() as i64,
+        counters,
+    });
+    Ok(Sample::new(sessions, QUERIES.drain(), counters))
+}
+
+/// The session in a row of the process list, if it is active.
+fn session(row: &Row, reading: &[u64], blocked: &[String]) -> Option<Session> {
+    let [id, user, host, database, _command, _time, state, statement, ..] = row.as_slice() else {
+        return None;
+    };
+    if statement == "NULL" {
+        return None;
+    }
+    let wait = match state.as_str() {
+        _ if reading.contains(&id.parse().ok()?) => STORAGE_READ.to_owned(),
+        _ if blocked.contains(id) => "Lock:Row".to_owned(),
+        "Commit" => "IO:XactSync".to_owned(),
+        "User sleep" => "Timeout:Sleep".to_owned(),
+        "Writing to net" => "Client:ClientWrite".to_owned(),
+        "Reading from net" => "Client:ClientRead".to_owned(),
+        state if state.ends_with(" lock") => format!("Lock:{}", state.trim_start_matches("Waiting for ")),
+        state if state.starts_with("Waiting ") => format!("IPC:{state}"),
+        _ => CPU.to_owned(),
+    };
+    Some(Session {
+        wait,
+        query: normalize(statement.as_bytes(), Dialect::Mariadb),
+        user: user.clone(),
+        host: host
+            .rsplit_once(':')
+            .map_or(host.as_str(), |(address, _port)| address)
+            .to_owned(),
+        database: if database == "NULL" {
+            String::new()
+        } else {
+            database.clone()
+        },
+        application: String::new(),
+    })
+}
+
+fn status(rows: &[Row], name: &str) -> Option<u64> {
+    rows.iter().find_map(|row| match row.as_slice() {
+        [own, value] if own == name => value.parse().ok(),
+        _ => None,
+    })
+}
+
+fn counters(rows: &[Row]) -> Counters {
+    let value = |name| status(rows, name).unwrap_or(0);
+    let buffer_misses = value("Innodb_buffer_pool_reads");
+    Counters {
+        connections: value("Threads_connected"),
+        uptime_seconds: value("Uptime"),
+        queries: value("Questions"),
+        commits: value("Handler_commit"),
+        rollbacks: value("Handler_rollback"),
+        deadlocks: value("Innodb_deadlocks"),
+        buffer_hits: value("Innodb_buffer_pool_read_requests").saturating_sub(buffer_misses),
+        buffer_misses,
+        history_list_length: status(rows, "Innodb_history_list_length"),
+        login_failures: status(rows, "Aborted_connects"),
+        aborted_clients: status(rows, "Aborted_clients"),
+        selects: status(rows, "Com_select"),
+        inserts: Some(value("Com_insert") + value("Com_insert_select")),
+        updates: Some(value("Com_update") + value("Com_update_multi")),
+        deletes: Some(value("Com_delete") + value("Com_delete_multi")),
+        row_lock_ms: status(rows, "Innodb_row_lock_time"),
+        ..Counters::default()
+    }
+}

@@ -1,0 +1,146 @@
+//! Charges calls, storage reads and WAL to the statement that the client has sent.
+//!
+//! Functions, triggers and parallel workers count towards that statement, because they leave `debug_query_string` as it is. Nothing
+//! here raises an error.
+
+use std::cell::RefCell;
+use std::ffi::c_char;
+use std::mem::ManuallyDrop;
+
+use load_sample::{Dialect, QueryCounts, STATEMENT_BYTES_MAX, Statement};
+use pgrx::pg_sys::{self, BackendType, TimestampTz, XactEvent};
+
+use crate::configuration::settings;
+use crate::memory::shared_memory;
+use crate::server::{c_string, process};
+
+// Declared without the binding's error guard.
+unsafe extern "C" {
+    fn GetCurrentStatementStartTimestamp() -> TimestampTz;
+}
+
+struct Account {
+    statement: Statement,
+    /// When the client's latest message arrived, which identifies the message.
+    message_at: TimestampTz,
+    is_call_counted: bool,
+    /// The WAL of this process that has been charged.
+    wal_bytes: u64,
+}
+
+thread_local! {
+    // It has no destructor, because a transaction may end while the process exits.
+    static ACCOUNT: RefCell<ManuallyDrop<Account>> = const {
+        RefCell::new(ManuallyDrop::new(Account {
+            statement: Statement::none(Dialect::Postgresql),
+            message_at: 0,
+            is_call_counted: false,
+            wal_bytes: 0,
+        }))
+    };
+}
+
+/// Publishes the names of this backend's user and database, because the sampler reads no catalogs.
+///
+/// # Safety
+/// Both must be C strings, and the process must have its `PGPROC`.
+pub unsafe fn note_login(user: *const c_char, database: *const c_char) {
+    // SAFETY: see above.
+    unsafe {
+        if let Some(login) = shared_memory::logins().get((*pg_sys::MyProc).pgprocno as usize) {
+            login.user.set(c_string::prefix(user, pg_sys::NAMEDATALEN as usize));
+            login
+                .database
+                .set(c_string::prefix(database, pg_sys::NAMEDATALEN as usize));
+        }
+    }
+}
+
+/// Counts a call, unless the statement that begins is a nested one.
+///
+/// # Safety
+/// `source` must be null or a C string.
+pub unsafe fn note_execution(source: *const c_char) {
+    if !is_client() {
+        return;
+    }
+    with_account(|account| {
+        // SAFETY: see above.
+        if !account.is_call_counted && unsafe { c_string::prefix(source, STATEMENT_BYTES_MAX) } == client_statement() {
+            account.is_call_counted = true;
+            account.charge(QueryCounts {
+                calls: 1,
+                ..QueryCounts::ZERO
+            });
+        }
+    });
+}
+
+/// Counts pages that came from storage nodes.
+pub fn note_reads(reads: u64) {
+    with_account(|account| {
+        account.charge(QueryCounts {
+            reads,
+            ..QueryCounts::ZERO
+        })
+    });
+}
+
+/// Charges the WAL of a transaction's last statement, with its commit record.
+pub fn on_transaction_event(event: XactEvent::Type) {
+    if matches!(
+        event,
+        XactEvent::XACT_EVENT_COMMIT | XactEvent::XACT_EVENT_ABORT | XactEvent::XACT_EVENT_PREPARE
+    ) {
+        ACCOUNT.with_borrow_mut(|account| account.charge_wal());
+    }
+}
+
+fn is_client() -> bool {
+    process::backend_type() == BackendType::B_BACKEND
+}
+
+/// The result is valid until the caller returns to PostgreSQL.
+fn client_statement<'a>() -> &'a [u8] {
+    // SAFETY: PostgreSQL keeps the variable null or valid, because any log message may print it.
+    unsafe { c_string::prefix(pg_sys::debug_query_string, STATEMENT_BYTES_MAX) }
+}
+
+/// Runs `work` with the account of the current statement. Deferred work at a Sync message belongs to the previous one.
+fn with_account(work: impl FnOnce(&mut Account)) {
+    if !settings::insights() || process::is_walsender() {
+        return;
+    }
+    // SAFETY: the function returns a variable of this process.
+    let message_at = unsafe { GetCurrentStatementStartTimestamp() };
+    ACCOUNT.with_borrow_mut(|account| {
+        if account.message_at != message_at
+            && let text @ [_, ..] = client_statement()
+        {
+            account.charge_wal();
+            account.statement.set(text);
+            account.message_at = message_at;
+            account.is_call_counted = false;
+        }
+        work(account);
+    });
+}
+
+impl Account {
+    fn charge(&mut self, counts: QueryCounts) {
+        shared_memory::queries().charge(&mut self.statement, counts);
+    }
+
+    /// A parallel worker charges none, because PostgreSQL adds its WAL to the leader's.
+    fn charge_wal(&mut self) {
+        // SAFETY: a plain variable of this process.
+        let total = unsafe { pg_sys::pgWalUsage.wal_bytes };
+        let wal_bytes = total.saturating_sub(std::mem::replace(&mut self.wal_bytes, total));
+        if wal_bytes != 0 && is_client() {
+            self.charge(QueryCounts {
+                wal_bytes,
+                ..QueryCounts::ZERO
+            });
+        }
+    }
+}
