@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use api_service::Host;
+use insights::config::{DISCOVERY_PAUSE, MAINTENANCE_PAUSE};
 use monitoring::config::{EVALUATION_PAUSE, EXPIRY_PAUSE};
 
 /// Starts every background thread.
@@ -15,6 +16,7 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
     aws_ec2::start(host)?;
     aws_secrets::start(host)?;
     cluster_config::log_files::serve(&host.home)?;
+    start_insights(host)?;
     aws_data::start(host)
 }
 
@@ -28,4 +30,12 @@ fn start_monitoring(host: &Arc<Host>) -> Result<()> {
         true => evaluator.run(&host.home),
         false => Ok(()),
     })
+}
+
+fn start_insights(host: &Arc<Host>) -> Result<()> {
+    insights::answer_other_hosts(&host.home)?;
+    host.every("load-discovery", DISCOVERY_PAUSE, |host| {
+        host.state::<insights::Samplers>().reconcile(&host.home)
+    })?;
+    host.every("load-history", MAINTENANCE_PAUSE, |host| insights::maintain(&host.home))
 }

@@ -23,7 +23,17 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Monitor",
-        &["status", "metrics", "alarm", "logs", "events", "subscription", "jobs"],
+        &[
+            "status",
+            "metrics",
+            "alarm",
+            "logs",
+            "events",
+            "subscription",
+            "jobs",
+            "insights",
+            "cost",
+        ],
     ),
     (
         "Instances and storage",

@@ -169,6 +169,10 @@ enum Command {
         #[command(subcommand)]
         what: Option<command::alarm::AlarmCommand>,
     },
+    /// Show the database load by query, wait event, user or host.
+    Insights(command::insights::InsightsArguments),
+    /// Compare the cost of Aurora Standard and I/O-Optimized for the metered usage.
+    Cost(command::cost::CostArguments),
     /// Show the event log: changes, jobs and failovers.
     Events(command::events::EventsArguments),
     /// Send events to a URL: add, list or remove event subscriptions.
@@ -307,6 +311,8 @@ fn run(arguments: Arguments, backend: &dyn Backend) -> Result<ExitCode> {
         Command::Clone(arguments) => command::clone::run(&session, arguments),
         Command::Metrics(arguments) => command::metrics::run(&session, arguments),
         Command::Alarm { what } => command::alarm::run(&session, what),
+        Command::Insights(arguments) => command::insights::run(&session, arguments),
+        Command::Cost(arguments) => command::cost::run(&session, arguments),
         Command::Events(arguments) => command::events::run(&session, arguments),
         Command::Subscription { what } => command::subscription::run(&session, what),
         Command::Jobs => command::events::jobs(&session),

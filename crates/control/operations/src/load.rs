@@ -1,11 +1,51 @@
 //! Operations on database load and its cost.
 
 use anyhow::Result;
-use control_api::insights::InsightRequest;
+use cluster_config::layout::Cluster;
+use control_api::insights::{CostReport, GetCost, GetLoad, GetQueryText, InsightRequest, Load};
 use serde_json::Value;
 
-use crate::context::Context;
+use crate::context::{Context, Query};
 
-pub(crate) fn dispatch(_context: &Context<'_>, request: InsightRequest) -> Result<Value> {
-    match request {}
+pub(crate) fn dispatch(context: &Context<'_>, request: InsightRequest) -> Result<Value> {
+    match request {
+        InsightRequest::GetLoad(request) => context.query(*request),
+        InsightRequest::GetQueryText(request) => context.query(*request),
+        InsightRequest::GetCost(request) => context.query(*request),
+    }
+}
+
+impl Query for GetLoad {
+    fn run(self, context: &Context<'_>) -> Result<Load> {
+        let load = insights::load(&context.layout()?, self)?;
+        warn_of_missing(context, &load.missing_hosts);
+        Ok(load)
+    }
+}
+
+impl Query for GetQueryText {
+    fn run(self, context: &Context<'_>) -> Result<Option<String>> {
+        insights::query_text(&context.layout()?, &self.id)
+    }
+}
+
+impl Query for GetCost {
+    fn run(self, context: &Context<'_>) -> Result<CostReport> {
+        let mut clusters = match context.cluster.map(|name| context.named(name)).transpose()? {
+            Some(layout) => vec![(layout.clone(), Cluster::load(&layout)?)],
+            None => context.home.clusters()?,
+        };
+        clusters.retain(|(_, cluster)| cluster.exists());
+        let report = insights::cost(context.home, &clusters, &self)?;
+        warn_of_missing(context, &report.missing_hosts);
+        Ok(report)
+    }
+}
+
+fn warn_of_missing(context: &Context<'_>, hosts: &[String]) {
+    for host in hosts {
+        context.warn(format!(
+            "{host} did not answer, so its instances are missing from the result"
+        ));
+    }
 }

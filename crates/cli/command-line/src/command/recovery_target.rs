@@ -96,6 +96,14 @@ fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<ParsedTarget, String
     Ok(ParsedTarget::Time { at, is_twice })
 }
 
+/// A time or an age, for an option that takes no LSN.
+pub fn time(text: &str) -> Result<control_api::time::Time, String> {
+    match parse(text)?.resolve() {
+        RecoveryTarget::Time(time) => Ok(time),
+        RecoveryTarget::Lsn(_) => Err("a time or an age, not an LSN".to_owned()),
+    }
+}
+
 impl ParsedTarget {
     /// The target. If the local clock showed that time twice, a note says which one is used.
     pub fn resolve(&self) -> RecoveryTarget {

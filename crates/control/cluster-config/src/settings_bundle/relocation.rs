@@ -13,7 +13,7 @@ use super::{Bundle, Purpose, Relocated, name_in};
 /// The folder for copies of files that cannot go back to their own place.
 const EXTERNAL: &str = "external";
 /// What Borealis keeps in a cluster's directory. No file of a bundle goes there, except for the engine's roots.
-const RESERVED: [&str; 17] = [
+const RESERVED: [&str; 19] = [
     "backups",
     "bin",
     "cluster.json",
@@ -22,10 +22,12 @@ const RESERVED: [&str; 17] = [
     "control",
     "etcd",
     "hosts.json",
+    "insights",
     "instances",
     "lib",
     "log",
     "metrics",
+    "prices.json",
     "run",
     "running",
     "secrets",
