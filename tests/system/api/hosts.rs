@@ -63,6 +63,13 @@ fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<(
                 Ok(points != 0)
             })?;
         }
+        for host in [&a, &b, &c] {
+            network.wait_for("the query's cost", || {
+                Ok(host
+                    .borealis(&["cost", "--cluster", "shop"])?
+                    .contains("CREATE TABLE t AS SELECT ? AS n"))
+            })?;
+        }
 
         // The first host has been the coordinator since before the others joined.
         a.destroy()?;
