@@ -17,6 +17,7 @@ mod error;
 pub mod hosts;
 pub mod insights;
 pub mod instances;
+mod masking;
 pub mod membership;
 pub mod monitoring;
 mod notice;
@@ -29,6 +30,7 @@ pub mod time;
 mod word;
 
 pub use error::{Error, ErrorCode};
+pub use masking::mask_passwords;
 pub use notice::{Notice, Observer};
 pub use operation::{Effect, Operation, Plan};
 pub use service::{Call, Request, Service};
