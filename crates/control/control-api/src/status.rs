@@ -13,13 +13,14 @@ use crate::backups::{Backup, Unfetched};
 use crate::clusters::ListedCluster;
 use crate::membership::ListedHost;
 pub use daemons::{Agent, Api, Cache, Control, Instance, Proxy, Role, Scrub, Storage};
-pub use volume::{Quorum, Quorums, SegmentKinds, SegmentMove, Volume};
+pub use volume::{Quorum, Quorums, Segment, SegmentKinds, SegmentMove, Volume};
 
 operations! {
     /// A query for the status of a cluster.
     StatusRequest {
         Query GetStatus -> Status;
         Query GetHealth -> Health;
+        Query GetTopology -> Topology;
     }
 }
 
@@ -30,6 +31,19 @@ pub struct GetStatus;
 /// Collects only the health, without opening a session on any database server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GetHealth;
+
+/// Collects the status and the placement of the segments. It opens no session on any database server, so it suits polling.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GetTopology;
+
+/// Where a cluster's instances and segments are.
+#[derive(Serialize, Deserialize)]
+pub struct Topology {
+    /// The status, without pending restarts and differences between settings files.
+    pub status: Status,
+    /// The segments of the cluster's volume, in the order of their protection groups.
+    pub segments: Vec<Segment>,
+}
 
 /// A cluster and its host. If `main` was removed and no other cluster is named, the parts of the cluster are null or empty.
 #[derive(Default, Debug, Serialize, Deserialize)]

@@ -20,8 +20,8 @@ use compute::status::InstanceStatus;
 use control_api::instances::State;
 use control_api::membership::ListedHost;
 use control_api::status::{
-    Agent, Api, Control, Endpoints, GetHealth, GetStatus, Health, Proxy, Quorum, Quorums, Role, SegmentKinds,
-    SegmentMove, Status, StatusRequest, Volume,
+    Agent, Api, Control, Endpoints, GetHealth, GetStatus, GetTopology, Health, Proxy, Quorum, Quorums, Role,
+    SegmentKinds, SegmentMove, Status, StatusRequest, Topology, Volume,
 };
 use control_api::{Error, ErrorCode};
 use metadata_store::ControlError;
@@ -39,6 +39,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn dispatch(context: &Context<'_>, request: StatusRequest) -> Result<Value> {
     match request {
         StatusRequest::GetStatus(request) => context.query(*request),
+        StatusRequest::GetTopology(request) => context.query(*request),
         StatusRequest::GetHealth(request) => context.query(*request),
     }
 }
@@ -47,7 +48,7 @@ impl Query for GetStatus {
     fn run(self, context: &Context<'_>) -> Result<Status> {
         let survey = survey(context)?;
         block_on(async {
-            let mut status = collect(&survey).await?;
+            let mut status = collect(&survey).await?.status;
             // Without a quorum, a new session might wait for its pages.
             if status
                 .volume
@@ -74,7 +75,13 @@ impl Query for GetStatus {
 
 impl Query for GetHealth {
     fn run(self, context: &Context<'_>) -> Result<Health> {
-        Ok(block_on(collect(&survey(context)?))?.health)
+        Ok(block_on(collect(&survey(context)?))?.status.health)
+    }
+}
+
+impl Query for GetTopology {
+    fn run(self, context: &Context<'_>) -> Result<Topology> {
+        block_on(collect(&survey(context)?))
     }
 }
 
@@ -114,7 +121,7 @@ fn survey(context: &Context<'_>) -> Result<Survey> {
     })
 }
 
-async fn collect(survey: &Survey) -> Result<Status> {
+async fn collect(survey: &Survey) -> Result<Topology> {
     let (layout, cluster) = (&survey.layout, survey.cluster.as_ref());
     let (instances, answer, hosts, clusters) = tokio::join!(
         instances::collect(survey),
@@ -137,7 +144,7 @@ async fn collect(survey: &Survey) -> Result<Status> {
         }
     }
     let has_proxy = survey.hosts.iter().all(Hosts::runs_proxies);
-    let status = Status {
+    let mut status = Status {
         health: Health::default(),
         fault_tolerance: nodes
             .tolerance
@@ -164,9 +171,10 @@ async fn collect(survey: &Survey) -> Result<Status> {
         backup: cluster.map(|_| crate::backups::describe(layout)).transpose()?.flatten(),
         unfetched: nodes.unfetched,
     };
-    Ok(Status {
-        health: health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped)),
-        ..status
+    status.health = health::assess(&status, cluster.is_some_and(|cluster| cluster.is_stopped));
+    Ok(Topology {
+        status,
+        segments: nodes.segments,
     })
 }
 

@@ -41,6 +41,19 @@ pub struct Volume {
     pub log_bytes_received: Option<u64>,
 }
 
+/// One replica of a protection group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Segment {
+    /// Its protection group.
+    pub group: u32,
+    /// Its storage node.
+    pub node: String,
+    /// It stores only log.
+    pub is_tail: bool,
+    /// It is reachable and intact, and therefore counts towards the quorum.
+    pub is_voting: bool,
+}
+
 /// The kinds of a protection group's six segments.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

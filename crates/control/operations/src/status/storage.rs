@@ -8,7 +8,7 @@ use cluster_config::probe::{self, ProbeError};
 use cluster_config::{hosts, locations};
 use control_api::backups::Unfetched;
 use control_api::instances::State;
-use control_api::status::{Quorum, Quorums, Scrub, Storage};
+use control_api::status::{Quorum, Quorums, Scrub, Segment, Storage};
 use units::{Lsn, SegmentId, SegmentKind};
 use volume::VolumeDescriptor;
 use volume::descriptor::GroupDescriptor;
@@ -23,6 +23,7 @@ const LAG_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) struct Nodes {
     pub storage: Vec<Storage>,
+    pub segments: Vec<Segment>,
     pub quorums: Quorums,
     pub tolerance: Option<Tolerance>,
     pub unfetched: Option<Unfetched>,
@@ -70,9 +71,25 @@ pub(super) async fn collect(
     Ok(Nodes {
         tolerance: descriptor.map(|descriptor| assess(survey, descriptor, &storage, &voting)),
         storage,
+        segments: descriptor.map_or_else(Vec::new, |descriptor| segments(descriptor, &voting)),
         quorums: quorums(descriptor, &voting, missing),
         unfetched,
     })
+}
+
+fn segments(descriptor: &VolumeDescriptor, voting: &BTreeSet<SegmentId>) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    for group in &descriptor.groups {
+        let is_new = |id| group.members.iter().all(|member| member.segment != id);
+        let joining = group.joining.iter().flatten().filter(|member| is_new(member.segment));
+        segments.extend(group.members.iter().chain(joining).map(|member| Segment {
+            group: group.group,
+            node: member.node.clone(),
+            is_tail: member.kind == SegmentKind::Tail,
+            is_voting: voting.contains(&member.segment),
+        }));
+    }
+    segments
 }
 
 fn assess(
