@@ -1,0 +1,74 @@
+// The heading and the tabs of one cluster.
+
+/**
+ * @import { Loaded } from "../route.js"
+ * @import { Cluster } from "../types"
+ */
+
+import { addReader, clone, failOver, startCluster, stopCluster } from "../actions.js";
+import { attempt, query } from "../api.js";
+import { actionButton } from "../dialog.js";
+import { h } from "../dom.js";
+import { ENGINES, label } from "../format.js";
+import { clusterLink } from "../route.js";
+import { badge, empty, heading, muted, notice, orFailure } from "../widgets.js";
+import { alarmsPage } from "./alarms.js";
+import { costPage } from "./cost.js";
+import { eventsPage } from "./events.js";
+import { logsPage } from "./logs.js";
+import { metricsPage } from "./metrics.js";
+import { overviewPage } from "./overview.js";
+import { performancePage } from "./performance.js";
+import { recoveryPage } from "./recovery.js";
+import { settingsPage } from "./settings.js";
+
+/** @type {Record<string, (cluster: Cluster) => Loaded>} */
+const TABS = {
+  overview: overviewPage,
+  performance: performancePage,
+  metrics: metricsPage,
+  recovery: recoveryPage,
+  alarms: alarmsPage,
+  events: eventsPage,
+  logs: logsPage,
+  cost: costPage,
+  settings: settingsPage,
+};
+
+/** @type {(name: string, tab: string) => Loaded} */
+export async function clusterPage(name, tab) {
+  if (!Object.hasOwn(TABS, tab)) return () => empty("There is no such page.");
+  const topology = await query("GetTopology", name);
+  const listed = topology.status.clusters.find((cluster) => cluster.name === name);
+  if (!listed) return () => empty(`There is no cluster ${name}.`);
+  const cluster = { ...listed, ...topology };
+  const content = await attempt(TABS[tab](cluster));
+  const { state, reasons } = cluster.status.health;
+  const links = Object.keys(TABS).map((own) =>
+    h("a", { href: clusterLink(name, own), "aria-current": own === tab && "page" }, label(own)),
+  );
+  return () => [
+    heading([name, badge(state), muted(`${ENGINES[cluster.engine]} · port ${cluster.port}`)], controls(cluster)),
+    h("nav.tabs", { "aria-label": "Cluster" }, links),
+    reasons.length > 0 && notice(state === "unavailable" ? "bad" : "warning", `${label(state)}: ${reasons.join("; ")}.`),
+    h(
+      "div.stack",
+      { key: tab },
+      orFailure(content, (view) => view()),
+    ),
+  ];
+}
+
+/** @param {Cluster} cluster */
+function controls({ name, engine, state, status }) {
+  if (state === "stopped") return actionButton(startCluster(name), { kind: "primary" });
+  const readers = status.instances
+    .filter(({ role, state }) => role === "reader" && state === "available")
+    .map(({ name }) => name);
+  return [
+    engine === "postgresql" && actionButton(addReader(name)),
+    actionButton(failOver(name, readers)),
+    actionButton(clone(name)),
+    actionButton(stopCluster(name), { text: "Stop" }),
+  ];
+}

@@ -1,0 +1,125 @@
+// The parts of the results of crates/control/control-api that the console reads. That crate documents the fields.
+
+export interface Queries {
+  DescribeBacktrackWindow: BacktrackWindow;
+  DescribeCluster: { has_deletion_protection: boolean };
+  GetCost: { currency: string; prices_file: string; clusters: ClusterCost[]; missing_hosts: string[] };
+  GetLoad: Load;
+  GetMetrics: { series: Series[]; missing_hosts: string[] };
+  GetStatus: Status;
+  GetTopology: { status: Status; segments: Segment[] };
+  ListAlarms: Alarm[];
+  ListConfig: ConfigEntry[];
+  ListEvents: ClusterEvent[];
+  ListJobs: { kind: string; cluster: string; state: string; step: string }[];
+  ListSnapshots: Snapshot[];
+  ReadLog: { text: string };
+}
+
+/** What every tab of a cluster's page is given. */
+export type Cluster = ListedCluster & Queries["GetTopology"];
+
+export type Session = { key_name: string; is_read_only: boolean; directory: string; time: string };
+export type Plan = { action: string; consequence: string | null };
+export type ClusterEvent = { time: string; cluster: string; kind: string; message: string };
+export type Snapshot = { name: string; at: string; bytes: number; is_damaged: boolean };
+export type Segment = { group: number; node: string; is_tail: boolean; is_voting: boolean };
+export type Host = { name: string; zone: string; reachable: boolean; draining: boolean };
+export type StorageNode = { name: string; host?: string; zone: string; state: string; stopped_because: string | null };
+export type Series = { unit: string; times: number[]; values: number[] };
+export type ConfigEntry = { key: string; value: any; takes_effect: string };
+export type Cost = { instances: number; storage: number; io: number; total: number; monthly: number };
+export type BacktrackWindow = { range: { since: string } | null; abandoned: { abandoned_at: string; kept_until: string }[] };
+
+export interface ListedCluster {
+  name: string;
+  engine: "postgresql" | "mariadb";
+  state: string;
+  port: number;
+  origin: string | null;
+  tags: Record<string, string>;
+}
+
+export interface Status {
+  health: { state: string; reasons: string[] };
+  fault_tolerance: { summary: string } | null;
+  hosts?: Host[];
+  volume: Volume | null;
+  storage: StorageNode[];
+  instances: Instance[];
+  endpoints: { cluster: string; reader: string | null; custom: Record<string, string> } | null;
+  clusters: ListedCluster[];
+  backup: Backup | null;
+}
+
+export interface Volume {
+  durable_lsn: string | null;
+  size_bytes: number | null;
+  groups: number;
+  quorum: { write: string; hint: string | null };
+  changes: { group: number; leaving: string; joining: string; activity: string }[] | null;
+}
+
+export interface Instance {
+  name: string;
+  host?: string;
+  role: "writer" | "reader" | null;
+  state: string;
+  lag_ms: number | null;
+  failure: string | null;
+  pending_restart: string[] | null;
+}
+
+export interface Backup {
+  url: string;
+  keep_seconds: number;
+  archive: {
+    spans: { from: string; until: string }[];
+    bytes: number;
+    troubles: { task: string; error: string; hint: string }[];
+  } | null;
+}
+
+export interface Load {
+  start: string;
+  end: string;
+  period_seconds: number;
+  load: number;
+  points: number[];
+  groups: LoadGroup[];
+  missing_hosts: string[];
+}
+
+export interface LoadGroup {
+  key: string;
+  load: number;
+  points: number[];
+  partitions: Record<string, number>;
+  query: { text: string; calls: number | null; mean_latency_ms: number | null; storage_reads: number; wal_bytes: number } | null;
+}
+
+export interface Alarm {
+  name: string;
+  cluster: string | null;
+  is_default: boolean;
+  state: string;
+  history: { time: string; reason: string }[];
+  definition: { description: string; is_muted: boolean; condition: Condition };
+}
+
+export interface Condition {
+  query: { metric: string; statistic: string; period_seconds: number };
+  comparison: string;
+  threshold: number;
+  periods: number;
+  breaching_periods: number | null;
+}
+
+export interface ClusterCost {
+  cluster: string;
+  usage: { hours: number; storage_bytes: number; read_ios: number; write_ios: number };
+  standard: Cost;
+  io_optimized: Cost;
+  cheaper: "standard" | "io_optimized";
+  queries: { text: string; read_ios: number; write_ios: number; standard: number; io_optimized: number }[];
+}

@@ -1,0 +1,136 @@
+//! Decides which typed operations a browser may run, and hides the passwords in their results.
+
+use anyhow::Result;
+use control_api::backups::{self, BackupRequest, StoreOptions};
+use control_api::clusters::{self, ClusterRequest};
+use control_api::hosts::{self, HostRequest, Scope};
+use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
+use control_api::{instances, monitoring, status};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// A call as a browser sends it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UncheckedCall {
+    operation: String,
+    cluster: Option<String>,
+    #[serde(default)]
+    input: Value,
+    #[serde(default)]
+    is_dry_run: bool,
+}
+
+/// Declares the function `decode`, which knows only these operations.
+macro_rules! allow {
+    ($($area:ident: $($operation:ident),+;)*) => {
+        fn decode(operation: &str, input: Value) -> Result<Request> {
+            let request = match operation {
+                $($(stringify!($operation) => serde_json::from_value::<$area::$operation>(input).map(Request::of),)+)*
+                _ => fail!(Unsupported, "the console does not offer this operation"; "use the command line"),
+            };
+            Ok(request.map_err(|cause| error!(InvalidArgument, "the input of {operation} is malformed: {cause}"))?)
+        }
+    };
+}
+
+allow! {
+    backups: BackUpToDefaultStore, DisableBackup, ListSnapshots, CreateSnapshot, RemoveSnapshot;
+    clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
+        RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
+    hosts: ListConfig, SetConfig, ReadLog;
+    instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon;
+    monitoring: GetMetrics, ListAlarms, SetAlarm, EnableAlarmActions, RemoveAlarms;
+    status: GetStatus, GetTopology;
+}
+
+impl UncheckedCall {
+    /// Checks the call against the list of operations and the rights of the session's key.
+    pub(crate) fn admit(self, is_read_only: bool) -> Result<Call> {
+        let request = decode(&self.operation, self.input)?;
+        let (operation, effect) = request.describe();
+        // A server's log may quote statements and rows.
+        let is_privileged = effect != Effect::Query || matches!(request, Request::Host(HostRequest::ReadLog(_)));
+        require!(!(is_read_only && is_privileged), PermissionDenied, "a read-only key may not run {operation}";
+            "sign in with an administrator's key");
+        require!(stays_within_cluster(&request), Unsupported,
+            "the console neither opens other backup repositories nor changes the host's settings"; "use the command line");
+        Ok(Call {
+            cluster: self.cluster,
+            idempotency_key: None,
+            is_dry_run: self.is_dry_run,
+            request,
+        })
+    }
+}
+
+/// An access key gives no right to the host's files, credentials and settings, which these requests could name.
+fn stays_within_cluster(request: &Request) -> bool {
+    let is_unset = |store: &StoreOptions| store.given().next().is_none() && store.environment.is_empty();
+    match request {
+        Request::Backup(BackupRequest::ListSnapshots(list)) => list.url.is_none() && is_unset(&list.store),
+        Request::Cluster(ClusterRequest::RestoreCluster(restore)) => {
+            let source = &restore.source;
+            source.url.is_none() && source.link.is_none() && is_unset(&source.store)
+        }
+        Request::Host(HostRequest::SetConfig(set)) => set.setting.key().definition().scope == Scope::Cluster,
+        _ => true,
+    }
+}
+
+/// Masks the password of every URL in an answer.
+pub(crate) fn hide_passwords(answer: &mut Value) {
+    match answer {
+        Value::String(text) if text.contains("://") => *text = mask_passwords(text),
+        Value::Array(items) => items.iter_mut().for_each(hide_passwords),
+        Value::Object(members) => members.values_mut().for_each(hide_passwords),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use control_api::{Error, ErrorCode};
+    use serde_json::json;
+
+    use super::*;
+
+    fn refusal(operation: &str, input: Value, is_read_only: bool) -> Option<ErrorCode> {
+        let call = UncheckedCall {
+            operation: operation.to_owned(),
+            cluster: None,
+            input,
+            is_dry_run: false,
+        };
+        call.admit(is_read_only).err().map(|error| Error::from(error).code)
+    }
+
+    #[test]
+    fn a_read_only_key_runs_only_queries() {
+        assert_eq!(refusal("ListJobs", Value::Null, true), None);
+        assert_eq!(refusal("FailOver", json!({}), false), None);
+        assert_eq!(refusal("FailOver", json!({}), true), Some(ErrorCode::PermissionDenied));
+    }
+
+    #[test]
+    fn no_key_reaches_the_files_secrets_or_settings_of_the_host() {
+        let source = json!({"url": "file:///other", "fetch_first": false, "store": {}});
+        for (operation, input) in [
+            ("GetConnectionString", json!({"endpoint": "cluster"})),
+            ("ListSnapshots", json!({"url": "file:///other", "store": {}})),
+            ("ListSnapshots", json!({"store": {"credentials": "/other"}})),
+            ("ListSnapshots", json!({"store": {"environment": {"HOME": "/other"}}})),
+            (
+                "RestoreCluster",
+                json!({"name": "a", "with_jobs": false, "source": source}),
+            ),
+            ("SetConfig", json!({"setting": {"key": "require-tls", "value": false}})),
+        ] {
+            assert_eq!(
+                refusal(operation, input, false),
+                Some(ErrorCode::Unsupported),
+                "{operation}"
+            );
+        }
+    }
+}

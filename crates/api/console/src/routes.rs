@@ -1,0 +1,176 @@
+//! The HTTP routes under `/console`.
+//!
+//! A JSON route answers `{"result": …}` or `{"error": {"code", "message", "hint"}}`. The status is 401 without a session. Otherwise it
+//! is 200, because a refused operation, such as the dry run of a name that is taken, is an ordinary answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use api_service::Host;
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use cluster_config::access_keys;
+use control_api::time::Time;
+use control_api::{Effect, Error, error};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::assets;
+use crate::calls::{UncheckedCall, hide_passwords};
+use crate::sessions::{self, Secret};
+
+const PROOF_HEADER: &str = "x-borealis-proof";
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+const SECURITY_HEADERS: [(&str, &str); 6] = [
+    ("content-security-policy", POLICY),
+    ("cache-control", "no-store"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+#[derive(Deserialize)]
+struct SignIn {
+    token: String,
+}
+
+/// The routes under `/console`.
+pub fn router(host: &Arc<Host>) -> Router {
+    Router::new()
+        .route("/console", get(async || Redirect::temporary("/console/")))
+        .route("/console/", get(async || file("index.html")))
+        .route("/console/{*path}", get(async |Path(path): Path<String>| file(&path)))
+        .route("/console/api/{route}", post(api))
+        .with_state(Arc::clone(host))
+}
+
+fn file(path: &str) -> Response {
+    match assets::find(path) {
+        Some((media_type, content)) => {
+            (SECURITY_HEADERS, [(header::CONTENT_TYPE, media_type)], content).into_response()
+        }
+        None => not_found(),
+    }
+}
+
+async fn api(State(host): State<Arc<Host>>, Path(route): Path<String>, headers: HeaderMap, body: Bytes) -> Response {
+    // The thread completes a change even if the browser disconnects.
+    let outcome = tokio::task::spawn_blocking(move || match route.as_str() {
+        "sign-in" => sign_in(&host, &headers, parse(&body)?),
+        route => in_session(&host, route, &headers, &body),
+    });
+    let outcome = outcome.await.unwrap_or_else(|panic| Err(panic.into()));
+    outcome.unwrap_or_else(|error| answer(StatusCode::OK, json!({"error": Error::from(error)})))
+}
+
+fn sign_in(host: &Host, headers: &HeaderMap, request: SignIn) -> Result<Response> {
+    let Some(key) = access_keys::redeem(&host.home, &request.token)? else {
+        return Ok(unauthorized("this link has expired, or has been used already"));
+    };
+    let secret = sessions::begin(&host.home.store()?, key.id, Time::now())?;
+    tracing::info!(key = key.name, "console.sign_in");
+    with_cookie(
+        success(json!({"proof": secret.proof})),
+        headers,
+        &secret.cookie,
+        sessions::LIFETIME,
+    )
+}
+
+fn in_session(host: &Host, route: &str, headers: &HeaderMap, body: &[u8]) -> Result<Response> {
+    let Some(secret) = secret_of(headers) else {
+        return Ok(unauthorized("you are not signed in"));
+    };
+    let Some(key) = sessions::key_of(&host.home, &secret)? else {
+        return Ok(unauthorized("your session has ended"));
+    };
+    match route {
+        "session" => {
+            let directory = host.home.directory().to_string_lossy();
+            Ok(success(
+                json!({"key_name": key.name, "is_read_only": key.is_read_only, "directory": directory, "time": Time::now()}),
+            ))
+        }
+        "sign-out" => {
+            sessions::end(&host.home.store()?, &secret)?;
+            with_cookie(success(Value::Null), headers, "", Duration::ZERO)
+        }
+        "call" => {
+            let call = parse::<UncheckedCall>(body)?.admit(key.is_read_only)?;
+            let (operation, effect) = call.request.describe();
+            if effect != Effect::Query && !call.is_dry_run {
+                tracing::info!(key = key.name, operation, cluster = call.cluster, "console.change");
+            }
+            host.call(call).map(success)
+        }
+        _ => Ok(not_found()),
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    serde_json::from_slice(body).map_err(|cause| error!(InvalidArgument, "the request is malformed: {cause}"))
+}
+
+fn secret_of(headers: &HeaderMap) -> Option<Secret> {
+    let prefix = format!("{}=", cookie_name(headers));
+    // Another application on this host may have set a cookie that is not ASCII.
+    let cookies = String::from_utf8_lossy(headers.get(header::COOKIE)?.as_bytes());
+    let cookie = cookies
+        .split(';')
+        .find_map(|cookie| cookie.trim().strip_prefix(&prefix))?;
+    let proof = headers.get(PROOF_HEADER)?.to_str().ok()?;
+    Some(Secret {
+        cookie: cookie.to_owned(),
+        proof: proof.to_owned(),
+    })
+}
+
+/// The name includes the port, so that the consoles of two directories on one host keep their own sessions.
+fn cookie_name(headers: &HeaderMap) -> String {
+    let port_of = |host: &HeaderValue| host.to_str().ok()?.rsplit_once(':')?.1.parse::<u16>().ok();
+    format!(
+        "__Host-borealis-{}",
+        headers.get(header::HOST).and_then(port_of).unwrap_or(443)
+    )
+}
+
+fn with_cookie(mut response: Response, request: &HeaderMap, value: &str, lifetime: Duration) -> Result<Response> {
+    let (name, seconds) = (cookie_name(request), lifetime.as_secs());
+    let cookie = format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; Secure; SameSite=Strict");
+    response.headers_mut().insert(header::SET_COOKIE, cookie.parse()?);
+    Ok(response)
+}
+
+fn success(result: Value) -> Response {
+    answer(StatusCode::OK, Value::from_iter([("result", result)]))
+}
+
+fn unauthorized(message: &str) -> Response {
+    answer(
+        StatusCode::UNAUTHORIZED,
+        json!({"error": error!(PermissionDenied, "{message}")}),
+    )
+}
+
+fn not_found() -> Response {
+    (StatusCode::NOT_FOUND, SECURITY_HEADERS, "Not found.\n").into_response()
+}
+
+fn answer(status: StatusCode, mut body: Value) -> Response {
+    hide_passwords(&mut body);
+    (
+        status,
+        SECURITY_HEADERS,
+        [(header::CONTENT_TYPE, "application/json")],
+        body.to_string(),
+    )
+        .into_response()
+}
