@@ -5,7 +5,7 @@ use control_api::backups::{self, BackupRequest, StoreOptions};
 use control_api::clusters::{self, ClusterRequest};
 use control_api::hosts::{self, HostRequest, Scope};
 use control_api::{Call, Effect, Request, error, fail, mask_passwords, require};
-use control_api::{instances, monitoring, status};
+use control_api::{insights, instances, monitoring, status};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -39,6 +39,7 @@ allow! {
     clusters: DescribeCluster, CreateCluster, CloneCluster, RestoreCluster, StartCluster, StopCluster,
         RemoveCluster, SetDeletionProtection, DescribeBacktrackWindow, Backtrack, ChangeTags, ListJobs, ListEvents;
     hosts: ListConfig, SetConfig, ReadLog;
+    insights: GetLoad, GetCost;
     instances: AddReader, RemoveReader, FailOver, RestartDaemons, StartDaemon;
     monitoring: GetMetrics, ListAlarms, SetAlarm, EnableAlarmActions, RemoveAlarms;
     status: GetStatus, GetTopology;
