@@ -23,7 +23,9 @@ pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
 fn start_monitoring(host: &Arc<Host>) -> Result<()> {
     monitoring::serve(&host.home)?;
     let mut collector = monitoring::Collector::new(host.home.clone())?;
-    host.every("metrics", Duration::ZERO, move |_| collector.sample_next_second())?;
+    host.every("metrics", Duration::ZERO, move |host| {
+        collector.sample_next_second(&host.state())
+    })?;
     host.every("metrics-expiry", EXPIRY_PAUSE, |host| monitoring::expire(&host.home))?;
     let mut evaluator = monitoring::alarms::Evaluator::default();
     host.every("alarms", EVALUATION_PAUSE, move |host| match host.is_coordinator() {

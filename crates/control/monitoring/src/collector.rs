@@ -14,6 +14,7 @@ use cluster_config::layout::{Cluster, InstanceEntry, Layout};
 use cluster_config::scrape::{PendingScrape, Scrape};
 use control_api::monitoring::Metric;
 use control_api::time::Time;
+use insights::Samplers;
 use supervision::Process;
 
 use crate::config::CONCURRENT_SCRAPES_MAX;
@@ -58,7 +59,7 @@ impl Collector {
     }
 
     /// Waits for the next second to begin, and records its samples. An error concerning one file does not keep the others from being written.
-    pub fn sample_next_second(&mut self) -> Result<()> {
+    pub fn sample_next_second(&mut self, samplers: &Samplers) -> Result<()> {
         let elapsed = Duration::new(0, Time::now().0.subsec_nanosecond().unsigned_abs());
         std::thread::sleep(Duration::from_secs(1) - elapsed);
         let (time, hosts, clusters) = (
@@ -88,6 +89,9 @@ impl Collector {
                     cluster.engine.facts().id.page_bytes() as f64,
                     Instant::now(),
                 );
+                if let Some((at, counters)) = samplers.counters(target.layout.name(), &instance.name) {
+                    reading.add_engine(&mut sample, &counters, at);
+                }
                 self.add_surroundings(&mut sample, target, backup);
                 self.readings.insert(instance.identity.id.clone(), reading);
                 outcome = outcome.and(files::record(

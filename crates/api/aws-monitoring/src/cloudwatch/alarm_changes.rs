@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use api_service::errors::Recode;
-use api_service::{Action, Call, Input, refuse};
+use api_service::{Action, Call, Input, refuse, tagging};
 use control_api::ErrorCode;
 use control_api::monitoring::{
     AlarmDefinition, AlarmTargets, Condition, EnableAlarmActions, ListAlarms, MetricQuery, RemoveAlarms, SetAlarm,
@@ -134,11 +134,6 @@ fn texts(input: Input<'_>, name: &str) -> Vec<String> {
 }
 
 fn tags(input: Input<'_>) -> Result<BTreeMap<String, String>> {
-    let pair = |tag: Input<'_>| {
-        Ok((
-            tag.required("Key")?.to_owned(),
-            tag.text("Value").unwrap_or_default().to_owned(),
-        ))
-    };
-    input.list("Tags").into_iter().map(pair).collect()
+    let mut tags = BTreeMap::new();
+    tagging::change(&mut tags, input).map(|()| tags)
 }

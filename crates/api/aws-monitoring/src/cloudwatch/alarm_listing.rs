@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::listing::page_after;
-use api_service::{Access, Action, ApiError, Call, Input, refuse};
+use api_service::{Access, Action, ApiError, Call, Input, refuse, tagging};
 use control_api::monitoring::{Alarm, AlarmDefinition, ListAlarms, RevealAlarms, Transition};
 use serde_json::{Value, json};
 
@@ -108,8 +108,7 @@ fn history(call: &Call<'_>) -> Result<Value> {
 }
 
 fn list_tags(call: &Call<'_>) -> Result<Value> {
-    let tags = tagged_alarm(call)?.tags.into_iter();
-    Ok(json!({"Tags": Vec::from_iter(tags.map(|(key, value)| json!({"Key": key, "Value": value})))}))
+    Ok(json!({"Tags": tagging::list(&tagged_alarm(call)?.tags)}))
 }
 
 /// The alarms of the requested `AlarmTypes`, as the caller may see them.

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 use control_api::monitoring::{GetMetrics, Metric, MetricHistory, MetricQuery, Series, Statistic, Subject, Unit};
-use control_api::time::{RecoveryTarget, Time, of_micros, shown};
-use control_api::{fail, word};
+use control_api::time::{Time, of_micros, shown};
+use control_api::word;
 use serde::de::DeserializeOwned;
 use units::ByteCount;
 
-use super::recovery_target::{self, ParsedTarget};
+use super::recovery_target;
 use super::values;
 use crate::output::table;
 use crate::session::Session;
@@ -32,11 +32,11 @@ pub struct MetricsArguments {
     /// Show every period of this metric [default: a summary of all metrics]
     metric: Option<Metric>,
     /// Begin at this time or age.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    since: ParsedTarget,
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = recovery_target::time, allow_hyphen_values = true)]
+    since: Time,
     /// End at this time or age [default: now]
-    #[arg(long, value_name = "TIME", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    until: Option<ParsedTarget>,
+    #[arg(long, value_name = "TIME", value_parser = recovery_target::time, allow_hyphen_values = true)]
+    until: Option<Time>,
     /// The length of a period [default: 1/30 of the range]
     #[arg(long, value_name = "TIME", value_parser = period)]
     period: Option<u32>,
@@ -75,10 +75,7 @@ impl SampleArguments {
 }
 
 pub fn run(session: &Session, arguments: MetricsArguments) -> Result<ExitCode> {
-    let (start, end) = (
-        time(&arguments.since)?,
-        arguments.until.as_ref().map_or(Ok(Time::now()), time)?,
-    );
+    let (start, end) = (arguments.since, arguments.until.unwrap_or_else(Time::now));
     let period = arguments.period.unwrap_or_else(|| usual_period(start, end));
     let metrics = Metric::ALL
         .iter()
@@ -102,13 +99,6 @@ fn help() -> String {
         .iter()
         .map(|metric| [format!("  {}", metric.name()), metric.description().to_owned()]);
     format!("{}\n{HELP}", table(["Metrics:", ""], rows))
-}
-
-fn time(target: &ParsedTarget) -> Result<Time> {
-    match target.resolve() {
-        RecoveryTarget::Time(time) => Ok(time),
-        RecoveryTarget::Lsn(_) => fail!(InvalidArgument, "--since and --until take a time or an age, not an LSN"),
-    }
 }
 
 /// Only periods of whole minutes reach back further than an hour.

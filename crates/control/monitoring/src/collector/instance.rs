@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 use cluster_config::scrape::Scrape;
-use control_api::monitoring::Metric;
+use control_api::monitoring::{Metric, Unit};
+use insights::{Counters, billable_writes};
 
 use crate::ring::Sample;
 
@@ -55,7 +56,12 @@ impl Reading {
             increase("volume_commit_seconds_count"),
         );
         sample.set(Metric::CommitLatency, latency.map(|seconds| seconds * 1000.0));
-        sample.set(Metric::WriteIOPS, rate(increase("volume_flush_bytes_count")));
+        let (flushes, bytes) = (increase("volume_flush_bytes_count"), increase("volume_flush_bytes_sum"));
+        let writes = flushes
+            .zip(bytes)
+            .map(|(flushes, bytes)| billable_writes(flushes.amount as u64, bytes.amount as u64) as f64);
+        sample.set(Metric::VolumeWriteIOPs, writes);
+        sample.set(Metric::WriteIOPS, rate(flushes));
         sample.set(
             Metric::WriteThroughput,
             rate(increase("instance_log_received_bytes_total")),
@@ -71,6 +77,49 @@ impl Reading {
             sample.set(Metric::UnavailableSegments, Some(unavailable.count() as f64));
             sample.set(Metric::VolumeBytesUsed, scrape.value("volume_size_bytes"));
         }
+    }
+
+    /// Adds what the database server has reported at this time.
+    pub(super) fn add_engine(&mut self, sample: &mut Sample, counters: &Counters, at: Instant) {
+        let number = |count: Option<u64>| count.map(|count| count as f64);
+        for (metric, gauge) in [
+            (Metric::DatabaseConnections, Some(counters.connections)),
+            (Metric::DBLoad, Some(counters.active_sessions)),
+            (Metric::DBLoadCPU, Some(counters.sessions_on_cpu)),
+            (
+                Metric::DBLoadNonCPU,
+                counters.active_sessions.checked_sub(counters.sessions_on_cpu),
+            ),
+            (Metric::BlockedTransactions, Some(counters.blocked_sessions)),
+            (Metric::EngineUptime, Some(counters.uptime_seconds)),
+            (Metric::ActiveTransactions, counters.open_transactions),
+            (Metric::MaximumUsedTransactionIDs, counters.transaction_id_age),
+            (Metric::RollbackSegmentHistoryListLength, counters.history_list_length),
+        ] {
+            sample.set(metric, number(gauge));
+        }
+        for (metric, total) in [
+            (Metric::Queries, Some(counters.queries)),
+            (Metric::CommitThroughput, Some(counters.commits)),
+            (Metric::Deadlocks, Some(counters.deadlocks)),
+            (Metric::SelectThroughput, counters.selects),
+            (Metric::InsertThroughput, counters.inserts),
+            (Metric::UpdateThroughput, counters.updates),
+            (Metric::DeleteThroughput, counters.deletes),
+            (Metric::LoginFailures, counters.login_failures),
+            (Metric::AbortedClients, counters.aborted_clients),
+            (Metric::RowLockTime, counters.row_lock_ms),
+        ] {
+            let increase = self.increase(metric.name(), at, number(total));
+            let is_rate = metric.unit() == Unit::CountPerSecond;
+            sample.set(metric, if is_rate { rate(increase) } else { amount(increase) });
+        }
+        let (hits, misses) = (counters.buffer_hits as f64, counters.buffer_misses as f64);
+        let share = ratio(
+            self.increase("buffer_hits", at, Some(hits)),
+            self.increase("buffer_requests", at, Some(hits + misses)),
+        );
+        sample.set(Metric::BufferCacheHitRatio, share.map(|share| 100.0 * share));
     }
 
     /// `None` for the first reading, for a repeated one, and for a total that a restart has reset.
