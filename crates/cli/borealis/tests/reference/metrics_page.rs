@@ -55,7 +55,23 @@ fn page() -> String {
             writeln!(page, "| `{name}` | {kind} | {labels} | {help} |").expect("a string");
         }
     }
-    page
+    page + &history()
+}
+
+fn history() -> String {
+    let mut chapter =
+        "\n## Metric history\n\n| Metric | Namespace | Scope | Unit | Description |\n|---|---|---|---|---|\n"
+            .to_owned();
+    for metric in control_api::monitoring::Metric::ALL {
+        let (name, namespace, scope) = (metric.name(), metric.namespace(), metric.scope());
+        let (unit, description) = (control_api::word(&metric.unit()), metric.description());
+        writeln!(
+            chapter,
+            "| `{name}` | `{namespace}` | {scope:?} | {unit} | {description} |"
+        )
+        .expect("a string");
+    }
+    chapter
 }
 
 fn path() -> PathBuf {
