@@ -91,3 +91,37 @@ fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<(
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "takes minutes"]
+fn any_host_has_the_metrics_of_all_and_an_alarm_reports_a_lost_one() -> Result<()> {
+    hosts::isolated(|network| {
+        let [a, b, _c] = network.three_hosts(&[])?;
+        let json = |arguments: &[&str]| -> Result<Value> { Ok(serde_json::from_str(&b.borealis(arguments)?)?) };
+        let history = || json(&["--json", "metrics", "WriteQuorum"]);
+        network.wait_for("the samples of the first host", || {
+            Ok(history()?["series"][0]["values"][0].is_number())
+        })?;
+        let script = Client::of(&b)?.0
+            + "curl -sSf --cacert $AWS_CA_BUNDLE -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY $AWS_ENDPOINT_URL/metrics";
+        let scrape = || -> Result<String> {
+            Ok(String::from_utf8(
+                Command::new("sh").args(["-c", &script]).output()?.stdout,
+            )?)
+        };
+        network.wait_for("all daemons of all hosts", || {
+            let text = scrape()?;
+            let is_down = |line: &str| line.starts_with("borealis_") && line.ends_with(" 0");
+            Ok(text.matches("\nprocess_threads{daemon=\"gateway\"").count() == 3 && !text.lines().any(is_down))
+        })?;
+
+        a.destroy()?;
+        network.wait_for("the alarm", || {
+            let alarm = json(&["--json", "alarm", "describe", "host-unreachable"]);
+            Ok(alarm.is_ok_and(|alarm| alarm["state"] == "alarm"))
+        })?;
+        ensure!(history()?["missing_hosts"][0] == "host-1");
+        ensure!(scrape()?.contains("borealis_host_up{daemon_host=\"host-1\"} 0"));
+        Ok(())
+    })
+}
