@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use notifications::matching;
 use serde_json::{Value, json};
 
-use crate::names::Kind;
+use crate::model::names::Kind;
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::read(

@@ -1,46 +1,23 @@
 //! Translates the RDS API to the typed operations.
+//!
+//! `model` is the bottom layer. The features (`backups`, `configuration`, `networking`, `master_user`) build on it, and each implements
+//! `Aspect` for its share of the actions on clusters and instances. `lifecycle` validates those actions and records their tasks, and
+//! `queue` runs the tasks.
+//!
+//! Invariant: what Borealis knows is derived from it for each request, so the command line and the API can change the same cluster.
 
-mod addresses;
-mod aspect;
-mod aspects;
-mod backup_tasks;
 mod backups;
-mod catalog;
-mod certificates;
-mod clusters;
-mod creation;
-mod db_cluster;
-mod descriptions;
-mod endpoints;
-mod engine_versions;
+mod configuration;
 mod events;
-mod health;
-mod instance_classes;
-mod instances;
-mod inventory;
+mod lifecycle;
 mod logs;
 pub mod lookup;
-mod maintenance;
-mod maintenance_window;
 mod master_user;
-mod matching;
-mod names;
-mod network;
-mod options;
-mod parameter_groups;
-mod progress;
-mod records;
-mod restores;
-mod steps;
-mod store;
-mod subnet_groups;
+mod model;
+mod networking;
+mod queue;
 mod subscriptions;
-mod tag_sets;
-mod tags;
-mod tasks;
 mod unsupported;
-mod worker;
-mod zones;
 
 use std::sync::Arc;
 
@@ -53,26 +30,26 @@ pub const ACTIONS: &[&[Action]] = &[
     backups::backtracks::ACTIONS,
     backups::exports::ACTIONS,
     backups::snapshots::ACTIONS,
-    catalog::ACTIONS,
-    certificates::ACTIONS,
-    clusters::ACTIONS,
-    endpoints::ACTIONS,
+    configuration::catalog::ACTIONS,
+    configuration::maintenance::ACTIONS,
+    configuration::parameter_groups::ACTIONS,
     events::ACTIONS,
-    instances::ACTIONS,
+    lifecycle::clusters::ACTIONS,
+    lifecycle::instances::ACTIONS,
+    lifecycle::restores::ACTIONS,
+    lifecycle::tags::ACTIONS,
     logs::ACTIONS,
-    maintenance::ACTIONS,
-    parameter_groups::ACTIONS,
-    restores::ACTIONS,
-    subnet_groups::ACTIONS,
+    networking::certificates::ACTIONS,
+    networking::endpoints::ACTIONS,
+    networking::subnet_groups::ACTIONS,
     subscriptions::ACTIONS,
-    tags::ACTIONS,
     unsupported::ACTIONS,
 ];
 
 /// Starts the background work.
 pub fn start(host: &Arc<Host>) -> Result<()> {
-    maintenance::start(host)?;
+    configuration::maintenance::start(host)?;
     subscriptions::start(host)?;
     backups::upkeep::start(host)?;
-    worker::start(host)
+    queue::worker::start(host)
 }

@@ -4,9 +4,9 @@ use anyhow::Result;
 use api_service::Host;
 use control_api::engine::EngineName;
 
-use crate::db_cluster::DbCluster;
-use crate::inventory::{self, Inventory};
-use crate::records::InstanceRecord;
+use crate::model::db_cluster::DbCluster;
+use crate::model::inventory::{self, Inventory};
+use crate::model::records::InstanceRecord;
 
 /// A DB cluster.
 pub struct FoundCluster {

@@ -7,12 +7,12 @@ use api_service::{Call, Host, Input, refuse};
 use control_api::instances::SetMasterUser;
 use serde_json::{Value, json};
 
-use crate::aspect::{Aspect, Occasion, Step};
-use crate::db_cluster::DbCluster;
-use crate::inventory;
-use crate::names::Kind;
-use crate::records::ClusterRecord;
-use crate::tasks::{Status, Task};
+use crate::model::aspect::{Aspect, Occasion, Step};
+use crate::model::db_cluster::DbCluster;
+use crate::model::inventory;
+use crate::model::names::Kind;
+use crate::model::records::ClusterRecord;
+use crate::model::tasks::{Status, Task};
 
 const PASSWORD_BYTES: RangeInclusive<usize> = 8..=128;
 const COMBINATION: &str = "InvalidParameterCombination";

@@ -14,10 +14,11 @@ use control_api::notifications::{
 use notifications::Sender;
 use serde_json::{Value, json};
 
-use crate::aspect::Aspect;
-use crate::inventory::Inventory;
-use crate::names::Kind;
-use crate::{events, tag_sets};
+use crate::events;
+use crate::model::aspect::Aspect;
+use crate::model::inventory::Inventory;
+use crate::model::names::Kind;
+use crate::model::tag_sets;
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::write(

@@ -14,12 +14,12 @@ use serde_json::{Value, json};
 use super::repository::{self, DAY_SECONDS, Repository};
 use super::tables::{AutomatedBackup, Origin, RETAINED};
 use super::{snapshot_list, snapshot_steps, wakeup};
-use crate::aspect::{Step, extend};
-use crate::backup_tasks::Restore;
-use crate::db_cluster::DbCluster;
-use crate::inventory::Inventory;
-use crate::names::Kind;
-use crate::tasks::Task;
+use crate::model::aspect::{Step, extend};
+use crate::model::backup_tasks::Restore;
+use crate::model::db_cluster::DbCluster;
+use crate::model::inventory::Inventory;
+use crate::model::names::Kind;
+use crate::model::tasks::Task;
 
 pub(crate) const ACTIONS: &[Action] = &[
     Action::read(

@@ -14,11 +14,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use units::Lsn;
 
-use crate::aspect::Step;
-use crate::backup_tasks::BacktrackRecord;
-use crate::db_cluster::DbCluster;
-use crate::inventory;
-use crate::tasks::{Status, Task};
+use crate::model::aspect::Step;
+use crate::model::backup_tasks::BacktrackRecord;
+use crate::model::db_cluster::DbCluster;
+use crate::model::inventory;
+use crate::model::tasks::{Status, Task};
 
 /// The latest backtracks of a cluster that are listed.
 const BACKTRACKS_MAX: usize = 32;

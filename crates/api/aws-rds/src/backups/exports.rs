@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use super::tables::Place;
 use super::{repository, snapshot_list, snapshot_steps, wakeup};
-use crate::inventory::Inventory;
-use crate::names::{self, Kind};
-use crate::store::Table;
+use crate::model::inventory::Inventory;
+use crate::model::names::{self, Kind};
+use crate::model::store::Table;
 
 /// The export tasks that are listed. A new one replaces the oldest that has ended.
 const EXPORTS_MAX: usize = 100;

@@ -9,7 +9,7 @@ use backup_service::protocol::{Request, ask};
 use cluster_config::layout::Layout;
 use control_api::backups::{DescribeStores, ListSnapshots, Report, Snapshot, Span, StoreOptions};
 
-use crate::db_cluster::DbCluster;
+use crate::model::db_cluster::DbCluster;
 
 pub(super) const DAY_SECONDS: u64 = 86_400;
 

@@ -8,8 +8,8 @@ use control_api::instances::SetMasterUser;
 use control_api::time::RecoveryTarget;
 use control_api::{Call, Request};
 
-use crate::aspect::Step;
-use crate::backup_tasks::Restore;
+use crate::model::aspect::Step;
+use crate::model::backup_tasks::Restore;
 
 /// Refuses a state that cannot be restored.
 pub(crate) fn check(host: &Host, name: &str, restore: &Restore) -> Result<()> {

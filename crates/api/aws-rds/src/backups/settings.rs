@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::repository::{self, DAY_SECONDS, Repository};
 use super::{backtracks, snapshot_list, tables};
-use crate::aspect::{Aspect, Occasion, Step, extend};
-use crate::db_cluster::DbCluster;
-use crate::names::{self, Kind};
-use crate::records::InstanceRecord;
-use crate::tasks::Task;
+use crate::model::aspect::{Aspect, Occasion, Step, extend};
+use crate::model::db_cluster::DbCluster;
+use crate::model::names::{self, Kind};
+use crate::model::records::InstanceRecord;
+use crate::model::tasks::Task;
 
 /// Aurora's default.
 pub(super) const RETENTION_DAYS_DEFAULT: u64 = 1;

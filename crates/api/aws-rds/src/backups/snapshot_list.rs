@@ -13,10 +13,10 @@ use control_api::backups::Snapshot;
 
 use super::repository::Repository;
 use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
-use crate::inventory::Inventory;
-use crate::names::Kind;
-use crate::tag_sets;
-use crate::tasks::Task;
+use crate::model::inventory::Inventory;
+use crate::model::names::Kind;
+use crate::model::tag_sets;
+use crate::model::tasks::Task;
 
 /// The most snapshots that the API records, including deleted ones whose space is not free yet.
 const SNAPSHOTS_MAX: usize = 1000;

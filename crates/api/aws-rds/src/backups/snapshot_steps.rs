@@ -14,10 +14,10 @@ use super::repository::Repository;
 use super::settings::{RETENTION_DAYS_DEFAULT, set_retention};
 use super::snapshot_list::already_exists;
 use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
-use crate::aspect::Step;
-use crate::inventory::Inventory;
-use crate::names::Kind;
-use crate::tag_sets;
+use crate::model::aspect::Step;
+use crate::model::inventory::Inventory;
+use crate::model::names::Kind;
+use crate::model::tag_sets;
 
 /// Takes the snapshot. A cluster without a backup gets one first.
 pub(crate) fn create(step: &Step<'_>, identifier: &str, id: &str) -> Result<()> {

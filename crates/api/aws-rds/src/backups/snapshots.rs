@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use super::snapshot_list::{self, Snapshots};
 use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
 use super::{repository, snapshot_steps, wakeup};
-use crate::aspect::extend;
-use crate::inventory;
-use crate::names::{self, Kind};
-use crate::store::transact;
-use crate::tag_sets::{self, TAGS, Tags};
-use crate::tasks::{Status, Task};
+use crate::model::aspect::extend;
+use crate::model::inventory;
+use crate::model::names::{self, Kind};
+use crate::model::store::transact;
+use crate::model::tag_sets::{self, TAGS, Tags};
+use crate::model::tasks::{Status, Task};
 
 const IDENTIFIER: &str = "DBClusterSnapshotIdentifier";
 

@@ -8,9 +8,11 @@ use control_api::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::db_cluster::DbCluster;
-use crate::store::Table;
-use crate::{engine_versions, master_user, names, zones};
+use crate::configuration::engine_versions;
+use crate::master_user;
+use crate::model::db_cluster::DbCluster;
+use crate::model::store::Table;
+use crate::model::{names, zones};
 
 /// The most backups that deleted clusters can leave.
 const RETAINED_BACKUPS_MAX: usize = 1000;

@@ -12,8 +12,8 @@ use api_service::Host;
 use super::exports::{self, EXPORTS, ExportStatus};
 use super::tables::{DISPOSALS, RETAINED, SNAPSHOTS, SnapshotStatus};
 use super::{automated, snapshot_steps, wakeup};
-use crate::inventory::Inventory;
-use crate::tasks::Status;
+use crate::model::inventory::Inventory;
+use crate::model::tasks::Status;
 
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);

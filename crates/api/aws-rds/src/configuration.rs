@@ -1,0 +1,7 @@
+//! Engine versions, instance classes, parameter groups and maintenance.
+
+pub(crate) mod catalog;
+pub(crate) mod engine_versions;
+pub(crate) mod instance_classes;
+pub(crate) mod maintenance;
+pub(crate) mod parameter_groups;

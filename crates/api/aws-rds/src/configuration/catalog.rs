@@ -1,0 +1,173 @@
+//! The actions on engine versions, instance classes and quotas.
+
+use anyhow::Result;
+use api_service::listing::{Filters, page_after};
+use api_service::{Action, Call, Input};
+use cluster_config::layout::CLUSTERS_MAX;
+use compute::config::READERS_MAX;
+use control_api::engine::EngineName;
+use control_api::parameters::{GetEngineVersion, InstanceClass};
+use serde_json::{Value, json};
+
+use crate::configuration::engine_versions::{family, major, resolve};
+use crate::configuration::parameter_groups::group::{CLUSTER, INSTANCE, PARAMETER_GROUPS_MAX};
+use crate::model::inventory::Inventory;
+use crate::model::names::{self, engine_name};
+
+pub(crate) const ACTIONS: &[Action] = &[
+    Action::read(
+        "DescribeDBEngineVersions",
+        describe_versions,
+        "Engine EngineVersion DBParameterGroupFamily Filters DefaultOnly IncludeAll ListSupportedCharacterSets \
+         ListSupportedTimezones MaxRecords Marker",
+    )
+    .differs("It lists one version for each installed engine. MariaDB serves `aurora-mysql`."),
+    Action::read(
+        "DescribeOrderableDBInstanceOptions",
+        describe_options,
+        "Engine EngineVersion DBInstanceClass LicenseModel Vpc MaxRecords Marker",
+    )
+    .differs("A class sizes buffers and caches, up to the host's spare memory. It does not limit CPUs."),
+    Action::read("DescribeAccountAttributes", describe_quotas, "")
+        .differs("It has the quotas of clusters, instances and parameter groups."),
+    Action::read(
+        "DescribeSourceRegions",
+        |_| Ok(json!({"SourceRegions": []})),
+        "RegionName MaxRecords Marker",
+    )
+    .differs("The list is empty, because there is no other region."),
+];
+
+const FILTERS: [&str; 5] = [
+    "engine",
+    "engine-version",
+    "db-parameter-group-family",
+    "engine-mode",
+    "status",
+];
+
+/// The installed release of an engine and the `EngineVersion` that it offers, if it serves the one that is asked for.
+fn offer(call: &Call<'_>, engine: EngineName) -> Result<Option<(String, String)>> {
+    let installed = call.host.run(None, GetEngineVersion { engine })?;
+    let version = installed
+        .as_ref()
+        .and_then(|installed| resolve(engine, installed, call.input.text("EngineVersion")));
+    Ok(installed.zip(version))
+}
+
+fn admits(input: Input<'_>, parameter: &str, value: &str) -> bool {
+    input
+        .text(parameter)
+        .is_none_or(|wanted| wanted.is_empty() || wanted == value)
+}
+
+/// As in RDS, a page of the catalog can be larger than one of resources.
+fn page(input: Input<'_>, member: &str, items: Vec<Value>, key: &str) -> Result<Value> {
+    let count = input.integer_within("MaxRecords", 20, 1000)?.unwrap_or(100);
+    let (items, marker) = page_after(input.text("Marker"), count, items, |item| item[key].to_string())?;
+    Ok(json!({member: items, "Marker": marker}))
+}
+
+fn describe_versions(call: &Call<'_>) -> Result<Value> {
+    let (filters, mut versions) = (Filters::of(call.input, &FILTERS)?, Vec::new());
+    for engine in EngineName::ALL {
+        let (name, family) = (engine_name(engine), family(engine));
+        if !admits(call.input, "Engine", name) || !admits(call.input, "DBParameterGroupFamily", &family) {
+            continue;
+        }
+        let Some((installed, version)) = offer(call, engine)? else {
+            continue;
+        };
+        let values = [name, &version, &family, "provisioned", "available"];
+        if FILTERS
+            .iter()
+            .zip(values)
+            .all(|(filter, value)| filters.admit(filter, &[value]))
+        {
+            versions.push(json!({
+                "Engine": name,
+                "EngineVersion": version,
+                "MajorEngineVersion": major(engine),
+                "DBParameterGroupFamily": family,
+                "DBEngineDescription": format!("Borealis ({})", engine.title()),
+                "DBEngineVersionDescription": format!("Served by {} {installed}", engine.title()),
+                "Status": "available",
+                "SupportedEngineModes": ["provisioned"],
+                "SupportedFeatureNames": [],
+                "ValidUpgradeTarget": [],
+                "ExportableLogTypes": [],
+                "SupportsLogExportsToCloudwatchLogs": false,
+                "SupportsReadReplica": false,
+                "SupportsParallelQuery": false,
+                "SupportsGlobalDatabases": false,
+            }));
+        }
+    }
+    page(call.input, "DBEngineVersions", versions, "Engine")
+}
+
+fn describe_options(call: &Call<'_>) -> Result<Value> {
+    let (input, engine) = (call.input, names::engine(call.input.required("Engine")?)?);
+    let license = match engine {
+        EngineName::Postgresql => "postgresql-license",
+        EngineName::Mariadb => "general-public-license",
+    };
+    let version = offer(call, engine)?.map(|(_, version)| version);
+    let is_offered = version.is_some() && admits(input, "LicenseModel", license) && input.flag("Vpc") != Some(false);
+    let zones = ["a", "b", "c"].map(|zone| json!({"Name": call.host.account.zone(zone)}));
+    let classes = InstanceClass::all().filter(|class| is_offered && admits(input, "DBInstanceClass", &class.name));
+    let options = classes.map(|class| {
+        json!({
+            "Engine": engine_name(engine),
+            "EngineVersion": version,
+            "DBInstanceClass": class.name,
+            "LicenseModel": license,
+            "AvailabilityZones": zones,
+            "StorageType": "aurora",
+            "Vpc": true,
+            "MultiAZCapable": false,
+            "ReadReplicaCapable": false,
+            "SupportedEngineModes": ["provisioned"],
+            "SupportedNetworkTypes": ["IPV4"],
+            "SupportsClusters": true,
+            "SupportsHttpEndpoint": true,
+            "SupportsPerformanceInsights": true,
+            "SupportsEnhancedMonitoring": false,
+            "SupportsGlobalDatabases": false,
+            "SupportsIAMDatabaseAuthentication": false,
+            "SupportsStorageEncryption": false,
+        })
+    });
+    page(
+        input,
+        "OrderableDBInstanceOptions",
+        options.collect(),
+        "DBInstanceClass",
+    )
+}
+
+fn describe_quotas(call: &Call<'_>) -> Result<Value> {
+    let inventory = Inventory::load(call.host)?;
+    // The directory's first cluster does not count towards the limit.
+    let clusters_max = CLUSTERS_MAX + 1;
+    let quotas = [
+        ("DBClusters", inventory.clusters.len(), clusters_max),
+        (
+            "DBInstances",
+            inventory.instances().count(),
+            clusters_max * (READERS_MAX + 1),
+        ),
+        (
+            "DBClusterParameterGroups",
+            CLUSTER.table.list(call.host)?.len(),
+            PARAMETER_GROUPS_MAX,
+        ),
+        (
+            "DBParameterGroups",
+            INSTANCE.table.list(call.host)?.len(),
+            PARAMETER_GROUPS_MAX,
+        ),
+    ];
+    let quotas = quotas.map(|(name, used, max)| json!({"AccountQuotaName": name, "Used": used, "Max": max}));
+    Ok(json!({"AccountQuotas": quotas}))
+}

@@ -1,0 +1,160 @@
+//! The two kinds of parameter groups, and their records. The default groups are empty, and are not stored.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use api_service::{ApiError, Host, Input, refuse};
+use control_api::engine::EngineName;
+use control_api::parameters::Parameters;
+use serde::{Deserialize, Serialize};
+
+use crate::configuration::engine_versions::family;
+use crate::model::names::Kind;
+use crate::model::records::ClusterRecord;
+use crate::model::store::Table;
+
+/// The parameter groups of each kind, without the default ones.
+pub(crate) const PARAMETER_GROUPS_MAX: usize = 200;
+
+/// Aurora MySQL's name for MariaDB's option, and that option.
+pub(super) const TIME_ZONE: (&str, &str) = ("time_zone", "default_time_zone");
+
+pub(crate) const CLUSTER: Level = Level {
+    kind: Kind::ClusterParameterGroup,
+    noun: "DBClusterParameterGroup",
+    table: Table::new("cluster-parameter-groups"),
+};
+pub(crate) const INSTANCE: Level = Level {
+    kind: Kind::ParameterGroup,
+    noun: "DBParameterGroup",
+    table: Table::new("parameter-groups"),
+};
+
+/// The groups of clusters, or those of instances.
+pub(crate) struct Level {
+    pub(super) kind: Kind,
+    /// The stem of the members that name such a group.
+    pub(super) noun: &'static str,
+    pub(crate) table: Table<Group>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Group {
+    pub(super) engine: EngineName,
+    pub(super) description: String,
+    /// By their names in lowercase.
+    pub(super) entries: BTreeMap<String, Entry>,
+    /// Its latest change may be missing from the queues of some of its clusters.
+    pub(super) needs_distribution: bool,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) value: String,
+    pub(super) method: ApplyMethod,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum ApplyMethod {
+    Immediate,
+    PendingReboot,
+}
+
+impl Level {
+    pub(super) fn member(&self, suffix: &str) -> String {
+        [self.noun, suffix].concat()
+    }
+
+    /// The group that a request names, in lowercase.
+    pub(super) fn name(&self, input: Input<'_>) -> Result<String> {
+        Ok(input.required(&self.member("Name"))?.to_ascii_lowercase())
+    }
+
+    pub(super) fn get(&self, host: &Host, name: &str) -> Result<Option<Group>> {
+        defaults()
+            .remove(name)
+            .map_or_else(|| self.table.get(host, name), |group| Ok(Some(group)))
+    }
+
+    pub(super) fn find(&self, host: &Host, name: &str) -> Result<Group> {
+        self.get(host, name)?.ok_or_else(|| self.not_found(name))
+    }
+
+    pub(super) fn not_found(&self, name: &str) -> anyhow::Error {
+        ApiError::new("DBParameterGroupNotFound", format!("{} not found: {name}", self.noun)).into()
+    }
+
+    pub(super) fn is_used_by(&self, name: &str, cluster: &ClusterRecord) -> bool {
+        match self.kind {
+            Kind::ClusterParameterGroup => cluster.parameter_group.as_deref() == Some(name),
+            _ => cluster
+                .instances
+                .iter()
+                .any(|one| one.parameter_group.as_deref() == Some(name)),
+        }
+    }
+}
+
+impl Group {
+    /// Its entries as the managed parameters of its engine.
+    pub(super) fn parameters(&self) -> Parameters {
+        let own = self
+            .entries
+            .iter()
+            .filter(|(name, _)| source_of(self.engine, name).is_none());
+        let pairs = own.map(
+            |(name, entry)| match (self.engine, name == TIME_ZONE.0, entry.value.as_str()) {
+                // MariaDB knows a zone by its name only after the time zone tables have been loaded.
+                (EngineName::Mariadb, true, "UTC") => (TIME_ZONE.1, "+00:00"),
+                (EngineName::Mariadb, true, zone) => (TIME_ZONE.1, zone),
+                (.., value) => (name.as_str(), value),
+            },
+        );
+        pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+    }
+
+    /// Refuses an entry that contradicts the parameter from which the server derives it.
+    pub(super) fn check_derived(&self, name: &str, value: &str) -> Result<()> {
+        if let Some((source, default)) = source_of(self.engine, name) {
+            let derived = self.entries.get(source).map_or(default, |entry| &entry.value);
+            if !value.eq_ignore_ascii_case(derived) {
+                refuse!(
+                    "InvalidParameterValue",
+                    "{name} must be {derived}, because MariaDB derives it from {source}."
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// For a parameter of Aurora MySQL that MariaDB derives from another one: that one, and its default.
+pub(super) fn source_of(engine: EngineName, name: &str) -> Option<(&'static str, &'static str)> {
+    match name.rsplit_once('_').filter(|_| engine == EngineName::Mariadb)? {
+        ("character_set", "client" | "connection" | "database" | "results") => {
+            Some(("character_set_server", "utf8mb4"))
+        }
+        ("collation", "connection") => Some(("collation_server", "utf8mb4_general_ci")),
+        _ => None,
+    }
+}
+
+pub(super) fn default_name(engine: EngineName) -> String {
+    format!("default.{}", family(engine))
+}
+
+pub(super) fn defaults() -> BTreeMap<String, Group> {
+    BTreeMap::from(EngineName::ALL.map(|engine| {
+        let description = format!("Default parameter group for {}", family(engine));
+        (
+            default_name(engine),
+            Group {
+                engine,
+                description,
+                ..Group::default()
+            },
+        )
+    }))
+}

@@ -1,0 +1,23 @@
+//! The features that take part in the actions on clusters and instances.
+
+use anyhow::Result;
+
+use crate::model::aspect::Aspect;
+use crate::model::tasks::Task;
+
+/// In the order in which their tasks run.
+pub(crate) const ALL: &[&dyn Aspect] = &[
+    &crate::subscriptions::Subscriptions,
+    &crate::lifecycle::options::Options,
+    &crate::networking::network::Networking,
+    &crate::master_user::MasterUser,
+    &crate::configuration::maintenance::Maintenance,
+    &crate::configuration::parameter_groups::attachment::ParameterGroups,
+    &crate::configuration::instance_classes::InstanceClasses,
+    &crate::backups::settings::Backups,
+];
+
+/// The tasks of all aspects.
+pub(crate) fn tasks(of: impl FnMut(&dyn Aspect) -> Result<Vec<Task>>) -> Result<Vec<Task>> {
+    Ok(ALL.iter().copied().map(of).collect::<Result<Vec<_>>>()?.concat())
+}

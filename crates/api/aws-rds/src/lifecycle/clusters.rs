@@ -1,0 +1,248 @@
+//! The actions on DB clusters.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api_service::errors::Recode;
+use api_service::listing::{self, Filters};
+use api_service::{Action, Call, refuse};
+use cluster_config::validation;
+use control_api::ErrorCode;
+use serde_json::{Value, json};
+
+use crate::lifecycle::{aspects, creation, descriptions};
+use crate::model::aspect::Occasion;
+use crate::model::db_cluster::DbCluster;
+use crate::model::health;
+use crate::model::inventory::{self, Inventory};
+use crate::model::names::{self, Kind};
+use crate::model::records::ClusterRecord;
+use crate::model::tasks::{Status, Task};
+
+const IDENTIFIER: &str = "DBClusterIdentifier";
+const INVALID_STATE: &str = "InvalidDBClusterStateFault";
+/// How long the answer to a modification waits for a new secret or for deletion protection.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const ACTIONS: &[Action] = &[
+    Action::write(
+        "CreateDBCluster",
+        create,
+        "DBClusterIdentifier Engine EngineMode Port AvailabilityZones StorageType Tags DeletionProtection EnableHttpEndpoint
+         MasterUsername MasterUserPassword ManageMasterUserPassword DatabaseName
+         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         EngineVersion DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
+         BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
+         VpcSecurityGroupIds DBSubnetGroupName NetworkType",
+    )
+    .differs(
+        "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \
+         `EnablePerformanceInsights` are only recorded: there is one kind of storage, and load is always sampled.",
+    ),
+    Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
+    Action::write(
+        "ModifyDBCluster",
+        modify,
+        "DBClusterIdentifier ApplyImmediately Port EngineMode StorageType DeletionProtection EnableHttpEndpoint
+         MasterUserPassword ManageMasterUserPassword RotateMasterUserPassword
+         EnablePerformanceInsights PerformanceInsightsRetentionPeriod DatabaseInsightsMode
+         EngineVersion AllowMajorVersionUpgrade DBClusterParameterGroupName PreferredMaintenanceWindow AutoMinorVersionUpgrade
+         BackupRetentionPeriod PreferredBackupWindow BacktrackWindow CopyTagsToSnapshot
+         VpcSecurityGroupIds NetworkType",
+    )
+    .differs("A cluster keeps its identifier and its port."),
+    Action::write(
+        "DeleteDBCluster",
+        delete,
+        "DBClusterIdentifier DeleteDBInstances SkipFinalSnapshot FinalDBSnapshotIdentifier DeleteAutomatedBackups",
+    ),
+    Action::write("StartDBCluster", start, IDENTIFIER),
+    Action::write("StopDBCluster", stop, IDENTIFIER).differs("The cluster does not start by itself after seven days."),
+    Action::write("FailoverDBCluster", fail_over, "DBClusterIdentifier TargetDBInstanceIdentifier")
+        .differs("Without a reader, a new server replaces the writer and keeps its identifier."),
+    Action::write("EnableHttpEndpoint", |call| set_http_endpoint(call, true), "ResourceArn"),
+    Action::write("DisableHttpEndpoint", |call| set_http_endpoint(call, false), "ResourceArn"),
+    Action::refused("RebootDBCluster", "As with Aurora, reboot each instance with RebootDBInstance."),
+];
+
+fn create(call: &Call<'_>) -> Result<Value> {
+    let name = names::identifier(call.input, IDENTIFIER)?;
+    let record = ClusterRecord {
+        engine: names::engine(call.input.required("Engine")?)?,
+        ..ClusterRecord::default()
+    };
+    creation::begin(call, &name, record, Occasion::Creation, Task::CreateCluster)
+}
+
+fn describe(call: &Call<'_>) -> Result<Value> {
+    let filters = Filters::of(
+        call.input,
+        &["db-cluster-id", "db-cluster-resource-id", "engine", "domain"],
+    )?;
+    let inventory = Inventory::load(call.host)?;
+    let mut clusters = match call.input.text(IDENTIFIER).filter(|text| !text.is_empty()) {
+        Some(reference) => vec![inventory.cluster(call.host, reference)?],
+        None => inventory.clusters.iter().collect(),
+    };
+    clusters.retain(|cluster| cluster.passes(call.host, &filters));
+    let (clusters, marker) = listing::page(call.input, clusters, |cluster| cluster.name.clone())?;
+    Ok(json!({"DBClusters": descriptions::clusters(call.host, &clusters)?, "Marker": marker}))
+}
+
+fn modify(call: &Call<'_>) -> Result<Value> {
+    let modified = inventory::update(call.host, call.input.required(IDENTIFIER)?, |cluster| {
+        if !only_changes_protection(call) || cluster.status() == Status::Deleting {
+            cluster.require_active()?;
+        }
+        if call
+            .input
+            .integer("Port")
+            .is_some_and(|port| Some(port) != cluster.port().map(i64::from))
+        {
+            refuse!(
+                "InvalidParameterCombination",
+                "Borealis cannot change the port of a cluster."
+            );
+        }
+        let mut tasks = aspects::tasks(|aspect| aspect.configure_cluster(call, Occasion::Modification, cluster))?;
+        if call.input.flag("ApplyImmediately") == Some(true) && cluster.require_active().is_ok() {
+            tasks.append(&mut cluster.record.deferred);
+        }
+        let status = match &tasks[..] {
+            [Task::SetDeletionProtection(_)] => Status::Available,
+            tasks if tasks.iter().any(|task| matches!(task, Task::SetMasterUser { .. })) => {
+                Status::ResettingMasterCredentials
+            }
+            _ => Status::Modifying,
+        };
+        cluster.enqueue(status, tasks)
+    })?;
+    let is_awaited = |task: &Task| matches!(task, Task::CreateMasterSecret | Task::SetDeletionProtection(_));
+    let modified = inventory::wait(call.host, modified, EFFECT_TIMEOUT, |cluster| {
+        !cluster.record.pending(None).any(is_awaited)
+    })?;
+    descriptions::cluster_result(call.host, &modified)
+}
+
+/// A stopped or failed cluster accepts this one change, because it could not be deleted otherwise.
+fn only_changes_protection(call: &Call<'_>) -> bool {
+    let mut given = call.input.0.as_object().into_iter().flatten();
+    given.all(|(name, _)| [IDENTIFIER, "ApplyImmediately", "DeletionProtection"].contains(&name.as_str()))
+}
+
+fn delete(call: &Call<'_>) -> Result<Value> {
+    change(call, |cluster| {
+        if cluster.status() == Status::Deleting {
+            refuse!(INVALID_STATE, "DbCluster {} is already being deleted.", cluster.name);
+        }
+        if cluster.is_protected() {
+            refuse!(
+                "InvalidParameterCombination",
+                "Cannot delete protected Cluster, please disable deletion protection and try again."
+            );
+        }
+        if cluster.lasting_instances().next().is_some() && call.input.flag("DeleteDBInstances") != Some(true) {
+            refuse!(
+                INVALID_STATE,
+                "Cluster cannot be deleted, it still contains DB instances in non-deleting state."
+            );
+        }
+        if let Some(actual) = &cluster.actual {
+            actual.require_replaceable(&cluster.name)?;
+        }
+        // The server stops first, so that a final snapshot has every commit.
+        let mut tasks = vec![Task::StopCluster];
+        tasks.extend(aspects::tasks(|aspect| aspect.prepare_deletion(call, cluster))?);
+        tasks.extend([Task::RemoveCluster, Task::DeleteMasterSecret]);
+        cluster.enqueue(Status::Deleting, tasks)
+    })
+}
+
+fn start(call: &Call<'_>) -> Result<Value> {
+    change(call, |cluster| match cluster.status() {
+        Status::Stopped => cluster.enqueue(Status::Starting, vec![Task::StartCluster]),
+        status => refuse!(
+            INVALID_STATE,
+            "DbCluster {} is in {status} state but expected it to be stopped.",
+            cluster.name
+        ),
+    })
+}
+
+fn stop(call: &Call<'_>) -> Result<Value> {
+    change(call, |cluster| {
+        require_instances(cluster)?;
+        cluster.enqueue(Status::Stopping, vec![Task::StopCluster])
+    })
+}
+
+fn fail_over(call: &Call<'_>) -> Result<Value> {
+    let changed = inventory::commit(call.host, |inventory, _| {
+        let mut cluster = inventory.cluster(call.host, call.input.required(IDENTIFIER)?)?.clone();
+        require_instances(&cluster)?;
+        if cluster.record.is_dormant
+            || cluster
+                .record
+                .work_on(None)
+                .any(|work| work.status == Status::FailingOver)
+        {
+            return Err(cluster.invalid_state());
+        }
+        let mut to = None;
+        if let Some(reference) = call.input.text("TargetDBInstanceIdentifier") {
+            let (owner, target) = inventory.instance(call.host, reference)?;
+            if owner.name != cluster.name || !cluster.require_entry(target)?.reader {
+                refuse!(
+                    "InvalidDBInstanceState",
+                    "{} is not a reader of {}.",
+                    target.identifier,
+                    cluster.name
+                );
+            }
+            if health::of_instance(&cluster, target) != Status::Available {
+                refuse!(
+                    "InvalidDBInstanceState",
+                    "{} is not in the available state.",
+                    target.identifier
+                );
+            }
+            to = Some(target.resource_id.clone());
+        }
+        let writer = validation::writer(cluster.require_actual()?).recode(ErrorCode::InvalidState, INVALID_STATE)?;
+        let from = writer.identity.id.clone();
+        cluster
+            .enqueue(Status::FailingOver, vec![Task::FailOver { from, to }])
+            .map(|()| cluster)
+    })?;
+    descriptions::cluster_result(call.host, &changed)
+}
+
+fn set_http_endpoint(call: &Call<'_>, is_enabled: bool) -> Result<Value> {
+    let arn = call.input.required("ResourceArn")?;
+    let changed = inventory::commit(call.host, |inventory, _| {
+        let Ok(mut cluster) = inventory.cluster(call.host, arn).cloned() else {
+            refuse!("ResourceNotFoundFault", "DBCluster {arn} not found.");
+        };
+        if let Err(error) = cluster.require_active() {
+            refuse!("InvalidResourceStateFault", "{error}");
+        }
+        cluster.record.has_http_endpoint = is_enabled;
+        Ok(cluster)
+    })?;
+    Ok(json!({"ResourceArn": Kind::Cluster.arn(call.host, &changed.name), "HttpEndpointEnabled": is_enabled}))
+}
+
+fn require_instances(cluster: &DbCluster) -> Result<()> {
+    cluster.require_active()?;
+    if cluster.lasting_instances().next().is_none() {
+        refuse!(INVALID_STATE, "DbCluster {} has no instances.", cluster.name);
+    }
+    Ok(())
+}
+
+fn change(call: &Call<'_>, change: impl FnMut(&mut DbCluster) -> Result<()>) -> Result<Value> {
+    descriptions::cluster_result(
+        call.host,
+        &inventory::update(call.host, call.input.required(IDENTIFIER)?, change)?,
+    )
+}

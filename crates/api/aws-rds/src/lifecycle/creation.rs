@@ -1,0 +1,86 @@
+//! What the actions share that create a cluster, whether it is empty or restored.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use api_service::{Call, Host, refuse};
+use cluster_config::identity::new_id;
+use cluster_config::layout::{CLUSTERS_MAX, FIRST_NAME};
+use cluster_config::setup::additional;
+use control_api::time::Time;
+use serde_json::Value;
+
+use crate::lifecycle::{aspects, descriptions};
+use crate::model::aspect::Occasion;
+use crate::model::db_cluster::DbCluster;
+use crate::model::inventory::{self, Inventory};
+use crate::model::records::ClusterRecord;
+use crate::model::tasks::{Status, Task};
+
+/// The lowest port that RDS accepts.
+const PORT_MIN: u16 = 1150;
+/// How long the answer waits for Borealis to choose the cluster's port.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Validates the parameters, queues the creation, and returns the action's result. `task` creates the Borealis cluster.
+pub(crate) fn begin(
+    call: &Call<'_>,
+    name: &str,
+    inherited: ClusterRecord,
+    occasion: Occasion,
+    task: Task,
+) -> Result<Value> {
+    let record = ClusterRecord {
+        resource_id: format!("cluster-{}", new_id()?.to_uppercase()),
+        created_at: Some(Time::now()),
+        port: call.input.integer_within("Port", PORT_MIN, u16::MAX)?,
+        is_dormant: true,
+        ..inherited
+    };
+    let created = inventory::commit(call.host, |inventory, _| {
+        check_availability(call.host, inventory, name, record.port)?;
+        let mut cluster = DbCluster {
+            name: name.to_owned(),
+            record: record.clone(),
+            actual: None,
+        };
+        let mut tasks = vec![task.clone()];
+        tasks.extend(aspects::tasks(|aspect| {
+            aspect.configure_cluster(call, occasion, &mut cluster)
+        })?);
+        // The secret comes first, so that the answer has its ARN.
+        tasks.sort_by_key(|task| !matches!(task, Task::CreateMasterSecret));
+        cluster.enqueue(Status::Creating, tasks).map(|()| cluster)
+    })?;
+    let registered = inventory::wait(call.host, created, REGISTRATION_TIMEOUT, |cluster| {
+        cluster.actual.is_some()
+    })?;
+    descriptions::cluster_result(call.host, &registered)
+}
+
+fn check_availability(host: &Host, inventory: &Inventory, name: &str, port: Option<u16>) -> Result<()> {
+    if inventory.cluster(host, name).is_ok() {
+        refuse!("DBClusterAlreadyExistsFault", "DB Cluster {name} already exists.");
+    }
+    let additional_count = inventory
+        .clusters
+        .iter()
+        .filter(|cluster| cluster.name != FIRST_NAME)
+        .count();
+    if name != FIRST_NAME && CLUSTERS_MAX <= additional_count {
+        refuse!(
+            "DBClusterQuotaExceededFault",
+            "There can be at most {CLUSTERS_MAX} clusters besides {FIRST_NAME}."
+        );
+    }
+    if let Some(port) = port
+        && let Some(other) = inventory.clusters.iter().find(|cluster| cluster.port() == Some(port))
+    {
+        refuse!(
+            "InvalidParameterValue",
+            "The cluster {} has port {port}. Choose another one, or omit Port to get a free one.",
+            other.name
+        );
+    }
+    additional::check(&host.home, name, port)
+}

@@ -1,0 +1,66 @@
+//! The statuses that clients see. A resource is `available` only while its server says so.
+
+use cluster_config::layout::InstanceEntry;
+use cluster_config::probe::instance_status_blocking;
+use compute::status::{InstanceState, Quorum};
+
+use crate::model::db_cluster::DbCluster;
+use crate::model::records::InstanceRecord;
+use crate::model::tasks::Status;
+
+/// The threads that one description uses, so that the timeouts of unresponsive servers overlap.
+const THREADS_MAX: usize = 8;
+
+pub(crate) fn of_cluster(cluster: &DbCluster) -> Status {
+    let writer = cluster.actual.as_ref().and_then(|actual| actual.writer());
+    match cluster.status() {
+        Status::Available if !cluster.record.is_dormant => {
+            writer.map_or(Status::FailingOver, |writer| probe(cluster, writer))
+        }
+        status => status,
+    }
+}
+
+pub(crate) fn of_instance(cluster: &DbCluster, instance: &InstanceRecord) -> Status {
+    match cluster.instance_status(instance) {
+        Status::Available => cluster
+            .entry(instance)
+            .map_or(Status::Deleting, |entry| probe(cluster, entry)),
+        status => status,
+    }
+}
+
+/// The statuses of several resources, in their order.
+pub(crate) fn of_each<T: Sync>(resources: &[T], status_of: impl Fn(&T) -> Status + Sync) -> Vec<Status> {
+    std::thread::scope(|scope| {
+        let shares = resources.chunks(resources.len().div_ceil(THREADS_MAX).max(1));
+        let threads = Vec::from_iter(shares.map(|share| scope.spawn(|| Vec::from_iter(share.iter().map(&status_of)))));
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().expect("a probe does not panic"))
+            .collect()
+    })
+}
+
+/// The status of an instance, whatever work is queued.
+pub(crate) fn probe(cluster: &DbCluster, entry: &InstanceEntry) -> Status {
+    if cluster
+        .actual
+        .as_ref()
+        .is_some_and(|actual| actual.is_stopped || actual.stopped.contains(&entry.name))
+    {
+        return Status::Stopped;
+    }
+    match cluster
+        .layout()
+        .map(|layout| instance_status_blocking(layout, &entry.name))
+    {
+        Ok(Ok(report)) if report.failure.is_some() => Status::IncompatibleParameters,
+        Ok(Ok(report)) if !entry.reader && report.quorum.write == Quorum::Lost && !report.quorum.missing.is_empty() => {
+            Status::StorageFailure
+        }
+        Ok(Ok(report)) if report.state == InstanceState::Available => Status::Available,
+        // The agent restarts an instance that does not answer.
+        _ => Status::Rebooting,
+    }
+}

@@ -1,0 +1,213 @@
+//! Reads and changes the DB clusters.
+//!
+//! Invariant: the records are read before the clusters' files. A task that is recorded as finished therefore shows in the files.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use api_service::{Host, refuse};
+use cluster_config::agent_protocol::{AgentRequest, ask};
+use cluster_config::records as stored;
+use metadata_store::Transaction;
+
+use crate::model::db_cluster::DbCluster;
+use crate::model::matching;
+use crate::model::names::Kind;
+use crate::model::records::{CLUSTERS, ClusterRecord, InstanceRecord};
+use crate::model::store::transact;
+
+/// The name of an empty entry among the records. A change that adds a cluster or an identifier rewrites it, so two of them conflict.
+const GUARD: &str = "";
+const POLL: Duration = Duration::from_millis(25);
+
+/// The thread that is woken when work is queued on this host.
+#[derive(Default)]
+pub(crate) struct Dispatcher(pub(crate) OnceLock<Thread>);
+
+/// All DB clusters, as one read has found them.
+pub(crate) struct Inventory {
+    /// In the order of their names.
+    pub(crate) clusters: Vec<DbCluster>,
+    /// The records of clusters that the command line has removed.
+    pub(crate) obsolete: BTreeMap<String, ClusterRecord>,
+    revisions: BTreeMap<String, u64>,
+}
+
+#[derive(Default)]
+struct Stored {
+    records: BTreeMap<String, ClusterRecord>,
+    revisions: BTreeMap<String, u64>,
+}
+
+impl Stored {
+    fn read(host: &Host) -> Result<Stored> {
+        let (prefix, mut all) = (CLUSTERS.key(""), Stored::default());
+        for entry in stored::read(&host.home.store()?, &prefix)? {
+            let name = &entry.key[prefix.len()..];
+            all.revisions.insert(name.to_owned(), entry.revision);
+            if name != GUARD {
+                all.records.insert(name.to_owned(), stored::parse(&entry)?);
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl Inventory {
+    pub(crate) fn load(host: &Host) -> Result<Inventory> {
+        let Stored { mut records, revisions } = Stored::read(host)?;
+        if !records.is_empty() && host.home.hosts_file().exists() {
+            ask::<()>(&host.home, AgentRequest::Refresh)?;
+        }
+        let existing = host
+            .home
+            .clusters()?
+            .into_iter()
+            .filter(|(_, cluster)| cluster.exists());
+        let actual: BTreeMap<_, _> = existing
+            .map(|(layout, cluster)| (layout.name().to_owned(), cluster))
+            .collect();
+        Ok(Inventory {
+            obsolete: matching::take_obsolete(&mut records, &actual),
+            clusters: matching::combine(records, actual),
+            revisions,
+        })
+    }
+
+    /// The cluster with this identifier, ARN or resource ID.
+    pub(crate) fn cluster(&self, host: &Host, reference: &str) -> Result<&DbCluster> {
+        let name = Kind::Cluster.name_in(host, reference);
+        // Names from the command line may differ only in case.
+        let exact = self
+            .clusters
+            .iter()
+            .find(|one| one.name == name || one.record.resource_id == name);
+        let found = exact.or_else(|| self.clusters.iter().find(|one| one.name.eq_ignore_ascii_case(name)));
+        found.ok_or_else(|| Kind::Cluster.not_found(name))
+    }
+
+    pub(crate) fn instances(&self) -> impl Iterator<Item = (&DbCluster, &InstanceRecord)> {
+        self.clusters
+            .iter()
+            .flat_map(|cluster| cluster.record.instances.iter().map(move |instance| (cluster, instance)))
+    }
+
+    /// The instance with this identifier, ARN or resource ID.
+    pub(crate) fn instance(&self, host: &Host, reference: &str) -> Result<(&DbCluster, &InstanceRecord)> {
+        let name = Kind::Instance.name_in(host, reference);
+        let exact = self
+            .instances()
+            .find(|(_, one)| one.identifier == name || one.resource_id == name);
+        let found = exact.or_else(|| {
+            self.instances()
+                .find(|(_, one)| one.identifier.eq_ignore_ascii_case(name))
+        });
+        found.ok_or_else(|| Kind::Instance.not_found(name))
+    }
+
+    /// Adds a new or changed cluster to a transaction, which fails if the record has changed since the read.
+    pub(crate) fn put(&self, transaction: &mut Transaction, cluster: &DbCluster) -> Result<()> {
+        let before = self.clusters.iter().find(|one| one.name == cluster.name);
+        let own = matching::identifiers(&cluster.record);
+        if before.is_none_or(|before| matching::identifiers(&before.record) != own) {
+            let others = self.clusters.iter().filter(|one| one.name != cluster.name);
+            let mut taken = Vec::from_iter(others.flat_map(|one| matching::identifiers(&one.record)));
+            for identifier in own {
+                if taken.contains(&identifier) {
+                    refuse!("DBInstanceAlreadyExists", "DB instance {identifier} already exists.");
+                }
+                taken.push(identifier);
+            }
+            let key = self.expect(transaction, GUARD);
+            transaction.put.push((key, "{}".to_owned()));
+        }
+        let key = self.expect(transaction, &cluster.name);
+        transaction.put.push((key, serde_json::to_string(&cluster.record)?));
+        Ok(())
+    }
+
+    /// The same for the deletion of a record.
+    pub(crate) fn delete(&self, transaction: &mut Transaction, name: &str) {
+        let key = self.expect(transaction, name);
+        transaction.delete.push(key);
+    }
+
+    /// Deletes the master secret of a removed cluster of this name, before its record is deleted or overwritten.
+    pub(crate) fn delete_obsolete_secret(&self, host: &Host, name: &str) -> Result<()> {
+        let secret = self.obsolete.get(name).and_then(|record| record.master_secret.as_ref());
+        secret.map_or(Ok(()), |arn| aws_secrets::delete_managed(host, arn))
+    }
+
+    fn expect(&self, transaction: &mut Transaction, name: &str) -> String {
+        transaction
+            .expect
+            .push((CLUSTERS.key(name), self.revisions.get(name).copied().unwrap_or(0)));
+        CLUSTERS.key(name)
+    }
+}
+
+/// The cluster with this identifier, ARN or resource ID.
+pub(crate) fn find(host: &Host, reference: &str) -> Result<DbCluster> {
+    Inventory::load(host)?.cluster(host, reference).cloned()
+}
+
+/// Changes a cluster's record atomically, and returns the changed cluster. `change` may be called several times.
+pub(crate) fn update(
+    host: &Host,
+    reference: &str,
+    mut change: impl FnMut(&mut DbCluster) -> Result<()>,
+) -> Result<DbCluster> {
+    commit(host, |inventory, _| {
+        let mut cluster = inventory.cluster(host, reference)?.clone();
+        change(&mut cluster).map(|()| cluster)
+    })
+}
+
+/// Stores the new or changed cluster that `prepare` returns, together with what it adds to the transaction.
+pub(crate) fn commit(
+    host: &Host,
+    mut prepare: impl FnMut(&Inventory, &mut Transaction) -> Result<DbCluster>,
+) -> Result<DbCluster> {
+    let committed = transact(host, |transaction| {
+        let inventory = Inventory::load(host)?;
+        let cluster = prepare(&inventory, transaction)?;
+        inventory.delete_obsolete_secret(host, &cluster.name)?;
+        inventory.put(transaction, &cluster).map(|()| cluster)
+    });
+    // A commit whose outcome is unknown may have queued work, too.
+    wake_dispatcher(host);
+    committed
+}
+
+/// The names of the clusters whose queues are not empty.
+pub(crate) fn with_work(host: &Host) -> Result<Vec<String>> {
+    let records = Stored::read(host)?.records.into_iter();
+    Ok(records
+        .filter(|(_, record)| !record.queue.is_empty())
+        .map(|(name, _)| name)
+        .collect())
+}
+
+/// Returns the cluster when it meets the condition, when its queue is empty, or after the timeout.
+pub(crate) fn wait(
+    host: &Host,
+    mut cluster: DbCluster,
+    timeout: Duration,
+    condition: impl Fn(&DbCluster) -> bool,
+) -> Result<DbCluster> {
+    let began = Instant::now();
+    while !condition(&cluster) && !cluster.record.queue.is_empty() && began.elapsed() < timeout {
+        std::thread::sleep(POLL.max(began.elapsed() / 8));
+        cluster = find(host, &cluster.record.resource_id)?;
+    }
+    Ok(cluster)
+}
+
+pub(crate) fn wake_dispatcher(host: &Host) {
+    if let Some(thread) = host.state::<Dispatcher>().0.get() {
+        thread.unpark();
+    }
+}

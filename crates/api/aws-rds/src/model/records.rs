@@ -1,0 +1,131 @@
+//! What the API stores about a cluster and its instances, in addition to what Borealis itself knows.
+//!
+//! One record holds the cluster, its instances and its queue, so one compare-and-swap validates an action and records its work. A cluster
+//! that the API has never changed has no record, and gets the defaults.
+
+use std::collections::BTreeSet;
+
+use control_api::engine::EngineName;
+use control_api::time::Time;
+use serde::{Deserialize, Serialize};
+
+use crate::model::backup_tasks::BacktrackRecord;
+use crate::model::maintenance_window::Window;
+use crate::model::store::Table;
+use crate::model::tasks::{Task, Work};
+
+pub(crate) const CLUSTERS: Table<ClusterRecord> = Table::new("clusters");
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ClusterRecord {
+    pub(crate) resource_id: String,
+    /// The ID of the Borealis cluster, once that exists. A later cluster of the same name has another one.
+    pub(crate) cluster_id: Option<String>,
+    pub(crate) engine: EngineName,
+    pub(crate) created_at: Option<Time>,
+    /// The port that the creation has asked for.
+    pub(crate) port: Option<u16>,
+    /// No instance has started. The Borealis cluster is stopped unless a task needs its server, and its writer is not listed.
+    pub(crate) is_dormant: bool,
+    pub(crate) master_username: Option<String>,
+    /// The ARN of the secret, if the master password is managed.
+    pub(crate) master_secret: Option<String>,
+    pub(crate) database_name: Option<String>,
+    pub(crate) has_http_endpoint: bool,
+    pub(crate) has_insights: bool,
+    pub(crate) is_io_optimized: bool,
+    pub(crate) instances: Vec<InstanceRecord>,
+    pub(crate) queue: Vec<Work>,
+    /// The tasks that wait for the maintenance window.
+    pub(crate) deferred: Vec<Task>,
+    pub(crate) failure: Option<Failure>,
+    // Parameters and maintenance.
+    /// `None` is the default group.
+    pub(crate) parameter_group: Option<String>,
+    /// The managed parameters that groups may have set; `None` until a group is applied.
+    pub(crate) group_parameters: Option<BTreeSet<String>>,
+    pub(crate) engine_version: Option<String>,
+    pub(crate) maintenance_window: Window,
+    /// The default for new instances.
+    pub(crate) upgrades_automatically: bool,
+    /// The next window applies the pending minor update in any case.
+    pub(crate) has_upgrade_opt_in: bool,
+    pub(crate) upgrade_attempted_at: Option<Time>,
+    // Backups.
+    pub(crate) backup_window: Option<String>,
+    pub(crate) copies_tags: bool,
+    pub(crate) has_backtrack_window: bool,
+    /// When the creation had set up the master user.
+    pub(crate) initialized_at: Option<Time>,
+    /// Newest first.
+    pub(crate) backtracks: Vec<BacktrackRecord>,
+
+    // Networks.
+    pub(crate) subnet_group: Option<String>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct InstanceRecord {
+    pub(crate) identifier: String,
+    pub(crate) resource_id: String,
+    /// The lineage of the Borealis instance, once that exists.
+    pub(crate) lineage: Option<String>,
+    pub(crate) has_insights: bool,
+    pub(crate) created_at: Option<Time>,
+    /// The tasks that wait for the maintenance window.
+    pub(crate) deferred: Vec<Task>,
+    pub(crate) failure: Option<Failure>,
+    // Parameters and maintenance.
+    /// `None` is the default group.
+    pub(crate) parameter_group: Option<String>,
+    /// `None` is the cluster's window.
+    pub(crate) maintenance_window: Option<Window>,
+    pub(crate) upgrades_automatically: bool,
+    // Backups.
+    pub(crate) copies_tags: bool,
+
+    // Networks.
+    pub(crate) is_publicly_accessible: bool,
+}
+
+/// Why the latest work on a resource has failed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(crate) message: String,
+    /// It was the creation, so the resource can only be deleted.
+    pub(crate) is_final: bool,
+}
+
+impl ClusterRecord {
+    pub(crate) fn instance(&self, resource_id: &str) -> Option<&InstanceRecord> {
+        self.instances
+            .iter()
+            .find(|instance| instance.resource_id == resource_id)
+    }
+
+    pub(crate) fn instance_mut(&mut self, resource_id: &str) -> Option<&mut InstanceRecord> {
+        self.instances
+            .iter_mut()
+            .find(|instance| instance.resource_id == resource_id)
+    }
+
+    /// The queued work on an instance, or on the cluster itself.
+    pub(crate) fn work_on(&self, instance: Option<&InstanceRecord>) -> impl Iterator<Item = &Work> {
+        let id = instance.map(|instance| &instance.resource_id);
+        self.queue.iter().filter(move |work| work.instance.as_ref() == id)
+    }
+
+    /// The queued tasks of an instance or of the cluster itself, followed by the deferred ones.
+    pub(crate) fn pending<'a>(&'a self, instance: Option<&'a InstanceRecord>) -> impl Iterator<Item = &'a Task> {
+        let deferred = instance.map_or(&self.deferred, |instance| &instance.deferred);
+        self.work_on(instance).flat_map(|work| &work.tasks).chain(deferred)
+    }
+}
+
+/// Defers a task until the maintenance window or `ApplyImmediately`, in place of an earlier one of its kind.
+pub(crate) fn defer(deferred: &mut Vec<Task>, task: Task) {
+    deferred.retain(|earlier| std::mem::discriminant(earlier) != std::mem::discriminant(&task));
+    deferred.push(task);
+}

@@ -1,0 +1,133 @@
+//! The entries of a cluster's durable queue.
+//!
+//! An action appends one [`Work`], and the worker runs its tasks in order. If a task fails, the rest of that work is dropped.
+//!
+//! Invariant: every task can be repeated, because the process may die before it records the task's end.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::backup_tasks::Restore;
+use crate::model::tag_sets::TagChange;
+
+/// The status of a cluster or an instance, as RDS spells it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Status {
+    Available,
+    BackingUp,
+    Backtracking,
+    Creating,
+    Deleting,
+    Failed,
+    FailingOver,
+    IncompatibleParameters,
+    Modifying,
+    Rebooting,
+    ResettingMasterCredentials,
+    Starting,
+    Stopped,
+    Stopping,
+    StorageFailure,
+    Upgrading,
+}
+
+/// What remains to be done for one action.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Work {
+    pub(crate) id: String,
+    /// The status of its cluster or instance until it ends. `Available` leaves the status as it is.
+    pub(crate) status: Status,
+    /// The resource ID of the instance that it concerns, unless it concerns the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) instance: Option<String>,
+    /// Never empty.
+    pub(crate) tasks: Vec<Task>,
+}
+
+/// One repeatable step on the cluster or the instance of its [`Work`]. `steps.rs` runs it.
+///
+/// It is not `Debug`, because it may hold a password.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Task {
+    // Clusters.
+    CreateCluster,
+    StartCluster,
+    StopCluster,
+    RemoveCluster,
+    /// `from` is the ID of the writer, and `to` the resource ID of a reader.
+    FailOver {
+        from: String,
+        to: Option<String>,
+    },
+    SetDeletionProtection(bool),
+    /// Creates the master user or sets its password, which by default is the one in its secret.
+    SetMasterUser {
+        password: Option<String>,
+    },
+    CreateMasterSecret,
+    RotateMasterSecret,
+    DeleteMasterSecret,
+    ChangeTags(TagChange),
+
+    // Instances.
+    AddInstance {
+        host: Option<String>,
+    },
+    StartInstance,
+    RebootInstance,
+    RenameInstance(String),
+    SetPromotionTier(u8),
+    RemoveInstance,
+    // Parameters and maintenance.
+    /// Gives the cluster and all its instances the parameters of their groups.
+    ApplyParameters,
+    /// Removes the managed parameters that a restored cluster has inherited.
+    ResetParameters,
+    SetInstanceClass(String),
+    /// Restarts the outdated instances, and records this version or else the installed one.
+    UpgradeEngine(Option<String>),
+    // Backups.
+    Restore(Box<Restore>),
+    /// In days.
+    SetBackupRetention(u64),
+    CreateSnapshot {
+        identifier: String,
+        id: String,
+    },
+    /// It precedes the removal, and has the parameter `DeleteAutomatedBackups`.
+    RetireBackup {
+        deletes_history: Option<bool>,
+    },
+    /// In seconds.
+    SetBacktrackWindow(u64),
+    OpenBacktrackWindow,
+    /// The ID of one of the record's backtracks.
+    Backtrack(String),
+
+    // Networks.
+    SetSecurityGroups(Vec<String>),
+    AddInstanceEndpoint,
+}
+
+impl Work {
+    pub(crate) fn deletes_cluster(&self) -> bool {
+        self.instance.is_none() && self.status == Status::Deleting
+    }
+}
+
+impl Status {
+    /// Whether further work can wait in the queue of a resource with this status.
+    pub(crate) fn accepts_work(self) -> bool {
+        !matches!(
+            self,
+            Status::Deleting | Status::Failed | Status::Stopped | Status::Stopping
+        )
+    }
+}
+
+impl std::fmt::Display for Status {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.serialize(formatter)
+    }
+}

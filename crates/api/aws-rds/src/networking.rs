@@ -1,0 +1,7 @@
+//! Addresses, endpoints, certificates, subnet groups and security groups.
+
+pub(crate) mod addresses;
+pub(crate) mod certificates;
+pub(crate) mod endpoints;
+pub(crate) mod network;
+pub(crate) mod subnet_groups;
