@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use compute::memory::Room;
 use compute_postgresql::managed_settings::lines;
 use compute_postgresql::settings::refusal;
-use compute_postgresql::settings_files::{MANAGED_SETTINGS, SETTINGS};
+use compute_postgresql::settings_files::{AUTO_SETTINGS, MANAGED_SETTINGS, SETTINGS};
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
 
@@ -22,15 +22,16 @@ const MODULES: [&str; 2] = ["auto_explain", "pg_stat_statements"];
 /// The server needs these files of a data directory before it loads libraries.
 const CACHED_FILES: [&str; 2] = ["PG_VERSION", "global/pg_control"];
 /// Unlike `COPY`, `lo_export` escapes nothing.
-const DEFINITIONS: &str = "SELECT lo_export(lo_from_bytea(0, convert_to(json_agg(json_build_object(
+const DEFINITIONS: &str = "SELECT lo_from_bytea(1, convert_to(json_agg(json_build_object(
     'name', lower(name),
     'description', concat('(' || unit || ') ', short_desc),
     'data_type', CASE vartype WHEN 'bool' THEN 'boolean' WHEN 'real' THEN 'float' WHEN 'enum' THEN 'string' ELSE vartype END,
     'default', boot_val,
     'allowed_values', coalesce(min_val || '-' || max_val, array_to_string(enumvals, ',')),
     'is_static', context IN ('postmaster', 'internal'),
-    'refusal', CASE context WHEN 'internal' THEN 'it is read-only' END))::text, 'UTF8')), 'definitions.json')
-    FROM pg_settings WHERE name NOT LIKE 'transaction%'";
+    'refusal', CASE context WHEN 'internal' THEN 'it is read-only' END))::text, 'UTF8'))
+    FROM pg_settings WHERE name NOT LIKE 'transaction%';
+    SELECT lo_export(1, 'definitions.json')";
 
 pub(super) struct Rules;
 
@@ -101,6 +102,7 @@ impl ParameterRules for Rules {
             fs::copy(cache.join(name), scratch.join(name))?;
         }
         fs::write(scratch.join(SETTINGS), lines(parameters))?;
+        fs::write(scratch.join(AUTO_SETTINGS), "")?;
         let mut libraries = Vec::from(MODULES);
         libraries.extend(
             parameters
@@ -108,28 +110,41 @@ impl ParameterRules for Rules {
                 .map(|names| names.trim())
                 .filter(|names| !names.is_empty()),
         );
-        let mut command = program("postgres");
-        // The server computes this value after it has checked all settings and loaded the libraries.
-        command.args([
-            "-C",
-            "shared_memory_size",
-            "-D.",
-            &format!("--{PRELOAD}={}", libraries.join(",")),
-        ]);
-        command.args(["--log-line-prefix=", "--lc-messages=C", "--log-error-verbosity=default"]);
-        let (output, log) = run_trial(&mut command, scratch, "")?;
-        let Some(output) = output else {
-            let lines = log.split('\n').filter(|line| !line.ends_with("contains errors"));
-            return Ok(lines
-                .map(|line| line.split_once(":  ").map_or(line, |(_, text)| text).to_owned())
-                .collect());
+        let trial = |mode: [&str; 2]| {
+            let mut command = program("postgres");
+            command
+                .args(mode)
+                .args(["-D.", &format!("--{PRELOAD}={}", libraries.join(","))]);
+            command.args(["--log-line-prefix=", "--lc-messages=C", "--log-error-verbosity=default"]);
+            run_trial(&mut command, scratch, "")
         };
-        let needed_mib: u64 = output.parse()?;
-        let is_too_large = Room::of_host().is_some_and(|room| room.bytes >> 20 < needed_mib);
-        Ok(Vec::from_iter(is_too_large.then(|| {
-            format!("it needs {needed_mib} MB of shared memory, more than the host has")
-        })))
+        // The server computes this value after it has checked all settings and loaded the libraries.
+        let needed_mib: u64 = match trial(["-C", "shared_memory_size"])? {
+            (Some(output), _) => output.parse()?,
+            (None, log) => return Ok(messages(&log, |line| !line.ends_with("contains errors"))),
+        };
+        if Room::of_host().is_some_and(|room| room.bytes >> 20 < needed_mib) {
+            return Ok(vec![format!(
+                "it needs {needed_mib} MB of shared memory, more than the host has"
+            )]);
+        }
+        if !parameters.keys().any(|name| name.contains('.')) {
+            return Ok(Vec::new());
+        }
+        // A library only warns of an invalid value, and `-C` hides warnings. This run ends when it misses the data.
+        let (_, log) = trial(["--single", "--log-min-messages=warning"])?;
+        Ok(messages(&log, |line| {
+            line.starts_with("WARNING:") && line.contains("parameter")
+        }))
     }
+}
+
+/// The chosen lines of a log, without their severity.
+fn messages(log: &str, is_chosen: impl Fn(&&str) -> bool) -> Vec<String> {
+    let lines = log.split('\n').filter(is_chosen);
+    lines
+        .map(|line| line.split_once(":  ").map_or(line, |(_, text)| text).to_owned())
+        .collect()
 }
 
 fn program(name: &str) -> Command {
