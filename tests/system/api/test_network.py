@@ -6,7 +6,7 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from installation import refused, until
+from installation import checked, refused, until
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +28,8 @@ def tcp(port, network):
 
 def role_at(borealis, address, port):
     statement = "SELECT CASE WHEN pg_is_in_recovery() THEN 'reader' ELSE 'writer' END"
-    return borealis.run("psql", "--", "-h", address, "-p", port, "-XAtc", statement).strip()
+    login, _ = borealis.run("connection-string").split("@")
+    return checked(["psql", "-XAtc", statement, f"{login}@{address}:{port}/postgres"]).strip()
 
 
 def is_closed(address, port):

@@ -88,17 +88,22 @@ def is_reader(remote, address, port):
     return output_of([*psql(remote, address, port), "-c", IS_READER])
 
 
+def is_refused(address, port):
+    """libpq shows the proxy's reason only without TLS."""
+    return "is not allowed" in output_of(["psql", "-wl", f"postgres://{address}:{port}?sslmode=disable"])
+
+
 def test_rules_admit_and_refuse_clients_without_a_restart(remote):
     ec2, (port, rule) = remote.client("ec2"), create(remote, "guarded", "aurora-postgresql")
-    assert "is not allowed" in is_reader(remote, WRITER, port)
+    assert is_refused(WRITER, port)
     ec2.authorize_security_group_ingress(**rule)
     until("the client is admitted", lambda: is_reader(remote, WRITER, port) == "f")
-    assert "is not allowed" in is_reader(remote, WRITER, remote.json("endpoint", "list")[0]["port"])
+    assert is_refused(WRITER, remote.json("endpoint", "list")[0]["port"])
     restart(remote)
     until("the rule holds after a restart", lambda: is_reader(remote, WRITER, port) == "f")
     ec2.revoke_security_group_ingress(**rule)
     for address in [(WRITER, port), (READER, port), endpoint_of(remote, "guarded-1")]:
-        until("the client is refused", lambda address=address: "is not allowed" in is_reader(remote, *address))
+        until("the client is refused", lambda address=address: is_refused(*address))
 
     # Without its server the cluster cannot reload its rules, so the change is still pending when the API process dies.
     def status():

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use api_service::{Account, Action, Call, refuse};
+use api_service::{Account, Action, Call, refuse, tagging};
 use serde_json::{Value, json};
 
 use crate::listing::Listing;
@@ -85,7 +85,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
         Ok(())
     })?;
     let arn = arn(&call.host.account, &group);
-    Ok(json!({"GroupId": group.id, "SecurityGroupArn": arn, "Tags": tags::shown(&group.tags)}))
+    Ok(json!({"GroupId": group.id, "SecurityGroupArn": arn, "Tags": tagging::list(&group.tags)}))
 }
 
 fn describe(call: &Call<'_>) -> Result<Value> {
@@ -93,7 +93,7 @@ fn describe(call: &Call<'_>) -> Result<Value> {
     let describe = |group: &Group| {
         json!({
             "GroupId": group.id, "GroupName": group.name, "Description": group.description, "VpcId": vpc::ID,
-            "OwnerId": account.id, "SecurityGroupArn": arn(account, group), "Tags": tags::shown(&group.tags),
+            "OwnerId": account.id, "SecurityGroupArn": arn(account, group), "Tags": tagging::list(&group.tags),
             "IpPermissions": permissions(group, Direction::Ingress),
             "IpPermissionsEgress": permissions(group, Direction::Egress),
         })

@@ -1,7 +1,7 @@
 //! Adds, changes, describes and revokes the rules of security groups.
 
 use anyhow::Result;
-use api_service::{Account, Action, ApiError, Call, refuse};
+use api_service::{Account, Action, ApiError, Call, refuse, tagging};
 use cluster_config::network::ALLOWED_NETWORKS_MAX;
 use serde_json::{Value, json};
 
@@ -181,7 +181,7 @@ fn description(account: &Account, group: &Group, rule: &Rule) -> Value {
         "SecurityGroupRuleArn": account.arn("ec2", &format!("{}/{}", tags::RULE, rule.id)),
         "IsEgress": rule.permission.direction == Egress, "IpProtocol": protocol, source: network,
         "FromPort": first.map_or(-1, i32::from), "ToPort": last.map_or(-1, i32::from),
-        "Description": rule.description, "Tags": tags::shown(&rule.tags),
+        "Description": rule.description, "Tags": tagging::list(&rule.tags),
     })
 }
 

@@ -1,11 +1,7 @@
 //! The tags of security groups and of their rules.
 
 use anyhow::Result;
-use api_service::errors::Recode;
-use api_service::{Action, Call, Input, refuse};
-use cluster_config::identity::Identity;
-use control_api::ErrorCode;
-use control_api::clusters::{ChangeTags, Resource};
+use api_service::{Action, Call, Input, refuse, tagging};
 use serde_json::{Value, json};
 
 use crate::listing::Listing;
@@ -19,7 +15,7 @@ pub(crate) const RULE: &str = "security-group-rule";
 const RESOURCES_MAX: usize = 20;
 
 pub(crate) const ACTIONS: &[Action] = &[
-    Action::write("CreateTags", |call| change(call, add), "Resources Tags")
+    Action::write("CreateTags", |call| change(call, tagging::change), "Resources Tags")
         .differs("Only security groups and their rules have tags."),
     Action::write("DeleteTags", |call| change(call, remove), "Resources Tags"),
     Action::read("DescribeTags", describe, "Filters MaxResults NextToken"),
@@ -32,18 +28,12 @@ pub(crate) fn specified(input: Input<'_>, resource_type: &str) -> Result<Tags> {
         if specification.required("ResourceType")? != resource_type {
             refuse!("InvalidParameterValue", "ResourceType must be {resource_type}.");
         }
-        add(specification, &mut tags)?;
+        tagging::change(&mut tags, specification)?;
     }
     Ok(tags)
 }
 
-pub(crate) fn shown(tags: &Tags) -> Value {
-    tags.iter()
-        .map(|(key, value)| json!({"Key": key, "Value": value}))
-        .collect()
-}
-
-fn change(call: &Call<'_>, edit: fn(Input<'_>, &mut Tags) -> Result<()>) -> Result<Value> {
+fn change(call: &Call<'_>, edit: fn(&mut Tags, Input<'_>) -> Result<()>) -> Result<Value> {
     let ids = call.input.texts("Resources");
     if RESOURCES_MAX < ids.len() {
         refuse!(
@@ -56,35 +46,14 @@ fn change(call: &Call<'_>, edit: fn(Input<'_>, &mut Tags) -> Result<()>) -> Resu
             let Some((_, _, tags)) = resources(state).find(|(_, own, _)| own == id) else {
                 refuse!("InvalidID", "'{id}' is neither a security group nor a rule.");
             };
-            edit(call.input, tags)?;
+            edit(tags, call.input)?;
         }
         Ok(json!({}))
     })
 }
 
-/// The limits are those of all other tags.
-fn add(input: Input<'_>, tags: &mut Tags) -> Result<()> {
-    let mut set = tags.clone();
-    for tag in input.list("Tags") {
-        set.insert(
-            tag.required("Key")?.to_owned(),
-            tag.text("Value").unwrap_or_default().to_owned(),
-        );
-    }
-    let change = ChangeTags {
-        resource: Resource::Cluster,
-        set,
-        remove: Vec::new(),
-    };
-    Identity::default()
-        .change_tags(&change)
-        .recode(ErrorCode::LimitExceeded, "TagLimitExceeded")?;
-    *tags = change.set;
-    Ok(())
-}
-
 /// Without the parameter, all tags are removed. A tag with a value is removed only if it has that value.
-fn remove(input: Input<'_>, tags: &mut Tags) -> Result<()> {
+fn remove(tags: &mut Tags, input: Input<'_>) -> Result<()> {
     if !input.has("Tags") {
         tags.clear();
     }

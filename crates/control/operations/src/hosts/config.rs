@@ -79,8 +79,11 @@ impl Change for SetConfig {
         let (layout, cluster) = subject(context, key)?;
         validate(&self.setting, cluster.engine)?;
         let stored = Stored::load(&layout, &cluster, key)?;
-        if let Setting::Listen(_) | Setting::Advertise(_) | Setting::EndpointAddresses(_) = self.setting {
-            network::check_addresses(&network::with_setting(stored.network.clone(), &self.setting)?)?;
+        let changed = || network::with_setting(stored.network.clone(), &self.setting);
+        match self.setting {
+            Setting::Listen(_) => network::check_addresses(&changed()?)?,
+            Setting::Advertise(_) | Setting::EndpointAddresses(_) => network::check_aliases(&changed()?)?,
+            _ => {}
         }
         let plan = Plan::new(format!("set {}", key.definition().key));
         Ok(match self.setting {

@@ -69,7 +69,8 @@ pub(super) fn check_addresses(network: &Network) -> Result<()> {
     })
 }
 
-fn check_aliases(network: &Network) -> Result<()> {
+/// The same for `endpoint-addresses` alone, so that they can be corrected after the host has lost its other addresses, too.
+pub(super) fn check_aliases(network: &Network) -> Result<()> {
     let (aliases, count_max) = (&network.endpoint_addresses, usize::from(Alias::COUNT));
     require!(
         aliases.len() <= count_max,
