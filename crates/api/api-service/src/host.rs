@@ -2,6 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::HashMap;
+use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -107,7 +108,10 @@ impl Host {
     ///
     /// A former coordinator may still finish a step after its successor has begun, so steps must be repeatable or conditional.
     pub fn is_coordinator(&self) -> bool {
+        // Without the control process, the work would open the store's file and delay that process's start.
         self.state::<Coordinator>().is_held()
+            && self.home.store().is_ok()
+            && UnixStream::connect(self.home.control_socket()).is_ok()
     }
 
     /// Takes part in the election of the coordinator until the process ends.

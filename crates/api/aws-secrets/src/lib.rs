@@ -24,5 +24,10 @@ pub const ACTIONS: &[&[Action]] = &[lifecycle::ACTIONS, values::ACTIONS, descrip
 
 /// Starts the thread that erases secrets after their recovery window.
 pub fn start(host: &Arc<Host>) -> Result<()> {
-    host.every("secrets", config::ERASURE_INTERVAL, |host| storage::erase_expired(host))
+    host.every("secrets", config::ERASURE_INTERVAL, |host| {
+        match host.is_coordinator() {
+            true => storage::erase_expired(host),
+            false => Ok(()),
+        }
+    })
 }

@@ -75,17 +75,7 @@ pub fn find(home: &Layout, id: &str) -> Result<Option<AccessKey>> {
 
 /// Changes the list of keys. `change` is repeated if another process has changed the list meanwhile.
 pub fn update<T>(home: &Layout, change: impl Fn(&mut Vec<AccessKey>) -> Result<T>) -> Result<T> {
-    let store = home.store()?;
-    loop {
-        let (mut keys, revision) = records::get(&store, KEYS)?.unwrap_or_default();
-        let result = change(&mut keys)?;
-        let mut transaction = Transaction::default();
-        transaction.expect.push((KEYS.to_owned(), revision));
-        transaction.put.push((KEYS.to_owned(), serde_json::to_string(&keys)?));
-        if records::try_commit(&store, &transaction)?.is_some() {
-            return Ok(result);
-        }
-    }
+    records::update(&home.store()?, KEYS, |keys| change(keys.get_or_insert_default()))
 }
 
 /// Returns a new sign-in token for a key and the time of its expiry, and deletes the tokens that have expired.
@@ -110,17 +100,10 @@ pub fn create_sign_in(home: &Layout, key: &AccessKey) -> Result<(String, Time)> 
 
 /// Consumes a sign-in token. Returns `None` if it is unknown, used or expired, or if its key was revoked.
 pub fn redeem(home: &Layout, token: &str) -> Result<Option<AccessKey>> {
-    let (store, name) = (home.store()?, record_of(token));
-    let Some((sign_in, revision)) = records::get::<SignIn>(&store, &name)? else {
-        return Ok(None);
-    };
-    let mut transaction = Transaction::default();
-    transaction.expect.push((name.clone(), revision));
-    transaction.delete.push(name);
-    if records::try_commit(&store, &transaction)?.is_none() || sign_in.expires_at < Time::now() {
-        return Ok(None);
+    match records::update(&home.store()?, &record_of(token), |record| Ok(record.take()))? {
+        Some(SignIn { key_id, expires_at }) if Time::now() <= expires_at => find(home, &key_id),
+        _ => Ok(None),
     }
-    find(home, &sign_in.key_id)
 }
 
 fn record_of(token: &str) -> String {
