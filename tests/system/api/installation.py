@@ -112,6 +112,8 @@ class Installation:
 
     def aws(self, *arguments):
         """Runs aws-cli, and returns its JSON output."""
+        # In this region, aws-cli 1 would send RDS requests to AWS.
+        assert self.environment["AWS_DEFAULT_REGION"] != "us-east-1"
         output = checked([sys.executable, "-m", "awscli", *map(str, arguments)], env=self.environment)
         return json.loads(output or "null")
 

@@ -16,7 +16,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from installation import Installation, free_port, refused, until
 
-MAIN = "arn:aws:rds:us-east-1:123456789012:cluster:main"
+MAIN = "arn:aws:rds:us-east-2:123456789012:cluster:main"
 ADD_TAGS = f"Action=AddTagsToResource&Version=2014-10-31&ResourceName={MAIN}"
 ADD_TAG = f"{ADD_TAGS}&Tags.Tag.1.Key=access&Tags.Tag.1.Value=granted"
 
@@ -152,8 +152,8 @@ def test_the_api_keeps_its_address_and_follows_its_settings():
 
         port = free_port()
         own.run("config", "set", "api-port", port)
-        own.run("config", "set", "api-region", "eu-west-1")
+        own.run("config", "set", "api-region", "us-east-1")
         own.run("restart", "api")
         own.read_environment()
         assert own.url == f"https://127.0.0.1:{port}"
-        assert ":eu-west-1:" in own.aws("rds", "describe-db-clusters")["DBClusters"][0]["DBClusterArn"]
+        assert ":us-east-1:" in own.aws("rds", "describe-db-clusters")["DBClusters"][0]["DBClusterArn"]

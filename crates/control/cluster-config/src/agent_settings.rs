@@ -11,7 +11,7 @@ use crate::layout::Layout;
 use crate::setup::configuration;
 
 const NAME: &str = "agent";
-const USUAL_REGION: &str = "us-east-1";
+const USUAL_REGION: &str = "us-east-2";
 
 /// The agent's settings, for all clusters of the directory.
 #[derive(Debug, Serialize, Deserialize)]

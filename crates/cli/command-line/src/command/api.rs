@@ -57,7 +57,11 @@ fn print_environment(credentials: &ApiCredentials) {
         export("AWS_CA_BUNDLE", &path.to_string_lossy());
     }
     export("AWS_REGION", &credentials.region);
-    export("AWS_DEFAULT_REGION", &credentials.region);
+    // aws-cli 1 reads this variable, and ignores AWS_ENDPOINT_URL for RDS in us-east-1. A signature may name any region.
+    export(
+        "AWS_DEFAULT_REGION",
+        &credentials.region.replace("us-east-1", "us-east-2"),
+    );
     export("AWS_ACCESS_KEY_ID", &credentials.key.key.access_key_id);
     export("AWS_SECRET_ACCESS_KEY", &credentials.key.secret_access_key);
     export("AWS_EC2_METADATA_DISABLED", "true");
