@@ -142,6 +142,27 @@ pub fn remove(layout: &Layout) -> Result<()> {
     remove_file(&settings_file(layout))
 }
 
+/// Continues the backup at the location that `moved` returns for its repository, which has come along with the directory.
+pub(super) fn relocate(layout: &Layout, moved: impl Fn(&Location) -> Option<Location>) -> Result<()> {
+    let Some(Config {
+        settings,
+        is_of_original,
+    }) = load(layout)?
+    else {
+        return Ok(());
+    };
+    let Some(location) = moved(&settings.location).filter(|location| is_of_original || *location != settings.location)
+    else {
+        return Ok(());
+    };
+    let (mut tokens, _) = read::<Tokens>(layout, &tokens_file(layout))?.unwrap_or_default();
+    if tokens.contains_key(&settings.location.to_string()) {
+        let ownership = take_ownership(&mut tokens, &settings.location);
+        keep_ownership(layout, &location, &Ownership::default(), &ownership)?;
+    }
+    store(layout, &BackupSettings { location, ..settings })
+}
+
 /// The fields are in the order in which a host reads them from its file.
 fn shared_form(value: &impl Serialize) -> Result<Option<Vec<u8>>> {
     Ok(Some(serde_json::to_value(value)?.to_string().into_bytes()))

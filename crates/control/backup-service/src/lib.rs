@@ -6,6 +6,7 @@ mod distribution;
 mod error;
 mod jobs;
 mod leases;
+pub mod local_store;
 pub mod metrics;
 mod nodes;
 pub mod protocol;

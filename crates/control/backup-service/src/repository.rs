@@ -12,7 +12,7 @@ use cluster_config::layout::Layout;
 use control_api::{Error, ErrorCode, require};
 use object_store::{Location, Store};
 
-use super::{config, explain, random, shared_folder};
+use super::{config, explain, local_store, random, shared_folder};
 
 /// Makes the checks that need no write. Returns the store, unless it is a folder that does not exist yet.
 pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<dyn Store>>> {
@@ -48,10 +48,10 @@ pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<Stri
     let mut warnings = Vec::from_iter(refusal.map(|error| format!("expired objects will stay in the store: {error}")));
     if let Location::Folder(folder) = &settings.location {
         warnings.extend(shared_folder::require_shared(layout, folder)?);
-        warnings.extend(
-            is_local(layout, folder)
-                .then(|| "this backup would be lost together with the cluster's directory".to_owned()),
-        );
+        if is_local(layout, folder) {
+            local_store::record_path(layout)?;
+            warnings.push("this backup would be lost together with the cluster's directory".to_owned());
+        }
     }
     Ok((!warnings.is_empty()).then(|| warnings.join("; ")))
 }

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::repository::{self, DAY_SECONDS, Repository};
-use super::tables::{AutomatedBackup, Origin, RETAINED};
+use super::tables::{AutomatedBackup, Origin, Owner, RETAINED};
 use super::{snapshot_list, snapshot_steps, wakeup};
 use crate::model::aspect::{Step, extend};
 use crate::model::backup_tasks::Restore;
@@ -73,9 +73,13 @@ pub(crate) fn retire(step: &Step<'_>, deletes_history: Option<bool>) -> Result<(
         return Ok(());
     };
     snapshot_steps::remember_store(step, &repository)?;
-    snapshot_list::record_all(host, &repository.url)?;
+    if repository.is_taken_over()? {
+        return snapshot_list::record_all(host, &repository.url, Owner::Unknown);
+    }
+    snapshot_list::record_all(host, &repository.url, Owner::this(host)?)?;
     let is_in_default_store = repository
         .url
+        .0
         .ends_with(&repository_name(&cluster.name, &cluster.require_actual()?.identity.id));
     let days = days_to_keep(deletes_history, is_in_default_store, repository.retention_days);
     if days != Some(0) {

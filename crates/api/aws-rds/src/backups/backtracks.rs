@@ -131,7 +131,16 @@ fn backtrack(call: &Call<'_>) -> Result<Value> {
         let backtracks = &mut cluster.record.backtracks;
         backtracks.insert(0, record.clone());
         backtracks.truncate(BACKTRACKS_MAX);
-        cluster.enqueue(Status::Backtracking, vec![Task::Backtrack(record.id.clone())])
+        let mut tasks = vec![Task::Backtrack(record.id.clone())];
+        // The backtrack may undo a rotation, which the managed secret does not follow.
+        tasks.extend(
+            cluster
+                .record
+                .master_secret
+                .is_some()
+                .then_some(Task::SetMasterUser { password: None }),
+        );
+        cluster.enqueue(Status::Backtracking, tasks)
     })?;
     Ok(describe(&cluster, &record))
 }

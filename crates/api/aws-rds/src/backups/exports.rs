@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 use super::tables::Place;
 use super::{repository, snapshot_list, snapshot_steps, wakeup};
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory::Inventory;
 use crate::model::names::{self, Kind};
 use crate::model::store::Table;
@@ -48,7 +49,7 @@ pub(super) struct Export {
     prefix: Option<String>,
     kms_key: Option<String>,
     only: Vec<String>,
-    url: String,
+    url: StoredUrl,
     temporary_cluster: String,
     pub(super) status: ExportStatus,
     attempts_count: u32,
@@ -83,15 +84,10 @@ pub(super) fn run(host: &Host, identifier: &str, export: &Export) -> Result<()> 
         }
         Ok(())
     })?;
-    if stop_cluster(host, &export)? {
-        host.run(
-            None,
-            RemoveCluster {
-                name: export.temporary_cluster.clone(),
-            },
-        )?;
-    }
+    remove_cluster(host, &export)?;
     let outcome = write_files(host, &export).map_err(|error| control_api::Error::from(error).message);
+    // A cancellation can keep the operation from removing its cluster.
+    remove_cluster(host, &export)?;
     let ended = update(host, identifier, |stored| {
         require!(
             stored.attempts_count == export.attempts_count && stored.ended_at.is_none(),
@@ -133,6 +129,18 @@ fn is_restoring(host: &Host, export: &Export) -> Result<bool> {
         .any(|job| job.cluster == export.temporary_cluster && job.state == JobState::Running))
 }
 
+fn remove_cluster(host: &Host, export: &Export) -> Result<()> {
+    if stop_cluster(host, export)? {
+        host.run(
+            None,
+            RemoveCluster {
+                name: export.temporary_cluster.clone(),
+            },
+        )?;
+    }
+    Ok(())
+}
+
 /// Returns whether the temporary cluster exists.
 fn stop_cluster(host: &Host, export: &Export) -> Result<bool> {
     let name = export.temporary_cluster.clone();
@@ -160,8 +168,8 @@ fn write_files(host: &Host, export: &Export) -> Result<u64> {
     );
     let request = ExportSnapshot {
         name: export.source.name.clone(),
-        from: Some(export.source.url.clone()),
-        url: export.url.clone(),
+        from: Some(export.source.url.absolute(&host.home)),
+        url: export.url.absolute(&host.home),
         store: StoreOptions {
             sse_kms_key: export.kms_key.clone(),
             ..StoreOptions::stored()
@@ -245,7 +253,7 @@ fn validate(host: &Host, input: Input<'_>, identifier: &str) -> Result<Export> {
         prefix,
         kms_key,
         only: input.texts("ExportOnly").into_iter().map(str::to_owned).collect(),
-        url,
+        url: StoredUrl::of(&host.home, &url),
         temporary_cluster: format!("export-{}", new_id()?),
         status: ExportStatus::Starting,
         attempts_count: 0,
@@ -331,10 +339,8 @@ fn not_found(identifier: &str) -> anyhow::Error {
 }
 
 fn describe(host: &Host, identifier: &str, export: &Export) -> Value {
-    let warning = format!(
-        "The default store is a folder, so the files are written to {}.",
-        export.url
-    );
+    let url = export.url.absolute(&host.home);
+    let warning = format!("The default store is a folder, so the files are written to {url}.");
     json!({
         IDENTIFIER: identifier,
         "ExportOnly": export.only,
@@ -350,7 +356,7 @@ fn describe(host: &Host, identifier: &str, export: &Export) -> Value {
         "TaskEndTime": export.ended_at,
         "TaskStartTime": export.started_at,
         "TotalExtractedDataInGB": export.bytes.div_ceil(1 << 30),
-        "WarningMessage": is_folder(&export.url).then_some(warning),
+        "WarningMessage": is_folder(&url).then_some(warning),
     })
 }
 

@@ -3,20 +3,24 @@
 //! The settings and the report are read directly, because a typed operation would read every cluster's file for each cluster.
 
 use anyhow::Result;
+use api_service::errors::code_of;
 use api_service::{Host, refuse};
 use backup_service::config;
 use backup_service::protocol::{Request, ask};
+use backup_service::repository::inspect;
 use cluster_config::layout::Layout;
+use control_api::ErrorCode;
 use control_api::backups::{DescribeStores, ListSnapshots, Report, Snapshot, Span, StoreOptions};
 
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::db_cluster::DbCluster;
 
 pub(super) const DAY_SECONDS: u64 = 86_400;
 
-/// The repository to which a cluster is backed up now.
+/// The repository to which a cluster is backed up now. In a copy of a directory, that is never the original's.
 pub(crate) struct Repository<'a> {
     layout: &'a Layout,
-    pub(crate) url: String,
+    pub(crate) url: StoredUrl,
     pub(super) retention_days: u64,
 }
 
@@ -25,16 +29,26 @@ impl Repository<'_> {
         let Some(layout) = cluster.ready_layout() else {
             return Ok(None);
         };
-        Ok(config::load(layout)?.map(|config| Repository {
-            layout,
-            url: config.settings.location.to_string(),
-            retention_days: config.settings.keep_seconds.div_ceil(DAY_SECONDS),
-        }))
+        Ok(config::load(layout)?
+            .filter(|config| !config.is_of_original)
+            .map(|config| Repository {
+                layout,
+                url: StoredUrl::of(layout, &config.settings.location.to_string()),
+                retention_days: config.settings.keep_seconds.div_ceil(DAY_SECONDS),
+            }))
     }
 
     /// A backup process that does not answer knows of no restorable times. `borealis status` reports its failure.
     pub(crate) fn report(&self) -> Report {
         ask(self.layout, &Request::Report).unwrap_or_default()
+    }
+
+    /// Whether a mounted snapshot of this directory, or its original, has continued the repository instead.
+    pub(super) fn is_taken_over(&self) -> Result<bool> {
+        match inspect(self.layout, &config::require(self.layout)?.settings) {
+            Err(error) if code_of(&error) == Some(ErrorCode::AlreadyExists) => Ok(true),
+            inspected => inspected.map(|_| false),
+        }
     }
 
     pub(super) fn snapshots(&self, host: &Host) -> Result<Vec<Snapshot>> {
@@ -61,7 +75,7 @@ impl Repository<'_> {
         match self.snapshots(host) {
             Ok(snapshots) => Some(snapshots),
             Err(error) => {
-                tracing::warn!(url = self.url, "snapshots.unlisted: {error:#}");
+                tracing::warn!(url = self.url.0, "snapshots.unlisted: {error:#}");
                 None
             }
         }

@@ -15,14 +15,14 @@ use crate::model::backup_tasks::Restore;
 pub(crate) fn check(host: &Host, name: &str, restore: &Restore) -> Result<()> {
     host.call(Call {
         is_dry_run: true,
-        ..call(name, None, restore)
+        ..call(host, name, None, restore)
     })
     .map(drop)
 }
 
 pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
     let (cluster, record) = (&step.cluster.name, &step.cluster.record);
-    step.create_with(|| step.host.call(call(cluster, record.port, restore)))?;
+    step.create_with(|| step.host.call(call(step.host, cluster, record.port, restore)))?;
     if let Some((name, password)) = record
         .master_username
         .clone()
@@ -40,7 +40,7 @@ pub(crate) fn create(step: &Step<'_>, restore: &Restore) -> Result<()> {
     Ok(())
 }
 
-fn call(name: &str, port: Option<u16>, restore: &Restore) -> Call {
+fn call(host: &Host, name: &str, port: Option<u16>, restore: &Restore) -> Call {
     let (options, at, with_jobs) = (
         ClusterOptions {
             name: name.to_owned(),
@@ -49,7 +49,7 @@ fn call(name: &str, port: Option<u16>, restore: &Restore) -> Call {
         restore.at.map(RecoveryTarget::Time),
         false,
     );
-    let request = match restore.url.clone() {
+    let request = match restore.url.as_ref().map(|url| url.absolute(&host.home)) {
         None => Request::of(CloneCluster {
             options,
             from: None,

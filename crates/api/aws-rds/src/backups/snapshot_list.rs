@@ -12,7 +12,8 @@ use api_service::{ApiError, Host, refuse};
 use control_api::backups::Snapshot;
 
 use super::repository::Repository;
-use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
+use super::tables::{DISPOSALS, Origin, Owner, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory::Inventory;
 use crate::model::names::Kind;
 use crate::model::tag_sets;
@@ -88,11 +89,14 @@ pub(super) fn require_room(host: &Host, identifier: &str) -> Result<()> {
 }
 
 /// Makes the records agree with a cluster's repository, because they alone describe it once the cluster is removed.
-pub(super) fn record_all(host: &Host, url: &str) -> Result<()> {
+pub(super) fn record_all(host: &Host, url: &StoredUrl, owner: Owner) -> Result<()> {
     let mut snapshots = with_removed(host, None, |one| {
-        (one.url == url).then(|| one.snapshots_or_warn(host)).flatten()
+        (one.url == *url).then(|| one.snapshots_or_warn(host)).flatten()
     })?;
-    snapshots.retain(|_, snapshot| snapshot.place.as_ref().is_some_and(|place| place.url == url));
+    snapshots.retain(|_, snapshot| snapshot.place.as_ref().is_some_and(|place| place.url == *url));
+    snapshots
+        .values_mut()
+        .for_each(|snapshot| snapshot.origin.owner = owner);
     snapshots
         .iter()
         .try_for_each(|(identifier, snapshot)| match snapshot.status {
@@ -136,7 +140,7 @@ fn with_removed(
             listed.retain(|one| {
                 !disposals
                     .values()
-                    .any(|place| place.url == repository.url && place.name == one.name)
+                    .any(|(place, _)| place.url == repository.url && place.name == one.name)
             });
             merge_repository(
                 &mut snapshots,
@@ -175,7 +179,7 @@ fn merge_queues(host: &Host, snapshots: &mut Snapshots, inventory: &Inventory) -
 }
 
 /// Compares the records with what a repository lists. `template` describes the repository's cluster.
-fn merge_repository(snapshots: &mut Snapshots, template: &SnapshotRecord, url: &str, mut listed: Vec<Snapshot>) {
+fn merge_repository(snapshots: &mut Snapshots, template: &SnapshotRecord, url: &StoredUrl, mut listed: Vec<Snapshot>) {
     let status_of = |one: &Snapshot| {
         if one.is_damaged {
             SnapshotStatus::Failed
@@ -184,7 +188,7 @@ fn merge_repository(snapshots: &mut Snapshots, template: &SnapshotRecord, url: &
         }
     };
     for snapshot in snapshots.values_mut() {
-        let Some(place) = snapshot.place.as_ref().filter(|place| place.url == url) else {
+        let Some(place) = snapshot.place.as_ref().filter(|place| place.url == *url) else {
             continue;
         };
         let is_complete = snapshot.status == SnapshotStatus::Available;
@@ -204,7 +208,7 @@ fn merge_repository(snapshots: &mut Snapshots, template: &SnapshotRecord, url: &
             at: one.at,
             bytes: one.bytes,
             place: Some(Place {
-                url: url.to_owned(),
+                url: url.clone(),
                 name: one.name,
             }),
             ..template.clone()
@@ -234,7 +238,7 @@ mod tests {
         ];
         let mut snapshots = Snapshots::from(recorded.map(|(name, url, status)| {
             let place = Some(Place {
-                url: url.to_owned(),
+                url: StoredUrl(url.to_owned()),
                 name: name.to_owned(),
             });
             (
@@ -253,7 +257,7 @@ mod tests {
             bytes: 0,
             is_damaged: name == "damaged",
         });
-        merge_repository(&mut snapshots, &template, "here", listed.into());
+        merge_repository(&mut snapshots, &template, &StoredUrl("here".to_owned()), listed.into());
         let found = snapshots
             .iter()
             .map(|(identifier, one)| format!("{identifier} {}", control_api::word(&one.status)));

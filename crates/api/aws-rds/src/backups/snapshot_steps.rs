@@ -13,8 +13,9 @@ use control_api::{ErrorCode, error};
 use super::repository::Repository;
 use super::settings::{RETENTION_DAYS_DEFAULT, set_retention};
 use super::snapshot_list::already_exists;
-use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
+use super::tables::{DISPOSALS, Origin, Owner, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
 use crate::model::aspect::Step;
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory::Inventory;
 use crate::model::names::Kind;
 use crate::model::tag_sets;
@@ -39,9 +40,8 @@ pub(crate) fn create(step: &Step<'_>, identifier: &str, id: &str) -> Result<()> 
         step.run(CreateSnapshot { name: name.clone() }),
     )?;
     let taken = repository.snapshots(host)?.into_iter().find(|one| one.name == name);
-    let taken = taken.context(
-        error!(NotFound, "{} does not have the new snapshot", repository.url; "`borealis backup` shows why"),
-    )?;
+    let taken = taken
+        .context(error!(NotFound, "the repository does not have the new snapshot"; "`borealis backup` shows why"))?;
     (snapshot.status, snapshot.at, snapshot.bytes) = (SnapshotStatus::Available, taken.at, taken.bytes);
     snapshot.save(host, identifier)?;
     announce(
@@ -55,7 +55,7 @@ pub(crate) fn create(step: &Step<'_>, identifier: &str, id: &str) -> Result<()> 
 
 /// Keeps a bucket's credentials, which the removal of the cluster would delete.
 pub(super) fn remember_store(step: &Step<'_>, repository: &Repository<'_>) -> Result<()> {
-    if repository.url.starts_with("s3:") {
+    if repository.url.0.starts_with("s3:") {
         step.run(RememberStore)?;
     }
     Ok(())
@@ -70,8 +70,8 @@ pub(super) fn copy(host: &Host, identifier: &str, mut snapshot: SnapshotRecord) 
         .context("a copy has no places")?;
     let request = CopySnapshot {
         name: from.name,
-        from: Some(from.url),
-        url: to.url,
+        from: Some(from.url.absolute(&host.home)),
+        url: to.url.absolute(&host.home),
         store: StoreOptions::stored(),
     };
     let (status, kind, message) = match host.run(None, request) {
@@ -88,7 +88,7 @@ pub(super) fn copy(host: &Host, identifier: &str, mut snapshot: SnapshotRecord) 
 }
 
 /// Removes a snapshot from its repository. It fails with `Busy` while a restored cluster still reads from there.
-pub(super) fn remove(host: &Host, inventory: &Inventory, place: &Place) -> Result<()> {
+pub(super) fn remove(host: &Host, inventory: &Inventory, place: &Place, owner: Owner) -> Result<()> {
     for cluster in &inventory.clusters {
         if Repository::of(cluster)?.is_some_and(|repository| repository.url == place.url) {
             let removed = host.run(
@@ -104,13 +104,18 @@ pub(super) fn remove(host: &Host, inventory: &Inventory, place: &Place) -> Resul
             };
         }
     }
-    prune(host, &place.url, Some(&place.name))
+    prune(host, &place.url, owner, Some(&place.name))
 }
 
 /// Deletes a snapshot, or else the history, from a repository to which no cluster is backed up.
-pub(super) fn prune(host: &Host, url: &str, snapshot: Option<&String>) -> Result<()> {
+pub(super) fn prune(host: &Host, stored: &StoredUrl, owner: Owner, snapshot: Option<&String>) -> Result<()> {
+    let url = stored.absolute(&host.home);
+    if !owner.permits(host, stored)? {
+        tracing::warn!(url, "backup.kept: the repository may belong to another directory");
+        return Ok(());
+    }
     let request = PruneRepository {
-        url: url.to_owned(),
+        url: url.clone(),
         store: StoreOptions::stored(),
         snapshots: Vec::from_iter(snapshot.cloned()),
         drops_history: snapshot.is_none(),
@@ -149,7 +154,10 @@ fn choose_place(step: &Step<'_>, repository: &Repository<'_>, identifier: &str, 
         url: repository.url.clone(),
         name: identifier.to_owned(),
     };
-    let is_disposed = DISPOSALS.list(step.host)?.values().any(|disposed| *disposed == place);
+    let is_disposed = DISPOSALS
+        .list(step.host)?
+        .values()
+        .any(|(disposed, _)| *disposed == place);
     let is_taken = match step.host.plan(
         Some(&step.cluster.name),
         CreateSnapshot {

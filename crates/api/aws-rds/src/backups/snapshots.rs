@@ -10,9 +10,10 @@ use metadata_store::Transaction;
 use serde_json::{Value, json};
 
 use super::snapshot_list::{self, Snapshots};
-use super::tables::{DISPOSALS, Origin, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
+use super::tables::{DISPOSALS, Origin, Owner, Place, SNAPSHOTS, SnapshotRecord, SnapshotStatus};
 use super::{repository, snapshot_steps, wakeup};
 use crate::model::aspect::extend;
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory;
 use crate::model::names::{self, Kind};
 use crate::model::store::transact;
@@ -89,8 +90,15 @@ fn copy(call: &Call<'_>) -> Result<Value> {
     let snapshot = SnapshotRecord {
         id,
         status: SnapshotStatus::Copying,
-        place: Some(Place { url, ..place.clone() }),
+        place: Some(Place {
+            url: StoredUrl::of(&host.home, &url),
+            ..place.clone()
+        }),
         copy_of: Some((source, place)),
+        origin: Origin {
+            owner: Owner::this(host)?,
+            ..original.origin
+        },
         ..original
     };
     transact(host, |transaction| {
@@ -121,9 +129,10 @@ fn delete(call: &Call<'_>) -> Result<Value> {
             .delete
             .extend([key.clone(), TAGS.key(&Kind::Snapshot.resource(&identifier))]);
         if let Some(place) = &snapshot.place {
-            transaction
-                .put
-                .push((DISPOSALS.key(&new_id()?), serde_json::to_string(place)?));
+            transaction.put.push((
+                DISPOSALS.key(&new_id()?),
+                serde_json::to_string(&(place, snapshot.origin.owner))?,
+            ));
         }
         Ok(())
     })?;

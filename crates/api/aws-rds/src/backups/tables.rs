@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use api_service::{Host, refuse};
+use cluster_config::place;
 use control_api::backups::Span;
 use control_api::engine::EngineName;
 use control_api::time::Time;
@@ -10,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::configuration::engine_versions;
 use crate::master_user;
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::db_cluster::DbCluster;
 use crate::model::store::Table;
 use crate::model::{names, zones};
@@ -20,7 +22,7 @@ const RETAINED_BACKUPS_MAX: usize = 1000;
 /// By their identifiers.
 pub(super) const SNAPSHOTS: Table<SnapshotRecord> = Table::new("snapshots");
 /// The deleted snapshots that their repositories may still have, by unique IDs.
-pub(super) const DISPOSALS: Table<Place> = Table::new("deleted-snapshots");
+pub(super) const DISPOSALS: Table<(Place, Owner)> = Table::new("deleted-snapshots");
 /// By the resource IDs of their clusters.
 pub(super) const RETAINED: Table<AutomatedBackup> = Table::new("retained-backups");
 
@@ -35,14 +37,26 @@ pub(crate) struct Origin {
     pub(crate) database_name: Option<String>,
     /// The master password, if the master user is Borealis's own administrator.
     pub(crate) administrator_password: Option<String>,
+    pub(super) owner: Owner,
     pub(super) port: Option<u16>,
     pub(super) created_at: Option<Time>,
+}
+
+/// The directory that may delete from a repository. A copy of a directory inherits the records, but not this right.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Owner {
+    Directory(place::Place),
+    /// A copy of one of several hosts does not start beside its original.
+    Hosts,
+    #[default]
+    Unknown,
 }
 
 /// A Borealis snapshot.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Place {
-    pub(crate) url: String,
+    pub(crate) url: StoredUrl,
     pub(crate) name: String,
 }
 
@@ -74,12 +88,31 @@ pub(super) enum SnapshotStatus {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct AutomatedBackup {
     pub(crate) origin: Origin,
-    pub(crate) url: String,
+    pub(crate) url: StoredUrl,
     pub(super) retention_days: u64,
     pub(super) window: Option<Span>,
     pub(super) bytes: u64,
     /// When they are deleted, if the cluster is gone by then.
     pub(super) expires_at: Option<Time>,
+}
+
+impl Owner {
+    pub(super) fn this(host: &Host) -> Result<Owner> {
+        Ok(match host.home.hosts_file().try_exists()? {
+            true => Owner::Hosts,
+            false => Owner::Directory(place::Place::of(host.home.directory())?),
+        })
+    }
+
+    /// Whether this directory may delete from the repository. Each copy of a directory has its own `DIR/backups`.
+    pub(super) fn permits(self, host: &Host, url: &StoredUrl) -> Result<bool> {
+        Ok(match self {
+            _ if url.is_local() && !host.home.backups_folder().is_symlink() => true,
+            Owner::Directory(owner) => owner.is_same_file(&place::Place::of(host.home.directory())?),
+            Owner::Hosts => true,
+            Owner::Unknown => false,
+        })
+    }
 }
 
 impl Origin {
@@ -95,6 +128,7 @@ impl Origin {
             master_username: master_user::name(record).to_owned(),
             database_name: record.database_name.clone(),
             administrator_password: layout.map(|layout| layout.password()).transpose()?,
+            owner: Owner::this(host)?,
             port: cluster.port(),
             created_at: record.created_at,
         })

@@ -12,6 +12,7 @@ use api_service::Host;
 use super::exports::{self, EXPORTS, ExportStatus};
 use super::tables::{DISPOSALS, RETAINED, SNAPSHOTS, SnapshotStatus};
 use super::{automated, snapshot_steps, wakeup};
+use crate::model::backup_tasks::StoredUrl;
 use crate::model::inventory::Inventory;
 use crate::model::tasks::Status;
 
@@ -93,10 +94,10 @@ fn clean_up(host: &Host, retries: &mut Retries) -> Result<bool> {
     }
     let inventory = Inventory::load(host)?;
     let in_use = repositories_in_use(host, &inventory)?;
-    for (id, place) in disposals.iter().filter(|(_, place)| !in_use.contains(&place.url)) {
+    for (id, (place, owner)) in disposals.iter().filter(|(_, (place, _))| !in_use.contains(&place.url)) {
         retries.note(
             id,
-            snapshot_steps::remove(host, &inventory, place).and_then(|()| DISPOSALS.delete(host, id)),
+            snapshot_steps::remove(host, &inventory, place, *owner).and_then(|()| DISPOSALS.delete(host, id)),
         );
     }
     for (id, backup) in &retained {
@@ -116,7 +117,8 @@ fn clean_up(host: &Host, retries: &mut Retries) -> Result<bool> {
                 is_busy = true;
                 retries.note(
                     id,
-                    snapshot_steps::prune(host, &backup.url, None).and_then(|()| RETAINED.delete(host, id)),
+                    snapshot_steps::prune(host, &backup.url, backup.origin.owner, None)
+                        .and_then(|()| RETAINED.delete(host, id)),
                 );
             }
         }
@@ -124,7 +126,7 @@ fn clean_up(host: &Host, retries: &mut Retries) -> Result<bool> {
     Ok(is_busy)
 }
 
-fn repositories_in_use(host: &Host, inventory: &Inventory) -> Result<BTreeSet<String>> {
+fn repositories_in_use(host: &Host, inventory: &Inventory) -> Result<BTreeSet<StoredUrl>> {
     let mut urls =
         BTreeSet::from_iter(automated::pending_restores(inventory).filter_map(|restore| restore.url.clone()));
     let copies = SNAPSHOTS

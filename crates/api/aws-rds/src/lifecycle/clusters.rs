@@ -37,7 +37,8 @@ pub(crate) const ACTIONS: &[Action] = &[
     )
     .differs(
         "Each cluster has its own port, by default the next free one. MariaDB serves `aurora-mysql`. `StorageType` and \
-         `EnablePerformanceInsights` are only recorded: there is one kind of storage, and load is always sampled.",
+         `EnablePerformanceInsights` are only recorded: there is one kind of storage, and load is always sampled. So is \
+         `PreferredBackupWindow`, because the backup is continuous.",
     ),
     Action::read("DescribeDBClusters", describe, "DBClusterIdentifier Filters MaxRecords Marker IncludeShared"),
     Action::write(

@@ -106,7 +106,7 @@ fn configuration(context: &Context<'_>, request: &BackUpToDefaultStore) -> Resul
         every_seconds: None,
         backlog_bytes: None,
     };
-    if let Some(config) = config::load(&layout)? {
+    if let Some(config) = config::load(&layout)?.filter(|config| !config.is_of_original) {
         return Ok(at(config.settings.location.to_string()));
     }
     let missing =
@@ -144,7 +144,8 @@ fn inspect(context: &Context<'_>, request: &SetDefaultStore) -> Result<(Location
 /// Gives the store's new access settings to the backups in it, each of which has its own copy.
 fn update_backups(context: &Context<'_>, store: &Location, access: &Access) -> Result<()> {
     for (layout, mut settings) in config::all(context.home)? {
-        if store.contains(&settings.location) && settings.access != *access {
+        if store.contains(&settings.location) && settings.access != *access && !config::require(&layout)?.is_of_original
+        {
             settings.access = access.clone();
             let updated = ask::<Option<String>>(
                 &layout,

@@ -39,6 +39,12 @@ impl Change for InviteHost {
         if Hosts::load(context.home)?.is_some() {
             return Ok(Plan::new("create a join token"));
         }
+        if context.home.backups_folder().exists() {
+            context.warn(
+                "other hosts cannot continue or read the backups in this directory; \
+                `borealis backup store set URL`, then `backup off` and `backup on` for each cluster, start shared ones",
+            );
+        }
         let port = network.gateway_port.unwrap_or(DEFAULT_PORT);
         network.check_port(port).map_err(|failed| {
             error!(AlreadyExists, "the gateway cannot listen on {}: {}", failed.address, failed.error;

@@ -82,6 +82,13 @@ pub(super) fn resume(context: &Context<'_>, request: &StartHost, network: &Netwo
     require!(cluster.is_current() || running.is_empty(), InvalidState,
         "daemons of an earlier release still run without their agent"; "`borealis down` stops them");
     let arrival = arrival::take_over(home, &mut cluster, request.trust_copy)?;
+    // A damaged file of a backup must not keep the clusters from starting.
+    if let Err(error) = backup_service::local_store::follow_directory(home) {
+        context.warn(format!(
+            "the backups in {} may not continue: {error:#}",
+            home.backups_folder().display()
+        ));
+    }
     cluster.ports = request.ports.map(stored_ports).or(cluster.ports);
     // Several hosts serve the endpoints on the same ports.
     if cluster.exists() && Hosts::load(home)?.is_none() {
