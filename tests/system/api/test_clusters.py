@@ -72,8 +72,7 @@ def kill_api(borealis, rds):
         except botocore.exceptions.BotoCoreError:
             return None
 
-    killed = borealis.json("kill", "api")["pid"]
-    until("the API process has ended", lambda: not os.path.exists(f"/proc/{killed}"))
+    borealis.run("kill", "api")
     # This skips the agent's pause after repeated crashes.
     borealis.run("start", "api")
     until("the API answers again", answers)
@@ -330,3 +329,26 @@ def test_concurrent_requests_failed_work_and_a_restart_of_the_host():
         create_instance(rds, "main", "main-1")
         assert settle(rds, "main") == {"main-1": True}
         assert sql(cluster(rds, "main"), "select user") == "app"
+
+
+@pytest.mark.long
+def test_statuses_show_a_failed_creation_and_a_lost_quorum():
+    with Installation.running() as borealis:
+        rds = borealis.client("rds")
+        # This file is in the way of the default backup store.
+        obstacle = borealis.directory / "backups"
+        obstacle.touch()
+        create_cluster(rds, "broken", DeletionProtection=True)
+        create_instance(rds, "broken", "broken-1")
+        until("the creation fails", lambda: instance(rds, "broken-1").get("StatusInfos"))
+        assert (cluster(rds, "broken")["Status"], instance(rds, "broken-1")["DBInstanceStatus"]) == ("failed", "failed")
+        assert "backups" in cluster(rds, "broken")["StatusInfos"][0]["Message"]
+        obstacle.unlink()
+        rds.modify_db_cluster(DBClusterIdentifier="broken", DeletionProtection=False)
+        rds.delete_db_instance(DBInstanceIdentifier="broken-1")
+        delete_cluster(borealis, rds, "broken")
+
+        for command, status in [("stop", "storage-failure"), ("start", "available")]:
+            for number in [1, 2, 3]:
+                borealis.run("--yes", command, f"storage-{number}")
+            until(f"main is {status}", lambda status=status: cluster(rds, "main")["Status"] == status)
