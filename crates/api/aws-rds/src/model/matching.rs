@@ -30,10 +30,11 @@ pub(crate) fn combine(
     }
     let mut taken = records.values().flat_map(identifiers).collect();
     let combined = records.into_iter().map(|(name, mut record)| {
-        let is_own = |cluster: &Cluster| {
-            *record.cluster_id.get_or_insert_with(|| cluster.identity.id.clone()) == cluster.identity.id
-        };
-        let actual = actual.remove(&name).filter(is_own);
+        let named = actual.remove(&name);
+        if record.cluster_id.is_none() && !record.has_failed() {
+            record.cluster_id = named.as_ref().map(|cluster| cluster.identity.id.clone());
+        }
+        let actual = named.filter(|cluster| record.cluster_id.as_ref() == Some(&cluster.identity.id));
         let mut cluster = DbCluster { name, record, actual };
         match_instances(&mut cluster, &mut taken);
         cluster
@@ -57,7 +58,7 @@ fn is_current(record: &ClusterRecord, actual: Option<&Cluster>) -> bool {
     match actual {
         _ if !record.queue.is_empty() => true,
         Some(cluster) => record.cluster_id.as_ref() == Some(&cluster.identity.id),
-        None => record.failure.as_ref().is_some_and(|failure| failure.is_final),
+        None => record.has_failed(),
     }
 }
 
@@ -142,6 +143,13 @@ mod tests {
 
     fn matched(record: ClusterRecord, actual: BTreeMap<String, Cluster>) -> DbCluster {
         combine(BTreeMap::from([("shop".to_owned(), record)]), actual).remove(0)
+    }
+
+    #[test]
+    fn a_failed_creation_does_not_claim_a_later_cluster_of_its_name() -> serde_json::Result<()> {
+        let record = serde_json::from_value(json!({"failure": {"message": "", "is_final": true}}))?;
+        assert!(matched(record, actual(false, &[])).actual.is_none());
+        Ok(())
     }
 
     #[test]

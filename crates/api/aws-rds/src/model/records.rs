@@ -99,6 +99,11 @@ pub(crate) struct Failure {
 }
 
 impl ClusterRecord {
+    /// Whether its creation has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.is_final)
+    }
+
     pub(crate) fn instance(&self, resource_id: &str) -> Option<&InstanceRecord> {
         self.instances
             .iter()

@@ -124,9 +124,8 @@ fn empty_queue(host: &Arc<Host>, name: &str) -> Result<()> {
 fn attempt(step: &Step<'_>) -> Result<()> {
     let task = step.work.tasks.first().context("the work has no tasks")?;
     let leads_to_deletion = step.work.status == Status::Deleting || matches!(task, Task::SetDeletionProtection(_));
-    let has_failed = step.cluster.failure(None).is_some_and(|failure| failure.is_final);
     require!(
-        leads_to_deletion || !has_failed,
+        leads_to_deletion || !step.cluster.record.has_failed(),
         InvalidState,
         "the creation of the cluster has failed"
     );
