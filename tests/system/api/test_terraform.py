@@ -1,0 +1,77 @@
+"""Terraform with the unmodified AWS provider manages the example through its whole life."""
+
+import json
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+from installation import checked, refused, until
+
+EXAMPLE = Path(__file__).parents[3] / "examples/aws/terraform"
+NAME = "terraform"
+
+
+@pytest.fixture
+def terraform(borealis, tmp_path):
+    """Runs Terraform in a copy of the example. It has no registry, and no address other than that of the API."""
+    program = shutil.which("terraform") or shutil.which("tofu")
+    mirror = os.environ.get("BOREALIS_TERRAFORM_MIRROR")
+    assert program and mirror, f"{EXAMPLE}/README.md says what this test needs"
+    for file in EXAMPLE.glob("*.tf"):
+        shutil.copy(file, tmp_path)
+    settings = tmp_path / "terraformrc"
+    settings.write_text(f'provider_installation {{\n filesystem_mirror {{ path = "{mirror}" }}\n}}\n')
+    environment = borealis.environment | {
+        "AWS_MAX_ATTEMPTS": "2",
+        "CHECKPOINT_DISABLE": "1",
+        "TF_CLI_CONFIG_FILE": str(settings),
+        "TF_CLI_ARGS": "-no-color",
+        "TF_INPUT": "0",
+        "TF_VAR_api_url": borealis.url,
+        "TF_VAR_name": NAME,
+    }
+    return lambda *arguments: checked([program, *arguments], cwd=tmp_path, env=environment)
+
+
+@pytest.mark.long
+def test_apply_plan_change_and_destroy(borealis, rds, terraform):
+    terraform("init")
+    terraform("apply", "-auto-approve")
+    outputs = {name: output["value"] for name, output in json.loads(terraform("output", "-json")).items()}
+    secret = borealis.client("secretsmanager").get_secret_value(SecretId=outputs["secret_arn"])
+    login = borealis.environment | {"PGPASSWORD": json.loads(secret["SecretString"])["password"]}
+
+    def sql(endpoint, statement):
+        url = f"postgres://app@{outputs[endpoint]}:{outputs['port']}/app"
+        return checked(["psql", "-XAtq", "-c", statement, url], env=login).strip()
+
+    def allowed():
+        return borealis.json("config", "get", "endpoint-allow", "--cluster", NAME)["value"]
+
+    sql("endpoint", "CREATE TABLE orders AS SELECT 7 AS id")
+    for endpoint in ("reader_endpoint", "reports_endpoint"):
+        assert sql(endpoint, "SELECT pg_is_in_recovery(), current_setting('work_mem')") == "t|8MB"
+    assert allowed() == ["192.0.2.0/24"]
+    plans = [terraform("plan")]
+
+    memory = sql("endpoint", "SHOW effective_cache_size")
+    changes = [
+        "-var=team=finance",
+        "-var=client_network=198.51.100.0/24",
+        "-var=instance_class=db.t4g.large",
+        "-var=work_mem_kb=16384",
+        "-var=backup_retention_days=3",
+    ]
+    assert "0 added, 8 changed, 0 destroyed" in terraform("apply", "-auto-approve", *changes)
+    until("the parameter is applied", lambda: sql("endpoint", "SHOW work_mem") == "16MB")
+    assert sql("endpoint", "SHOW effective_cache_size") != memory
+    assert sql("reader_endpoint", "TABLE orders") == "7"
+    assert allowed() == ["198.51.100.0/24"]
+    plans.append(terraform("plan", *changes))
+
+    assert "8 destroyed" in terraform("destroy", "-auto-approve", *changes)
+    with refused("DBClusterNotFoundFault"):
+        rds.describe_db_clusters(DBClusterIdentifier=NAME)
+    for plan in plans:
+        assert "No changes." in plan, plan
