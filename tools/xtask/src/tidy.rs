@@ -190,7 +190,6 @@ const SHELLS: &[(&str, &[&str])] = &[
             "cluster-config",
             "backup-service",
             "daemons",
-            "sql-client",
             "insights",
             "notifications",
             "monitoring",

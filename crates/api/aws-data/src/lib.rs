@@ -6,7 +6,7 @@
 //! - Clients retry a status of 500 or above, so no statement that may have taken effect gets one.
 
 mod actions;
-pub mod config;
+mod config;
 mod errors;
 mod parameters;
 mod results;

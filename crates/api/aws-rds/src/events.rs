@@ -81,7 +81,7 @@ fn describe_categories(call: &Call<'_>) -> Result<Value> {
         let categories: &[Category] = match kind {
             SourceKind::Cluster => &Category::ALL,
             SourceKind::Instance => &[Availability, ConfigurationChange, Creation, Deletion, Failure],
-            SourceKind::Snapshot => &[Backup, Deletion],
+            SourceKind::Snapshot => &[Backup, Deletion, Failure],
         };
         json!({"SourceType": source_type(kind), "EventCategories": Value::from_iter(categories.iter().map(category_name))})
     });

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 /// The secrets that users create. Those of master users do not count.
-pub const SECRETS_MAX: usize = 200;
+pub(crate) const SECRETS_MAX: usize = 200;
 /// The size of one value.
-pub const VALUE_BYTES_MAX: usize = 4096;
+pub(crate) const VALUE_BYTES_MAX: usize = 4096;
 /// The staging labels of one secret. A version is kept for as long as it has one.
-pub const STAGES_MAX: usize = 5;
+pub(crate) const STAGES_MAX: usize = 5;
 
 pub(crate) const NAME_BYTES_MAX: usize = 512;
 pub(crate) const DESCRIPTION_BYTES_MAX: usize = 2048;

@@ -4,7 +4,7 @@
 //! - A secret's value appears in no error, and in no response to a read-only key.
 //! - Only RDS changes or deletes the secret of a master user, so it matches the database's password.
 
-pub mod config;
+mod config;
 mod credentials;
 mod descriptions;
 mod lifecycle;

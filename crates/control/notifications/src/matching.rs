@@ -6,10 +6,7 @@ use control_api::notifications::{Category, EventFilter};
 /// An event has the first category for which its kind contains one of the texts.
 const CATEGORIES: &[(Category, &[&str])] = &[
     (Category::Failure, &["failed", "conflict"]),
-    (
-        Category::Notification,
-        &["alarm", "subscription", "key", "sign-in", "tags"],
-    ),
+    (Category::Notification, &["alarm", "job-"]),
     (Category::Failover, &["fail-over", "failover", "writer-changed"]),
     (Category::Backtrack, &["backtrack"]),
     (
@@ -21,24 +18,27 @@ const CATEGORIES: &[(Category, &[&str])] = &[
             "parameter",
             "modif",
             "endpoint",
-            "protect",
+            "reader",
             "renam",
         ],
     ),
     (Category::Availability, &["start", "stop", "reboot", "daemon", "zone"]),
-    (Category::Deletion, &["delet", "remove"]),
+    (Category::Deletion, &["deleted"]),
     (Category::Restoration, &["restor", "clone"]),
     (Category::Backup, &["snapshot", "backup", "back-up", "export"]),
-    (Category::Maintenance, &["maintenance", "upgrade", "scrub", "drain"]),
-    (Category::Creation, &["creat", "add-"]),
+    (Category::Maintenance, &["maintenance", "upgrade", "storage", "host"]),
+    (Category::Creation, &["created"]),
 ];
 
 /// The category of an event.
 pub fn category(event: &Event) -> Category {
     let kind = match event.kind.as_str() {
         // The message of a job's event begins with the job's kind.
-        "job-succeeded" => event.message.split(' ').next().unwrap_or_default(),
-        "job-started" => return Category::Notification,
+        "job-succeeded" => match event.message.split(' ').next().unwrap_or_default() {
+            "create" => "created",
+            "remove" => "deleted",
+            job => job,
+        },
         kind => kind,
     };
     let found = CATEGORIES
@@ -79,8 +79,9 @@ mod tests {
             ("restore-settings", Category::ConfigurationChange),
             ("restore-zone", Category::Availability),
             ("create-snapshot", Category::Backup),
-            ("remove-snapshot", Category::Deletion),
-            ("add-reader", Category::Creation),
+            ("snapshot-deleted", Category::Deletion),
+            ("job-started", Category::Notification),
+            ("remove-reader", Category::ConfigurationChange),
             ("remove-subscription", Category::Notification),
         ] {
             assert_eq!(category(&Event::now("main", kind, "clone job 1")), expected, "{kind}");

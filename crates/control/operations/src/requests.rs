@@ -5,7 +5,7 @@
 use anyhow::Result;
 use cluster_config::layout::{Cluster, FIRST_NAME, Layout};
 use cluster_config::{desired, events, records};
-use control_api::clusters::{Event, SourceKind};
+use control_api::clusters::Event;
 use control_api::hosts::HostRequest;
 use control_api::time::Time;
 use control_api::{Effect, ErrorCode, Request, fail, require};
@@ -221,11 +221,7 @@ fn event_of(cluster: &str, operation: &str, request: &Value) -> Event {
         format!("requested: {action} {subject}")
     });
     let concerned = subject.filter(|_| request.get("Cluster").is_some());
-    let event = Event::now(concerned.unwrap_or(cluster), &kind, message);
-    match subject.filter(|_| operation.ends_with("Snapshot")) {
-        Some(snapshot) => event.about(SourceKind::Snapshot, snapshot),
-        None => event,
-    }
+    Event::now(concerned.unwrap_or(cluster), &kind, message)
 }
 
 #[cfg(test)]
