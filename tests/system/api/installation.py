@@ -94,6 +94,19 @@ class Installation:
     def json(self, *arguments):
         return json.loads(self.run("--json", *arguments))
 
+    def kill_api(self):
+        """Kills the API process, and waits until the next one answers."""
+
+        def answers():
+            with contextlib.suppress(botocore.exceptions.BotoCoreError):
+                return self.client("sts").get_caller_identity()
+
+        killed = self.json("kill", "api")["pid"]
+        until("the API process has ended", lambda: not os.path.exists(f"/proc/{killed}"))
+        # This skips the agent's pause after repeated crashes.
+        self.run("start", "api")
+        until("the API answers again", answers)
+
     def psql(self, cluster, statement):
         """Runs SQL on a PostgreSQL cluster as its administrator."""
         return self.run("psql", "--cluster", cluster, "--", "-XAtq", "-c", statement).strip()

@@ -6,7 +6,6 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import botocore.exceptions
 import pytest
 from installation import Installation, free_port, refused, until
 
@@ -65,19 +64,6 @@ def tag_list(**tags):
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
-def kill_api(borealis, rds):
-    def answers():
-        try:
-            return rds.describe_db_clusters(DBClusterIdentifier="main")
-        except botocore.exceptions.BotoCoreError:
-            return None
-
-    borealis.run("kill", "api")
-    # This skips the agent's pause after repeated crashes.
-    borealis.run("start", "api")
-    until("the API answers again", answers)
-
-
 def test_a_cluster_is_created_across_a_crash_fails_over_and_is_deleted(borealis, rds):
     name = "long-" + "x" * 58
     created = create_cluster(rds, name.upper(), DeletionProtection=True, Tags=tag_list(team="<b>&"))
@@ -86,7 +72,7 @@ def test_a_cluster_is_created_across_a_crash_fails_over_and_is_deleted(borealis,
     assert first["DBInstanceStatus"] == "creating"
     create_instance(rds, name, "second", PromotionTier=0)
     rds.add_tags_to_resource(ResourceName=first["DBInstanceArn"], Tags=tag_list(b="2"))
-    kill_api(borealis, rds)
+    borealis.kill_api()
     assert settle(rds, name) == {"first": True, "second": False}
     described = cluster(rds, name)
     assert sql(described, "create table t as select 7 n") == ""
@@ -271,7 +257,7 @@ def test_the_master_password_changes_with_and_without_instances(borealis, rds):
 def test_every_action_survives_a_crash_of_the_api_process(borealis, rds, delay):
     def crash(status="available"):
         time.sleep(delay)
-        kill_api(borealis, rds)
+        borealis.kill_api()
         return settle(rds, "crash", status)
 
     create_cluster(rds, "crash")
@@ -296,7 +282,7 @@ def test_every_action_survives_a_crash_of_the_api_process(borealis, rds, delay):
     rds.delete_db_instance(DBInstanceIdentifier="crash-1")
     assert crash() == {}
     rds.delete_db_cluster(DBClusterIdentifier="crash", SkipFinalSnapshot=True)
-    kill_api(borealis, rds)
+    borealis.kill_api()
     borealis.wait("db_cluster_deleted", DBClusterIdentifier="crash")
 
 
