@@ -4,6 +4,7 @@
 
 use std::ffi::{c_ulong, c_void};
 use std::mem::transmute;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{LazyLock, Mutex};
 
 use load_sample::{Dialect, QueryCounts, QueryTable, Statement};
@@ -32,18 +33,30 @@ struct Server {
     current_session: CurrentSession,
     connection_id: ConnectionId,
     query_string: QueryString,
+    query_id: &'static AtomicI64,
 }
 
 static SERVER: LazyLock<Server> = LazyLock::new(|| {
-    // SAFETY: the functions have these types in mysqld.h and sql_class.h of MariaDB 10.11.
+    // SAFETY: the symbols have these types in mysqld.h and sql_class.h of MariaDB 10.11.
     unsafe {
         Server {
             current_session: transmute::<*mut c_void, CurrentSession>(find(c"_current_thd")),
             connection_id: transmute::<*mut c_void, ConnectionId>(find(c"thd_get_thread_id")),
             query_string: transmute::<*mut c_void, QueryString>(find(c"thd_query_string")),
+            query_id: AtomicI64::from_ptr(find(c"global_query_id")),
         }
     }
 });
+
+/// Looks up the server's symbols, so that a MariaDB that lacks one is refused at its start.
+pub(crate) fn install() {
+    LazyLock::force(&SERVER);
+}
+
+/// A counter that each command of a client and each local statement increments.
+pub(crate) fn query_id() -> i64 {
+    SERVER.query_id.load(Ordering::Relaxed)
+}
 
 /// Shows that this thread's connection waits for pages, until it is dropped.
 pub(crate) struct StorageRead(u64);

@@ -65,13 +65,9 @@ unsafe extern "C" fn listen(socket: c_int, backlog: c_int) -> c_int {
         if let Err(error) = begun.and_then(|listener| without_signals(move || maintenance::serve(&listener))) {
             calls::end(format_args!("maintenance requests cannot be served: {error}"));
         }
-        let begun = UnixListener::bind(
-            instance
-                .setup
-                .folder
-                .join(socket::CLIENTS)
-                .with_file_name(load_sample::SOCKET),
-        );
+        load::stop_with(socket);
+        let sibling = instance.setup.folder.join(socket::CLIENTS);
+        let begun = UnixListener::bind(sibling.with_file_name(load_sample::SOCKET));
         if let Err(error) = begun.and_then(|listener| without_signals(move || load::serve(&listener))) {
             calls::complain(format_args!("the load cannot be sampled: {error}"));
         }

@@ -54,6 +54,7 @@ extern "C" fn begin() {
         std::env::remove_var(Setup::VARIABLE);
     }
     protected_settings::install();
+    accounting::install();
     if let Err(error) = read_lease::install() {
         calls::end(format_args!("the read lease cannot be mapped: {error}"));
     }

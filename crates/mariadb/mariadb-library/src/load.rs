@@ -1,33 +1,62 @@
 //! Answers requests for a sample, from the process list and the status variables.
 //!
 //! Its SQL runs in a local session, which has no account or connection slot and is not in the process list.
+//!
+//! Invariant: no sample runs while MariaDB shuts down its storage engines. MariaDB does not wait for local sessions, but it first
+//! announces the shutdown, after which no session begins, and then closes its listening socket, which waits for the current sample.
 
+use std::ffi::c_int;
 use std::io;
 use std::os::unix::net::UnixListener;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::{Duration, Instant};
 
 use load_sample::{CPU, Counters, Dialect, STORAGE_READ, Sample, Session, normalize};
 
-use crate::accounting::{QUERIES, READING};
+use crate::accounting::{self, QUERIES, READING};
 use crate::calls;
 use crate::instance::locked;
 use crate::maintenance::{self, RETRY_PAUSE, Row};
-use crate::symbols::find;
 
 const SETTINGS: &str = "SET sql_log_off = 1, slow_query_log = 0, sql_select_limit = 100000, max_statement_time = 0, \
                         sql_big_selects = 1, NAMES utf8mb4";
 /// Unlike `information_schema.processlist`, this statement creates no temporary table on disk.
 const PROCESSES: &str = "SHOW FULL PROCESSLIST";
-const STATUS: &str = "SHOW GLOBAL STATUS";
+/// The condition keeps hundreds of wide rows out of a temporary table.
+const STATUS: &str = "SHOW GLOBAL STATUS WHERE variable_name IN ( \
+    'Aborted_clients', 'Aborted_connects', 'Com_delete', 'Com_delete_multi', 'Com_insert', 'Com_insert_select', \
+    'Com_select', 'Com_update', 'Com_update_multi', 'Handler_commit', 'Handler_rollback', \
+    'Innodb_buffer_pool_read_requests', 'Innodb_buffer_pool_reads', 'Innodb_deadlocks', \
+    'Innodb_history_list_length', 'Innodb_row_lock_current_waits', 'Innodb_row_lock_time', 'Questions', \
+    'Threads_connected', 'Uptime')";
 const LOCK_WAITS: &str = "SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'";
 /// For how long the counters of a server that runs no statements are reused.
 const IDLE_REFRESH: Duration = Duration::from_secs(10);
+
+/// Held while a sample is taken.
+static SAMPLING: Mutex<()> = Mutex::new(());
+/// The socket on which MariaDB listens for clients.
+static SERVER_SOCKET: AtomicI32 = AtomicI32::new(c_int::MIN);
 
 /// The counters at a time when no session was active.
 struct Idle {
     since: Instant,
     query_id: i64,
     counters: Counters,
+}
+
+/// Names the socket that MariaDB closes when it shuts down.
+pub(crate) fn stop_with(socket: c_int) {
+    SERVER_SOCKET.store(socket, Ordering::Relaxed);
+}
+
+/// Waits for the current sample if MariaDB is about to close that socket.
+pub(crate) fn before_close(handle: c_int) {
+    if handle == SERVER_SOCKET.load(Ordering::Relaxed) && !maintenance::is_open() {
+        SERVER_SOCKET.store(c_int::MIN, Ordering::Relaxed);
+        drop(locked(&SAMPLING));
+    }
 }
 
 /// Answers each connection with a sample. It needs a thread that is not MariaDB's.
@@ -46,8 +75,7 @@ pub(crate) fn serve(listener: &UnixListener) {
 }
 
 fn sample(idle: &mut Option<Idle>) -> io::Result<Sample> {
-    // SAFETY: the symbol is an atomic 64-bit counter in mysqld.h, which each command and each local statement increments.
-    let query_id = unsafe { find::<i64>(c"global_query_id").read_volatile() };
+    let (_sampling, query_id) = (locked(&SAMPLING), accounting::query_id());
     idle.take_if(|idle| idle.query_id != query_id || IDLE_REFRESH <= idle.since.elapsed());
     if let Some(Idle {
         since, mut counters, ..
