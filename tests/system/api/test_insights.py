@@ -135,8 +135,9 @@ def test_a_query_has_its_real_reads_and_wal_and_they_are_priced(borealis, postgr
         report = cost(borealis, "pg")
         ios = {query["text"]: query for query in report["queries"]}
         is_metered = report["usage"]["read_ios"] >= pages and report["usage"]["write_ios"] >= wal_bytes / 4096
-        return is_metered and query(borealis, "pg", scan, "--order", "reads").get("calls") == 3 and (report, ios)
+        return is_metered and (report, ios)
 
+    until("the scans are recorded", lambda: query(borealis, "pg", scan, "--order", "reads").get("calls") == 3)
     report, ios = until("the statements are metered", priced)
     assert pages <= ios[scan]["read_ios"] < 1.2 * pages, "only the first scan reads from storage"
     assert ios[scan]["standard"] == pytest.approx(ios[scan]["read_ios"] * 0.2e-6, rel=0.1)

@@ -194,7 +194,7 @@ impl History {
     fn scan(&self, tier: &Tier, range: Range<u64>, mut visit: impl FnMut(Record) -> Result<()>) -> Result<()> {
         self.files(tier, &range)?.into_iter().try_for_each(|start| {
             read_lines(&self.file(tier, start, RECORDS), |record: Record| {
-                match range.contains(&record.start) {
+                match range.contains(&record.start) && record.is_plausible() {
                     true => visit(record),
                     false => Ok(()),
                 }
@@ -287,6 +287,39 @@ mod tests {
     use super::*;
     use crate::config::{DAY, HOUR};
     use crate::record::tests::running;
+
+    #[test]
+    fn corruption_at_any_byte_is_survived() -> Result<()> {
+        let history = History::new(
+            &std::env::temp_dir(),
+            "borealis-corruption",
+            &std::process::id().to_string(),
+        );
+        let (mut record, texts) = running(DAY, &["a".to_owned()]);
+        record.usage = Some(Default::default());
+        let line = serde_json::to_vec(&record)?;
+        let mut file = history.appender(&TIERS[0]).append(record, |_| Ok(texts))?;
+        for at in 0..line.len() {
+            for garbage in [
+                &b""[..],
+                b"\xff",
+                b"\0",
+                b"-",
+                b"\"",
+                b"\n",
+                b"9",
+                b"18446744073709551615",
+            ] {
+                file.write_all(&[b"\n", &line[..at], garbage, &line[at + 1..]].concat())?;
+            }
+        }
+        history.maintain(2 * DAY)?;
+        assert_eq!(
+            history.last(&TIERS[2], 2 * DAY, |record| Some(record.start))?,
+            Some(DAY)
+        );
+        remove_folder(&history.folder)
+    }
 
     #[test]
     fn every_second_counts_once_through_torn_writes_roll_ups_and_expiry() -> Result<()> {

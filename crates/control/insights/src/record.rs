@@ -12,6 +12,8 @@ use crate::meter::{Reading, Usage, WRITE_BYTES};
 
 /// Stands for the values that a record had no room for.
 pub(crate) const OTHER: &str = "(other)";
+/// No count in one record is larger.
+const COUNT_MAX: u64 = 1 << 46;
 
 /// Query texts by their IDs.
 pub(crate) type Texts = BTreeMap<String, String>;
@@ -95,6 +97,24 @@ impl Record {
             self.usage.get_or_insert_default().add(usage);
         }
         self.reading = later.reading.or(self.reading.take());
+    }
+
+    /// A corrupt file can hold numbers whose sums would overflow.
+    pub fn is_plausible(&self) -> bool {
+        let seconds = self.sessions.iter().map(|(_, seconds)| *seconds);
+        let counts = self
+            .queries
+            .values()
+            .flat_map(|one| [one.calls, one.reads, one.wal_bytes]);
+        let usage = self.usage.iter().flat_map(|usage| {
+            usage.instance_seconds.values().copied().chain([
+                usage.volume_seconds,
+                usage.reads,
+                usage.writes,
+                usage.wal_bytes,
+            ])
+        });
+        seconds.chain(counts).chain(usage).all(|count| count <= COUNT_MAX)
     }
 
     pub fn has_activity(&self) -> bool {

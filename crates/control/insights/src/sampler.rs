@@ -95,7 +95,8 @@ impl Sampler {
             .is_none_or(|last| interval <= last.at.abs_diff(record.start));
         if is_due && self.layout.cluster_file().exists() {
             self.meter(&mut record)?;
-            self.has_unmetered_activity = false;
+            // The first reading measures no time, so the second one follows soon.
+            self.has_unmetered_activity = self.reading.is_none();
         }
         let reading = record.reading.clone();
         if record.has_activity() || reading.is_some() {
