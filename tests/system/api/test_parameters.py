@@ -54,6 +54,11 @@ def on_reader(borealis, cluster, statement):
     return borealis.run("psql", "--cluster", cluster, "--", url, "-XAtq", "-c", statement).strip()
 
 
+def remove(borealis, cluster):
+    for verb in ["stop", "remove"]:
+        borealis.run("cluster", verb, cluster, "--yes")
+
+
 def failure(borealis, *arguments):
     done = subprocess.run(borealis.command(*arguments), capture_output=True, text=True)
     assert done.returncode == 1, done.stdout
@@ -172,7 +177,7 @@ def test_the_command_line_sets_parameters_and_undoes_contradictions(borealis):
     borealis.run("--cluster", "managed", "clone", "managed-copy")
     assert borealis.psql("managed-copy", "SHOW work_mem") == "5MB"
     for name in ["managed-copy", "managed"]:
-        borealis.run("cluster", "remove", name, "--yes")
+        remove(borealis, name)
 
 
 @pytest.mark.long
@@ -208,4 +213,7 @@ def test_groups_survive_a_killed_api_process_and_apply_at_a_reboot(borealis, rds
         assert borealis.psql("grouped", "SHOW max_files_per_process; SHOW work_mem; SHOW jit") == "900\n5MB\noff"
         borealis.run("failover", "--cluster", "grouped", "--yes")
         assert borealis.psql("grouped", "CREATE TABLE t AS SELECT 1; SHOW shared_buffers") == "128MB"
-        borealis.run("cluster", "remove", "grouped", "--yes")
+        rds.delete_db_instance(DBInstanceIdentifier="grouped-1")
+        until("only the cluster's group applies", lambda: settled(borealis, "grouped") == ["pending-reboot"])
+        assert "max_connections" not in borealis.json("--cluster", "grouped", "parameter", "list")["cluster"]
+        remove(borealis, "grouped")

@@ -117,6 +117,11 @@ pub(crate) const ACTIONS: &[Action] = &[
 
 fn create(call: &Call<'_>, level: &Level) -> Result<Value> {
     let name = level.name(call.input)?;
+    for parameter in ["Description", "DBParameterGroupFamily"] {
+        if call.input.text(parameter) == Some("") {
+            refuse!("InvalidParameterValue", "The parameter {parameter} must not be blank.");
+        }
+    }
     let group = Group {
         description: call.input.required("Description")?.to_owned(),
         engine: engine_of_family(call.input.required("DBParameterGroupFamily")?)?,

@@ -44,7 +44,17 @@ fn complete(record: &mut ClusterRecord, work: &Work, task: Task) {
     match (task, record.instance_mut(id)) {
         (Task::StartInstance, _) => record.is_dormant = false,
         (Task::RenameInstance(identifier), Some(instance)) => instance.identifier = identifier,
-        (Task::RemoveInstance, _) => {
+        (Task::RemoveInstance, instance) => {
+            // Its group may have set a parameter that all instances share.
+            if instance.is_some_and(|instance| instance.parameter_group.is_some()) {
+                let reapply = Work {
+                    id: work.id.clone() + "-parameters",
+                    status: Status::Available,
+                    instance: None,
+                    tasks: vec![Task::ApplyParameters],
+                };
+                record.queue.insert(0, reapply);
+            }
             record.instances.retain(|instance| instance.resource_id != *id);
             record.queue.retain(|later| later.instance != work.instance);
         }
