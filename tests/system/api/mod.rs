@@ -39,5 +39,10 @@ fn the_clients_pass_the_short_tests() -> Result<()> {
 #[test]
 #[ignore = "takes minutes"]
 fn the_clients_pass_the_long_tests() -> Result<()> {
+    // This needs the network, which the tests do not have.
+    let installed = Command::new(python())
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/api/test_moto.py"))
+        .status()?;
+    ensure!(installed.success(), "moto's tests could not be installed");
     pytest("long")
 }
