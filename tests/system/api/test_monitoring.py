@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 from installation import Installation, refused, until
-from receiver import receiving
 
 REPOSITORY = Path(__file__).parents[3]
 MAIN = {"DBClusterIdentifier": "main"}
@@ -21,12 +20,6 @@ WRITER = MAIN | {"Role": "WRITER"}
 @pytest.fixture(scope="module")
 def cloudwatch(borealis):
     return borealis.client("cloudwatch")
-
-
-@pytest.fixture
-def receiver():
-    with receiving() as server:
-        yield server
 
 
 def metric(name, dimensions):
@@ -108,7 +101,7 @@ def test_both_engines_have_metrics_under_their_instance_identifiers(cloudwatch, 
     assert values(cloudwatch, "SelectThroughput", {"DBInstanceIdentifier": "pg-1"}) == []
 
 
-def test_an_alarm_fires_and_keeps_its_url_from_read_only_keys(borealis, cloudwatch, receiver):
+def test_an_alarm_fires_and_keeps_its_url_from_read_only_keys(borealis, cloudwatch, receiver, read_only):
     name = "<b>memory</b> & more"
     definition = alarm(name, AlarmActions=[f"{receiver.url}?token=hidden"], Unit="Bytes")
     cloudwatch.put_metric_alarm(**definition, Tags=[{"Key": "team", "Value": "a"}])
@@ -126,11 +119,9 @@ def test_an_alarm_fires_and_keeps_its_url_from_read_only_keys(borealis, cloudwat
     cloudwatch.untag_resource(**resource, TagKeys=["team"])
     assert cloudwatch.list_tags_for_resource(**resource)["Tags"] == [{"Key": "tier", "Value": ""}]
 
-    key = borealis.json("key", "add", "watcher", "--read-only")
-    watcher = borealis.client("cloudwatch", key["access_key_id"], key["secret_access_key"])
+    watcher = read_only("cloudwatch")
     for text in (str(watcher.describe_alarms()), borealis.run("events"), borealis.run("alarm", "describe", name)):
         assert name in text and "hidden" not in text
-    borealis.run("key", "remove", "watcher")
     cloudwatch.delete_alarms(AlarmNames=[name, "absent"])
     assert cloudwatch.describe_alarms(AlarmNames=[name])["MetricAlarms"] == []
 
@@ -226,6 +217,17 @@ def test_history_and_alarms_follow_a_replaced_writer_and_end_with_their_cluster(
         until("the files are deleted", lambda: [one.name for one in borealis.directory.glob("metrics/*")] == ["host"])
         until("the data is missing", lambda: borealis.json("alarm", "describe", "used")["state"] == "insufficient-data")
         assert [one["name"] for one in borealis.json("alarm")] == ["host-unreachable", "storage-disk-full", "used"]
+
+
+@pytest.mark.long
+def test_a_stopped_backup_process_is_told_apart_from_no_backup():
+    with Installation.running("--readers", 0) as borealis:
+        until("the host is sampled", lambda: len(seconds(borealis, "StorageDiskUtilization")) > 1)
+        assert seconds(borealis, "BackupAvailable") == {}
+        borealis.run("backup", "on")
+        until("the backup is sampled", lambda: 1 in seconds(borealis, "BackupAvailable").values())
+        borealis.run("stop", "backup")
+        until("its absence is sampled", lambda: seconds(borealis, "BackupAvailable").popitem()[1] == 0)
 
 
 def seconds(borealis, *arguments):

@@ -92,7 +92,10 @@ impl Collector {
                 if let Some((at, counters)) = samplers.counters(target.layout.name(), &instance.name) {
                     reading.add_engine(&mut sample, &counters, at);
                 }
-                self.add_surroundings(&mut sample, target, backup);
+                self.add_surroundings(&mut sample, target);
+                if is_slow_due && target.has_backup() {
+                    add_backup(&mut sample, backup);
+                }
                 self.readings.insert(instance.identity.id.clone(), reading);
                 outcome = outcome.and(files::record(
                     &self.home,
@@ -117,7 +120,7 @@ impl Collector {
     }
 
     /// Adds what neither the instance process nor its server reports.
-    fn add_surroundings(&self, sample: &mut Sample, target: &Target<'_>, backup: Option<Scrape>) {
+    fn add_surroundings(&self, sample: &mut Sample, target: &Target<'_>) {
         let busy_cpus = target.pid.and_then(|pid| self.cpu.busy_cpus(pid));
         sample.set(
             Metric::CPUUtilization,
@@ -125,24 +128,33 @@ impl Collector {
         );
         let space = host::space(&target.layout.directory().join("instances"));
         sample.set(Metric::FreeLocalStorage, space.map(|space| space.free_bytes));
-        if let Some(backup) = backup {
-            sample.set(Metric::BackupAge, backup.value("backup_age_seconds"));
-            sample.set(
-                Metric::BackupRetentionPeriodStorageUsed,
-                backup.value("backup_stored_bytes"),
-            );
-        }
     }
 }
 
 impl Target<'_> {
-    /// Requests the metrics of the instance process, and of the backup process, which runs beside the writer.
+    /// The backup process runs beside the writer, and has an address while the cluster is backed up.
+    fn has_backup(&self) -> bool {
+        !self.instance.reader && self.cluster.metrics.contains_key("backup")
+    }
+
+    /// Requests the metrics of the instance process and of the backup process.
     fn request(&self, with_backup: bool) -> [Option<PendingScrape>; 2] {
         let daemons = [
             Some(self.instance.name.as_str()),
-            (with_backup && !self.instance.reader).then_some("backup"),
+            (with_backup && self.has_backup()).then_some("backup"),
         ];
         daemons.map(|daemon| PendingScrape::send(self.layout, self.cluster, daemon?).ok())
+    }
+}
+
+fn add_backup(sample: &mut Sample, scrape: Option<Scrape>) {
+    sample.set(Metric::BackupAvailable, Some(scrape.is_some().into()));
+    if let Some(scrape) = scrape {
+        sample.set(Metric::BackupAge, scrape.value("backup_age_seconds"));
+        sample.set(
+            Metric::BackupRetentionPeriodStorageUsed,
+            scrape.value("backup_stored_bytes"),
+        );
     }
 }
 

@@ -332,8 +332,8 @@ mod tests {
     #[test]
     fn released_metrics_keep_their_columns() {
         assert_eq!(
-            [Metric::CPUUtilization as usize, Metric::UnreachableHosts as usize],
-            [0, 43]
+            [Metric::CPUUtilization as usize, Metric::BackupAvailable as usize],
+            [0, 44]
         );
     }
 }

@@ -159,6 +159,8 @@ catalog! {
     StorageDiskUtilization: "Borealis", Hosts, Percent;
     /// Hosts that each host cannot reach. A single host has no samples.
     UnreachableHosts: "Borealis", Hosts, Count;
+    /// Whether the backup process answers (1) or not (0). A cluster without a backup has no samples.
+    BackupAvailable: "Borealis", Cluster, Count;
 }
 
 impl std::str::FromStr for Metric {

@@ -58,6 +58,12 @@ const DEFAULTS: &[DefaultAlarm] = &[
         minutes: 5,
     },
     DefaultAlarm {
+        name: "backup-unavailable",
+        description: "The backup process is not running.",
+        breach: (Maximum, Metric::BackupAvailable, Below, 1.0),
+        minutes: 5,
+    },
+    DefaultAlarm {
         name: "backup-behind",
         description: "The commits of the last five minutes cannot be restored.",
         breach: (Minimum, Metric::BackupAge, Above, 300.0),
