@@ -3,16 +3,27 @@
 import contextlib
 import json
 import os
+import re
 import shlex
 import shutil
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 from installation import PROGRAM, SOON_SECONDS, checked
 from playwright.sync_api import expect, sync_playwright
 
 # The browser reaches only the loopback address, and contacts none of its maker's services.
 FLAGS = ["--disable-gpu", "--disable-quic", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+# The browser's time zone differs from the server's.
+ZONE = "Asia/Kolkata"
+SERVER_TIME = re.compile(r"[\d-]{10} [\d:]{8}[+-][\d:]{5}")
 
 expect.set_options(timeout=SOON_SECONDS * 1000)
+
+
+def local(time):
+    """A time as the console shows it."""
+    return time.astimezone(ZoneInfo(ZONE)).strftime("%F %T")
 
 
 @contextlib.contextmanager
@@ -29,8 +40,8 @@ class Console:
     def __init__(self, browser, borealis, **options):
         self.borealis = borealis
         self.errors = []
-        # The profile does not know the directory's certificate authority. Its time zone differs from the server's.
-        self.page = browser.new_page(**{"ignore_https_errors": True, "timezone_id": "Asia/Kolkata", **options})
+        # The profile does not know the directory's certificate authority.
+        self.page = browser.new_page(**{"ignore_https_errors": True, "timezone_id": ZONE, **options})
         self.page.set_default_timeout(SOON_SECONDS * 1000)
         self.page.on("pageerror", lambda error: self.errors.append(error.stack))
         self.page.on("console", lambda message: message.type == "error" and self.errors.append(message.text))
@@ -66,7 +77,8 @@ class Console:
         _, *arguments = shlex.split(command)
         plan = json.loads(checked([PROGRAM, "--json", "--dry-run", *arguments]))
         text = self.dialog.inner_text()
-        assert plan["action"].lower() in text.lower()
+        action = SERVER_TIME.sub(lambda time: local(datetime.fromisoformat(time[0])), plan["action"])
+        assert action.lower() in text.lower()
         assert shows in text
         self.button(title, self.dialog).click()
         expect(self.dialog.filter(has_text="Working…")).to_be_hidden()

@@ -6,10 +6,9 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from zoneinfo import ZoneInfo
 
 import pytest
-from console import Console, chromium
+from console import Console, chromium, local
 from installation import until
 from playwright.sync_api import expect
 
@@ -66,7 +65,7 @@ def next_second():
     """Waits until a new second has begun, and returns it in the browser's time zone."""
     second = int(time.time()) + 1
     until("the next second has begun", lambda: second < time.time())
-    return datetime.fromtimestamp(second, ZoneInfo("Asia/Kolkata")).strftime("%F %T")
+    return local(datetime.fromtimestamp(second))
 
 
 def choose_target(console, cluster, target):

@@ -21,7 +21,7 @@ const COLORS = ["#14b88a", "#4c8df6", "#f2a33a", "#a678f0", "#ec6a88", "#27b9d6"
 /** These are legible in both themes, so a change of theme needs no new drawing. */
 const AXIS = {
   stroke: "#778398",
-  font: "11px system-ui, sans-serif",
+  font: "11px Inter, system-ui, sans-serif",
   ticks: { show: false },
   grid: { stroke: "#8793a826", width: 1 },
 };
@@ -114,7 +114,7 @@ function options({ series, format, isStacked, isBinary, height = 170 }, width) {
     const style = isStacked
       ? { width: 0, fill: stroke, paths: uPlot.paths.bars?.({ size: [0.85, 40] }) }
       : { width: 1.5, fill: `${stroke}18` };
-    return { stroke, points: { show: false }, ...style };
+    return { stroke, points: { show: false, size: 4, fill: stroke, filter: isStacked ? null : isolatedPoints }, ...style };
   });
   return {
     width,
@@ -125,7 +125,7 @@ function options({ series, format, isStacked, isBinary, height = 170 }, width) {
     scales: { y: { range: (_plot, _min, max) => [0, Math.max(max * 1.1 || 1, 0.1)] } },
     series: [{}, ...lines.toReversed()],
     axes: [
-      { ...AXIS, size: 26, space: 80, grid: { show: false }, values: (_plot, ticks) => timeLabels(ticks) },
+      { ...AXIS, size: 26, space: 64, grid: { show: false }, values: (_plot, ticks) => timeLabels(ticks) },
       {
         ...AXIS,
         size: isBinary ? 68 : 52,
@@ -134,6 +134,12 @@ function options({ series, format, isStacked, isBinary, height = 170 }, width) {
       },
     ],
   };
+}
+
+/** The values between two gaps, which a line would not show. @type {(plot: uPlot, series: number) => number[]} */
+function isolatedPoints(plot, series) {
+  const isPresent = (/** @type {number} */ index) => plot.data[series][index] != null;
+  return [...plot.data[0].keys()].filter((index) => isPresent(index) && !isPresent(index - 1) && !isPresent(index + 1));
 }
 
 /** Labels ticks with the date at midnight, and with seconds only if they need them. @param {number[]} ticks */

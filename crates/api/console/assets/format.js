@@ -64,6 +64,14 @@ export function local(time) {
     .replace("T", " ");
 }
 
+/** Converts the times in a message from the server's zone to the browser's. @param {string} text */
+export function withLocalTimes(text) {
+  return text.replaceAll(/\d{4}-\d\d-\d\d \d\d:\d\d:\d\d[+-]\d\d:\d\d/g, (time) => {
+    const seconds = unix(time.replace(" ", "T"));
+    return Number.isNaN(seconds) ? time : local(seconds);
+  });
+}
+
 /** @param {string} text */
 export function capitalized(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);

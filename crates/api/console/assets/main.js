@@ -41,6 +41,7 @@ async function navigate() {
   }
   document.title = [...path().toReversed(), "Borealis"].join(" · ");
   await refresh();
+  document.querySelector(".tabs [aria-current]")?.scrollIntoView({ inline: "center" });
   scrollTo(0, 0);
   // The link that had the focus may be gone.
   if (document.activeElement === document.body) document.querySelector("main")?.focus({ preventScroll: true });

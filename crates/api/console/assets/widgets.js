@@ -4,7 +4,7 @@
 
 import { ApiError } from "./api.js";
 import { byId, h, render } from "./dom.js";
-import { capitalized, label } from "./format.js";
+import { capitalized, label, withLocalTimes } from "./format.js";
 import { option, redraw, setOption } from "./route.js";
 
 const TOAST_MS = 8000;
@@ -42,7 +42,7 @@ export function empty(text) {
 
 /** A message in which `backticks` enclose commands. @param {string} text */
 export function prose(text) {
-  return text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+  return text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : withLocalTimes(part)));
 }
 
 /** @type {(tone: "info" | "warning" | "bad", ...paragraphs: (string | false | null | undefined)[]) => View} */

@@ -8,7 +8,7 @@
 import { query } from "../api.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { MISSING, count, label, local, number, period } from "../format.js";
+import { MISSING, count, label, local, period } from "../format.js";
 import { badge, card, heading, muted, prose, search, table } from "../widgets.js";
 import { METRICS } from "./metrics.js";
 
@@ -50,7 +50,7 @@ function summary({ name, cluster, is_default, state, definition, history }) {
 /** @param {Condition} condition */
 function conditionOf({ query, comparison, threshold, periods, breaching_periods }) {
   return [
-    h("p", {}, `${query.metric} ${comparison.replace("-", " ")} ${number(threshold)}`),
+    h("p", {}, `${query.metric} ${comparison.replace("-", " ")} ${threshold.toLocaleString("en")}`),
     muted(
       `${label(query.statistic)} in ${breaching_periods ?? periods} of ${count(periods, "period")} of ${period(query.period_seconds)}`,
     ),

@@ -50,7 +50,9 @@ export async function clusterPage(name, tab) {
   return () => [
     heading([name, badge(state), muted(`${ENGINES[cluster.engine]} · port ${cluster.port}`)], controls(cluster)),
     h("nav.tabs", { "aria-label": "Cluster" }, links),
-    reasons.length > 0 && notice(state === "unavailable" ? "bad" : "warning", `${label(state)}: ${reasons.join("; ")}.`),
+    cluster.state !== "stopped" &&
+      reasons.length > 0 &&
+      notice(state === "unavailable" ? "bad" : "warning", `${label(state)}: ${reasons.join("; ")}.`),
     h(
       "div.stack",
       { key: tab },

@@ -6,7 +6,7 @@ import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
 import { ENGINES, count } from "../format.js";
 import { clusterLink } from "../route.js";
-import { badge, card, heading, labelled, muted, notice, search, table, tagList } from "../widgets.js";
+import { badge, card, heading, labelled, muted, notice, prose, search, table, tagList } from "../widgets.js";
 
 export async function clustersPage() {
   const [{ status }, alarms, jobs] = await Promise.all([
@@ -39,7 +39,7 @@ export async function clustersPage() {
       ["Engine", ({ engine }) => ENGINES[engine]],
       ["Port", ({ port }) => port],
       ["Alarms", ({ name }) => alarmsOf(name)],
-      ["Tags and origin", ({ tags, origin }) => [tagList(tags), origin && muted(origin)], "wide"],
+      ["Tags and origin", ({ tags, origin }) => [tagList(tags), origin && muted(prose(`Created as ${origin}`))], "wide"],
     ]);
     return [
       heading("Clusters", actionButton(createCluster(), { kind: "primary" })),

@@ -97,6 +97,7 @@ function lanes({ axis, retained, restorable, events, activity }, target) {
   });
   const value = target ?? axis.until;
   const slider = {
+    key: axis.until - axis.from,
     type: "range",
     "aria-label": "Timeline",
     "aria-valuetext": local(value),

@@ -8,7 +8,7 @@
 import { removeReader, restart, start } from "../actions.js";
 import { actionButton } from "../dialog.js";
 import { h } from "../dom.js";
-import { capitalized, count, label, milliseconds } from "../format.js";
+import { count, label, milliseconds } from "../format.js";
 import { badge, card, muted, notice } from "../widgets.js";
 
 const ZONES = ["a", "b", "c"];
@@ -43,7 +43,7 @@ export function topology(cluster) {
     h("div", {}, diagram),
     notice("info", ...moves),
     notice("warning", volume?.quorum.hint),
-    tolerance && muted(`${capitalized(tolerance.summary)}.`),
+    tolerance && muted(`Fault tolerance: ${tolerance.summary}.`),
   );
 }
 
