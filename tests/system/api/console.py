@@ -72,14 +72,14 @@ class Console:
         self.begin(title, fields, within)
         alert = self.dialog.get_by_role("alert")
         expect(self.dialog.locator(".primary:enabled").or_(alert)).to_be_visible()
-        assert alert.all_inner_texts() == []
+        assert not (texts := alert.all_inner_texts()), texts
         command = self.dialog.locator(".copyable code").inner_text()
         _, *arguments = shlex.split(command)
         plan = json.loads(checked([PROGRAM, "--json", "--dry-run", *arguments]))
         text = self.dialog.inner_text()
         action = SERVER_TIME.sub(lambda time: local(datetime.fromisoformat(time[0])), plan["action"])
-        assert action.lower() in text.lower()
-        assert shows in text
+        assert action.lower() in text.lower(), (action, text)
+        assert shows in text, text
         self.button(title, self.dialog).click()
         expect(self.dialog.filter(has_text="Working…")).to_be_hidden()
-        assert self.dialog.all_inner_texts() == []
+        assert not (texts := self.dialog.all_inner_texts()), texts

@@ -99,8 +99,10 @@ const setAlarm = (cluster) => ({
   ],
   effect: "An alarm with the same name is replaced.",
   request: ({ name, metric, comparison, threshold, minutes, url }) => {
+    // This is also the default of the command line.
+    const subject = metric === "AuroraReplicaLag" ? "readers" : "writer";
     const condition = {
-      query: { metric, period_seconds: 60 },
+      query: { metric, subject, period_seconds: 60 },
       comparison,
       threshold: Number(threshold),
       periods: Number(minutes),
