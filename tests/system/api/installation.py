@@ -101,8 +101,7 @@ class Installation:
             with contextlib.suppress(botocore.exceptions.BotoCoreError):
                 return self.client("sts").get_caller_identity()
 
-        killed = self.json("kill", "api")["pid"]
-        until("the API process has ended", lambda: not os.path.exists(f"/proc/{killed}"))
+        self.run("kill", "api")
         # This skips the agent's pause after repeated crashes.
         self.run("start", "api")
         until("the API answers again", answers)
