@@ -189,7 +189,7 @@ def own_cluster(borealis, name, *options):
 
 
 @pytest.mark.long
-def test_mariadb_charges_storage_reads_to_the_query(borealis):
+def test_mariadb_charges_reads_to_the_query_and_only_storage_while_stopped(borealis):
     with own_cluster(borealis, "cold", "--engine", "mariadb"):
         fill = "CREATE DATABASE d; CREATE TABLE d.t AS SELECT repeat('x', 1000) AS t FROM d.seq_1_to_400"
         borealis.run("sql", "--cluster", "cold", "-e", f"{fill}; SET GLOBAL innodb_buffer_pool_dump_at_shutdown = 0")
@@ -198,6 +198,13 @@ def test_mariadb_charges_storage_reads_to_the_query(borealis):
         scan = "SELECT max(t) FROM d.t"
         borealis.run("sql", "--cluster", "cold", "-e", scan)
         until("the reads are recorded", lambda: query(borealis, "cold", scan).get("storage_reads", 0) >= 20)
+
+        def next_usage():
+            hours = cost(borealis, "cold")["usage"]["hours"]
+            return until("the meter is read", lambda: (now := cost(borealis, "cold")["usage"])["hours"] > hours and now)
+
+        borealis.run("cluster", "stop", "cold")
+        assert next_usage()["instance_hours"] == next_usage()["instance_hours"]
 
 
 @pytest.mark.long

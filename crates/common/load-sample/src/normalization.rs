@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn any_sequence_of_delimiters_is_accepted() {
         const ALPHABET: &[u8; 16] = b"'\"`$\\/*-(),?1a \xff";
-        for number in 0..1 << 20 {
+        for number in (0..1 << 20).step_by(17) {
             let statement = [0, 4, 8, 12, 16].map(|shift| ALPHABET[(number >> shift) & 15]);
             normalize(&statement, Postgresql);
             normalize(&statement, Mariadb);

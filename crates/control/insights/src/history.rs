@@ -314,10 +314,7 @@ mod tests {
             }
         }
         history.maintain(2 * DAY)?;
-        assert_eq!(
-            history.last(&TIERS[2], 2 * DAY, |record| Some(record.start))?,
-            Some(DAY)
-        );
+        assert_eq!(history.last(&TIERS[2], DAY, |record| Some(record.start))?, Some(DAY));
         remove_folder(&history.folder)
     }
 

@@ -65,7 +65,7 @@ impl Prices {
     }
 
     fn parse(text: &str) -> Result<Prices> {
-        let prices: Prices = serde_json::from_str(text)?;
+        let prices: Prices = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         ensure!(
             prices.instance_hour.contains_key(DEFAULT_CLASS),
             "instance_hour has no price for {DEFAULT_CLASS:?}"

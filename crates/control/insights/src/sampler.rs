@@ -125,7 +125,11 @@ impl Sampler {
         let (reading, class) = match self.read_meter(&cluster, at, before.volume_bytes) {
             Some(reading) => {
                 let class = parameters::read(&self.layout, cluster.engine, Some(name))?.class;
-                (reading, Some(class.unwrap_or(DEFAULT_CLASS.to_owned())))
+                // The instance process of a stopped cluster runs no server.
+                (
+                    reading,
+                    cluster.serves().then(|| class.unwrap_or(DEFAULT_CLASS.to_owned())),
+                )
             }
             None => (Reading { at, ..before.clone() }, None),
         };
