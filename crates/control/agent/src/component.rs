@@ -2,7 +2,7 @@
 
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -79,6 +79,8 @@ pub(crate) struct Component {
     process: Option<Process>,
     /// Only if this agent started it.
     child: Option<Child>,
+    /// Earlier processes that could not be reaped yet, because their main thread had exited before the others.
+    unreaped: Vec<Child>,
     rule: RestartRule,
     /// When this agent started or adopted it last, since the agent's own start.
     started: Duration,
@@ -107,6 +109,7 @@ impl Component {
             unresponsive: None,
             process,
             child: None,
+            unreaped: Vec::new(),
             rule: RestartRule::default(),
             started: Duration::ZERO,
             deaths_in_a_row: 0,
@@ -144,14 +147,14 @@ impl Component {
 
     /// The state of its process. An exit is reported once.
     pub(crate) fn look(&mut self, now: Duration) -> ProcessState {
+        self.unreaped.retain_mut(|child| reap(&self.name, child).is_none());
         let mut ended = None;
         if let Some(child) = &mut self.child
-            && let Ok(Some(status)) = child.try_wait()
+            && let Some(status) = reap(&self.name, child)
         {
             let replaced = self.kind == Kind::Instance && status.code() == Some(i32::from(REPLACED));
             // A death is told below, once: a process may be gone a look before its status is there.
             ended = replaced.then_some(ProcessState::Replaced);
-            tracing::warn!(name = %self.name, %status, "process.end");
             self.child = None;
         }
         if self.process.is_some() && !self.is_alive() {
@@ -253,8 +256,15 @@ impl Component {
         // Its pid file the daemon writes by itself: an agent that dies here leaves nobody unknown.
         self.starts += 1;
         self.process = Some(process);
-        self.child = Some(child);
+        self.unreaped.extend(self.child.replace(child));
         self.paused = false;
         Ok(())
     }
+}
+
+/// Collects and logs the exit status of a daemon's process, once all its threads have exited.
+fn reap(name: &str, child: &mut Child) -> Option<ExitStatus> {
+    let status = child.try_wait().ok()??;
+    tracing::warn!(%name, %status, "process.end");
+    Some(status)
 }
