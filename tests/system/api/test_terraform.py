@@ -17,7 +17,8 @@ def terraform(borealis, tmp_path):
     """Runs Terraform in a copy of the example. It has no registry, and no address other than that of the API."""
     program = shutil.which("terraform") or shutil.which("tofu")
     mirror = os.environ.get("BOREALIS_TERRAFORM_MIRROR")
-    assert program and mirror, f"{EXAMPLE}/README.md says what this test needs"
+    if not (program and mirror):
+        pytest.skip(f"{EXAMPLE}/README.md says what this test needs")
     for file in EXAMPLE.glob("*.tf"):
         shutil.copy(file, tmp_path)
     settings = tmp_path / "terraformrc"

@@ -319,13 +319,7 @@ fn install_python_packages() -> Result<()> {
     steps::run(
         &[],
         &pip,
-        &[
-            "install",
-            "--quiet",
-            "--no-compile",
-            "-r",
-            "tests/system/api/requirements.txt",
-        ],
+        &["install", "--quiet", "-r", "tests/system/api/requirements.txt"],
     )
 }
 
