@@ -217,7 +217,7 @@ def test_calls_count_once_across_protocols_kills_and_roll_ups(borealis, tmp_path
         subprocess.run(["pgbench", "-n", "-t", "50", "-M", protocol, "-f", tmp_path / "script", url], check=True)
 
     (tmp_path / "script").write_text("\\set n random(-9, 9)\nSELECT nested(:n);\n")
-    with own_cluster(borealis, "counted"):
+    with own_cluster(borealis, "counted", "--readers", 0):
         body = "BEGIN INSERT INTO t VALUES ($1); END"
         borealis.psql(
             "counted", f"CREATE TABLE t (n int); CREATE FUNCTION nested(int) RETURNS void LANGUAGE plpgsql AS '{body}'"
