@@ -4,6 +4,7 @@ Run `eval "$(borealis api environment)"` first. SQL goes through the Data API, s
 """
 
 import os
+from typing import Any
 
 import boto3
 
@@ -14,11 +15,11 @@ rds = boto3.client("rds", endpoint_url=ENDPOINT)
 data = boto3.client("rds-data", endpoint_url=ENDPOINT)
 
 
-def wait(waiter, **parameters):
+def wait(waiter: str, **parameters: str) -> None:
     rds.get_waiter(waiter).wait(**parameters, WaiterConfig={"Delay": 1, "MaxAttempts": 300})
 
 
-def add_instance(name):
+def add_instance(name: str) -> Any:
     """Returns the cluster's description once its instance is available."""
     rds.create_db_instance(
         DBInstanceIdentifier=f"{name}-1", DBClusterIdentifier=name, Engine=ENGINE, DBInstanceClass="db.t4g.medium"
@@ -29,7 +30,7 @@ def add_instance(name):
     return cluster
 
 
-def main():
+def main() -> None:
     rds.create_db_cluster(
         DBClusterIdentifier="example-boto3",
         Engine=ENGINE,
@@ -41,7 +42,7 @@ def main():
     # The clone has the same users and passwords, so this secret opens both clusters.
     secret = original["MasterUserSecret"]["SecretArn"]
 
-    def execute(cluster, sql):
+    def execute(cluster: Any, sql: str) -> Any:
         return data.execute_statement(resourceArn=cluster["DBClusterArn"], secretArn=secret, database="shop", sql=sql)
 
     execute(original, "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")

@@ -108,11 +108,6 @@ class Clusters:
     def temporary(self):
         return [one for one in self.borealis.json("cluster", "list") if one["name"].startswith("export-")]
 
-    def kill_api(self):
-        before = self.borealis.json("status")["api"]["pid"]
-        self.borealis.run("kill", "api")
-        until("the API is back", lambda: (api := self.borealis.json("status")["api"])["url"] and api["pid"] != before)
-
     def wait_until_freed(self, prefix):
         until("the repositories are deleted", lambda: not list(self.borealis.directory.glob(f"backups/{prefix}-*")))
 
@@ -204,14 +199,14 @@ def test_backups_outlive_their_cluster_and_the_api_process(borealis, rds, cluste
         FinalDBSnapshotIdentifier="final",
         DeleteAutomatedBackups=False,
     )
-    clusters.kill_api()
+    clusters.borealis.kill_api()
     borealis.wait("db_cluster_deleted", DBClusterIdentifier="gone")
     assert clusters.snapshots(DbClusterResourceId=resource_id) == ["final", "gone:v1.0"]
 
     [backup] = rds.describe_db_cluster_automated_backups(DbClusterResourceId=resource_id)["DBClusterAutomatedBackups"]
     assert backup["Status"] == "retained" and time < backup["RestoreWindow"]["LatestTime"]
     restored = clusters.restore_time(SourceDbClusterResourceId=resource_id, RestoreToTime=time)
-    clusters.kill_api()
+    clusters.borealis.kill_api()
     assert clusters.read_once(restored) == "1"
 
     rds.delete_db_cluster_automated_backup(DbClusterResourceId=resource_id)
@@ -288,7 +283,7 @@ def test_an_export_survives_a_crash_and_can_be_canceled(borealis, rds, clusters)
 
     clusters.export("first", snapshot, S3Prefix="shop", ExportOnly=["postgres.public.wanted"])
     until("the snapshot is being restored", clusters.temporary)
-    clusters.kill_api()
+    clusters.borealis.kill_api()
     assert clusters.exported("first")["Status"] == "COMPLETE"
     [file] = borealis.directory.glob("backups/exports/lake/shop/first/postgres/*.parquet")
     assert file.name == "public-wanted-00001.parquet" and file.read_bytes().startswith(b"PAR1")
