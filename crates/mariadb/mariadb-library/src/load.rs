@@ -26,7 +26,7 @@ const PROCESSES: &str = "SHOW FULL PROCESSLIST";
 /// The condition keeps hundreds of wide rows out of a temporary table.
 const STATUS: &str = "SHOW GLOBAL STATUS WHERE variable_name IN ( \
     'Aborted_clients', 'Aborted_connects', 'Com_delete', 'Com_delete_multi', 'Com_insert', 'Com_insert_select', \
-    'Com_select', 'Com_update', 'Com_update_multi', 'Handler_commit', 'Handler_rollback', \
+    'Com_select', 'Com_update', 'Com_update_multi', 'Com_commit', 'Com_rollback', \
     'Innodb_buffer_pool_read_requests', 'Innodb_buffer_pool_reads', 'Innodb_deadlocks', \
     'Innodb_history_list_length', 'Innodb_row_lock_current_waits', 'Innodb_row_lock_time', 'Questions', \
     'Threads_connected', 'Uptime')";
@@ -151,8 +151,8 @@ fn counters(rows: &[Row]) -> Counters {
         connections: value("Threads_connected"),
         uptime_seconds: value("Uptime"),
         queries: value("Questions"),
-        commits: value("Handler_commit"),
-        rollbacks: value("Handler_rollback"),
+        commits: value("Com_commit"),
+        rollbacks: value("Com_rollback"),
         deadlocks: value("Innodb_deadlocks"),
         buffer_hits: value("Innodb_buffer_pool_read_requests").saturating_sub(buffer_misses),
         buffer_misses,
