@@ -13,7 +13,14 @@ impl Client {
     fn of(host: &Host) -> Result<Client> {
         host.borealis(&["config", "set", "api-remote", "on"])?;
         host.borealis(&["restart", "api"])?;
-        host.borealis(&["api", "environment"]).map(Client)
+        let (environment, authority) = (
+            host.borealis(&["api", "environment"])?,
+            host.directory().join("tls/ca.crt"),
+        );
+        Ok(Client(format!(
+            "{environment}export AWS_CA_BUNDLE={}\n",
+            authority.display()
+        )))
     }
 
     fn aws(&self, arguments: &str) -> Result<Value> {
@@ -41,7 +48,7 @@ impl Client {
 fn any_host_answers_and_another_takes_over_the_tasks_of_a_lost_one() -> Result<()> {
     hosts::isolated(|network| {
         let [a, b, c] = network.three_hosts(&[])?;
-        let store = network.shared_folder().join("backups");
+        let store = network.shared_folder();
         b.borealis(&["backup", "store", "set", &format!("file://{}", store.display())])?;
         let (on_b, on_c) = (Client::of(&b)?, Client::of(&c)?);
         let created = on_b.aws(
@@ -105,9 +112,9 @@ fn any_host_has_the_metrics_of_all_and_an_alarm_reports_a_lost_one() -> Result<(
         let script = Client::of(&b)?.0
             + "curl -sSf --cacert $AWS_CA_BUNDLE -u $AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY $AWS_ENDPOINT_URL/metrics";
         let scrape = || -> Result<String> {
-            Ok(String::from_utf8(
-                Command::new("sh").args(["-c", &script]).output()?.stdout,
-            )?)
+            let output = Command::new("sh").args(["-c", &script]).output()?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            Ok(String::from_utf8(output.stdout)?)
         };
         network.wait_for("all daemons of all hosts", || {
             let text = scrape()?;
