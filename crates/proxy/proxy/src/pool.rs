@@ -22,8 +22,9 @@ use crate::slots::{Grant, Limits, PoolKey, Slots};
 const TICK: Duration = Duration::from_millis(250);
 /// While clients wait: between two looks whether a multiplexed group is in their way.
 const CLAIM_PAUSE: Duration = Duration::from_millis(5);
-/// So many backends are started before one has told how many its server takes.
-const FIRST_SLOTS: usize = 32;
+/// The limit until the first backend reports that of its server. It fits `max_connections = 20`, and exceeds the logins that one
+/// remote address may have in progress.
+const FIRST_SLOTS: usize = 16;
 
 /// See the module.
 pub(crate) struct Pools {
