@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use api_service::listing::{Filters, page};
-use api_service::{Action, Call, Host, refuse};
+use api_service::{Action, Call, Host, refuse, tagging};
 use cluster_config::backup::repository_name;
 use cluster_config::identity::new_id;
 use cluster_config::records;
@@ -250,7 +250,7 @@ fn describe(host: &Host, identifier: &str, snapshot: &SnapshotRecord, tags: &Tag
         "SnapshotType": "manual",
         "SourceDBClusterSnapshotArn": snapshot.copy_of.as_ref().map(|(source, _)| Kind::Snapshot.arn(host, source)),
         "Status": snapshot.status,
-        "TagList": tag_sets::describe(tags),
+        "TagList": tagging::list(tags),
     });
     extend(&mut description, snapshot.origin.describe(host, snapshot.bytes));
     description

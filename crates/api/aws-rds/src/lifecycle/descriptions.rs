@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use api_service::Host;
+use api_service::{Host, tagging};
 use cluster_config::hosts::Hosts;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use crate::model::db_cluster::DbCluster;
 use crate::model::names::{self, Kind};
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::{Status, Task};
-use crate::model::{health, tag_sets, zones};
+use crate::model::{health, zones};
 
 pub(crate) fn clusters(host: &Host, clusters: &[&DbCluster]) -> Result<Vec<Value>> {
     let (hosts, statuses) = (
@@ -134,7 +134,7 @@ fn shared_members(cluster: &DbCluster, instance: Option<&InstanceRecord>) -> Val
         "DBClusterIdentifier": cluster.name,
         "Engine": names::engine_name(cluster.record.engine),
         "MasterUsername": master_user::name(&cluster.record),
-        "TagList": tag_sets::describe(&cluster.tags(instance)),
+        "TagList": tagging::list(&cluster.tags(instance)),
         "StatusInfos": failure,
         // Aurora reports this constant, because the volume grows by itself.
         "AllocatedStorage": 1,

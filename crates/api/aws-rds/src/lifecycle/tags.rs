@@ -1,7 +1,7 @@
 //! The actions on tags.
 
 use anyhow::Result;
-use api_service::{Action, Call, Host};
+use api_service::{Action, Call, Host, tagging};
 use control_api::clusters::Resource;
 use serde_json::{Value, json};
 
@@ -47,7 +47,7 @@ fn remove(call: &Call<'_>) -> Result<Value> {
 
 fn list(call: &Call<'_>) -> Result<Value> {
     let (_, tags) = find(call.host, call.input.required("ResourceName")?)?;
-    Ok(json!({"TagList": tag_sets::describe(&tags)}))
+    Ok(json!({"TagList": tagging::list(&tags)}))
 }
 
 fn change(call: &Call<'_>, change: &TagChange) -> Result<Value> {

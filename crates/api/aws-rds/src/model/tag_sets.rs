@@ -9,7 +9,6 @@ use cluster_config::identity::Identity;
 use control_api::ErrorCode;
 use control_api::clusters::{ChangeTags, Resource};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::model::names::Kind;
 use crate::model::store::Table;
@@ -73,13 +72,6 @@ pub(crate) fn parse(input: Input<'_>) -> Result<Tags> {
         tags.insert(key.to_owned(), tag.text("Value").unwrap_or_default().to_owned());
     }
     TagChange::setting(tags).applied_to(Tags::new())
-}
-
-/// The member `TagList`.
-pub(crate) fn describe(tags: &Tags) -> Value {
-    tags.iter()
-        .map(|(key, value)| json!({"Key": key, "Value": value}))
-        .collect()
 }
 
 pub(crate) fn get(host: &Host, kind: Kind, name: &str) -> Result<Tags> {
