@@ -4,6 +4,7 @@
 mod api;
 mod backup;
 mod control;
+mod encryption;
 mod failover;
 mod hosts;
 mod network;
@@ -11,6 +12,7 @@ mod operations;
 mod pooling;
 mod postgresql;
 mod readers;
+mod security;
 mod sessions;
 mod storage;
 mod time;

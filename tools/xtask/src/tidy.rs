@@ -14,6 +14,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("units", &[]),
     ("engine", &["units"]),
     ("timeline", &["units"]),
+    ("encryption", &["units"]),
     ("pg-wal", &["units", "engine"]),
     ("pg-redo", &["units", "engine", "pg-wal"]),
     ("innodb-log", &[]),

@@ -18,6 +18,7 @@ const AREAS: &[Area] = &[
     Area::new("backup", "archive backup-service export object-store"),
     Area::new("chaos", "chaos differential"),
     Area::new("control", "agent cluster-config control-api daemons operations planner"),
+    Area::new("encryption", "encryption key-service"),
     Area::new("failover", "compute metadata-store node-link supervision"),
     Area::new("hosts", "gateway host-link"),
     Area::new(
@@ -33,6 +34,7 @@ const AREAS: &[Area] = &[
     ),
     Area::new("readers", "compute lease-deadline"),
     Area::new("redo", "oracle pg-redo pg-wal recorded"),
+    Area::new("security", "audit-log"),
     Area::new("sessions", "file-passing pg-session proxy"),
     Area::new("simulation", "sim specification"),
     Area::new(

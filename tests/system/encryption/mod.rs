@@ -1,0 +1,1 @@
+//! Encryption at rest: of the volume, the caches, the metadata store and the backups.

@@ -1,0 +1,1 @@
+//! IAM authentication, password rotation, the isolation of database servers, and the audit log.
