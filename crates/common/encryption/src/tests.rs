@@ -10,12 +10,12 @@ fn sample() -> (DataKey, Vec<u8>) {
     (key, ciphertext)
 }
 
-/// The expected bytes were computed with OpenSSL's HKDF and AES-GCM.
+/// The expected bytes were computed with OpenSSL's HMAC and AES-GCM.
 #[test]
 fn the_format_is_stable() {
     let (key, ciphertext) = sample();
-    let header = "";
-    let body = "";
+    let header = "b04501ff12fe3e339952ec4642015c1a45690263010000000000000002000000000000000000000000000000";
+    let body = "78e36eb91869701470c6aee50d590fc42c680d954859b386dd";
     let hex = String::from_iter(ciphertext.iter().map(|byte| format!("{byte:02x}")));
     assert_eq!(hex, format!("{header}{body}"));
     assert_eq!(
