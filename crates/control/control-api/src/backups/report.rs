@@ -57,6 +57,22 @@ pub struct Report {
     /// The settings' files that are not backed up.
     #[serde(default)]
     pub omitted_files: Vec<OmittedFile>,
+    /// The progress of encryption; `None` until the process has a data key and has read the repository.
+    #[serde(default)]
+    pub encryption: Option<BackupEncryption>,
+}
+
+/// How much of a backup repository is encrypted with the cluster's active key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BackupEncryption {
+    /// The ID of the data key that the backup process uses.
+    pub active_key: String,
+    /// The size of the repository, and at least `pending_bytes`.
+    pub total_bytes: u64,
+    /// The size of the objects that lack that key. It is zero only when they and the earlier key envelopes are deleted.
+    pub pending_bytes: u64,
+    /// Why some of them cannot be replaced or deleted at present.
+    pub waiting_for: Option<String>,
 }
 
 /// A period in which every point in time can be restored.
