@@ -38,6 +38,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("object-store", &[]),
     ("archive", &["units", "timeline", "wire-format", "object-store"]),
     ("export", &[]),
+    ("key-service", &["encryption", "object-store"]),
     ("supervision", &[]),
     ("telemetry", &[]),
     (

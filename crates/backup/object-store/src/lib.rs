@@ -15,19 +15,23 @@ mod location;
 mod patient;
 mod profile;
 mod response;
+mod roles;
 mod s3;
 mod store;
 mod tls;
 mod transport;
+mod web_service;
 
 pub use access::{Access, Account, CredentialSource, Credentials, Encryption, Proxy, Route};
 pub use folder::Folder;
 pub use links::Links;
 pub use location::Location;
 pub use patient::{Patience, Patient};
-pub use profile::{Profile, ProfileFile};
+pub use profile::{Profile, ProfileFile, decode_text};
+pub use roles::{CONTAINER_TOKEN_VARIABLE, RoleVariables};
 pub use s3::{Bucket, LINK_SECONDS_MAX};
 pub use store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
+pub use web_service::WebService;
 
 impl Location {
     /// Opens the store for a daemon. No request is sent yet.

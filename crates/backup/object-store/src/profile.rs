@@ -30,7 +30,7 @@ impl ProfileFile {
 
     /// Recognizes the encoding and the format. Lines that contain no setting are skipped.
     pub fn parse(content: &[u8]) -> ProfileFile {
-        let (text, mut file) = (decode(content), ProfileFile::default());
+        let (text, mut file) = (decode_text(content), ProfileFile::default());
         let lines = text.split(['\r', '\n']).map(str::trim);
         let lines: Vec<&str> = lines
             .filter(|line| !line.is_empty() && !line.starts_with(['#', ';']))
@@ -139,7 +139,7 @@ impl Profile {
 }
 
 /// Decodes UTF-8, or the UTF-16 that PowerShell writes, and drops the invisible characters that editors add.
-fn decode(content: &[u8]) -> String {
+pub fn decode_text(content: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = content.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16_lossy(&units)

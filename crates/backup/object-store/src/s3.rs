@@ -93,12 +93,7 @@ fn bucket_url(bucket: &str, access: &Access) -> Result<Url, StoreError> {
         ));
     }
     let endpoint = access.endpoint.clone().unwrap_or_else(|| access.amazon_endpoint("s3"));
-    let mut url = transport::parse_url("the endpoint", &endpoint)?;
-    if url.authority().contains('@') || url.query().is_some() || url.fragment().is_some() {
-        return Err(StoreError::invalid(
-            "an endpoint is https://HOST or http://HOST, optionally with a port and a path",
-        ));
-    }
+    let mut url = transport::parse_endpoint(&endpoint)?;
     // No wildcard certificate matches a host name that begins with a dotted bucket name.
     if access
         .path_style

@@ -66,27 +66,32 @@ impl Client {
 
     /// Sends a request once, and returns the complete response if its status is 2xx.
     pub(crate) async fn send(&self, request: HttpRequest) -> Result<Response<Bytes>, Failure> {
+        let response = self.exchange(request, OBJECT_BYTES_MAX).await?;
+        match response.status().is_success() {
+            true => Ok(response),
+            false => Err(Failure::of_response(&response)),
+        }
+    }
+
+    /// Sends a request once, and returns the complete response, whatever its status.
+    pub(crate) async fn exchange(&self, request: HttpRequest, bytes_max: u64) -> Result<Response<Bytes>, Failure> {
         let broken = |error| Failure::of_connection(&error, self.proxy.as_deref());
         let upload_time = Duration::from_secs(request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
         let response = within(READ_TIMEOUT + upload_time, self.connections.call(request)).await?;
         let ((head, mut body), mut content) = (response.map_err(broken)?.into_parts(), Vec::new());
         while let Some(frame) = within(READ_TIMEOUT, body.frame()).await? {
             if let Some(data) = frame.map_err(broken)?.data_ref() {
-                if OBJECT_BYTES_MAX < (content.len() + data.len()) as u64 {
-                    return Err(StoreError::invalid("the response is larger than any object of a backup").into());
+                if bytes_max < (content.len() + data.len()) as u64 {
+                    return Err(StoreError::invalid(format!("the response is larger than {bytes_max} bytes")).into());
                 }
                 content.extend_from_slice(data);
             }
         }
-        let response = Response::from_parts(head, Bytes::from(content));
-        match response.status().is_success() {
-            true => Ok(response),
-            false => Err(Failure::of_response(&response)),
-        }
+        Ok(Response::from_parts(head, Bytes::from(content)))
     }
 }
 
-async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, StoreError> {
+pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, StoreError> {
     let result = tokio::time::timeout(timeout, work).await;
     result.map_err(|_| StoreError::new(Trouble::Away, format!("no response within {} s", timeout.as_secs())))
 }
@@ -117,6 +122,17 @@ pub(crate) fn parse_url(what: &str, text: &str) -> Result<Url, StoreError> {
             "{what} is not a valid URL that begins with https:// or http://"
         ))
     })
+}
+
+/// Parses the address of a server, to which paths are appended.
+pub(crate) fn parse_endpoint(text: &str) -> Result<Url, StoreError> {
+    let url = parse_url("the endpoint", text)?;
+    if url.authority().contains('@') || url.query().is_some() || url.fragment().is_some() {
+        return Err(StoreError::invalid(
+            "an endpoint is https://HOST or http://HOST, optionally with a port and a path",
+        ));
+    }
+    Ok(url)
 }
 
 /// A builder whose client sends every request through `service`, once.

@@ -27,7 +27,7 @@ use resolution::Target;
 pub(crate) const SECRET_VARIABLES: [&str; 4] = [
     environment::SECRET,
     environment::TOKEN,
-    environment::CONTAINER_TOKEN,
+    object_store::CONTAINER_TOKEN_VARIABLE,
     RESOLVED_ACCESS,
 ];
 

@@ -6,14 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use control_api::backups::StoreOptions;
 use control_api::{error, fail, require};
-use object_store::{Access, CredentialSource, Credentials, ProfileFile, Proxy};
+use object_store::{Access, CredentialSource, Credentials, ProfileFile, Proxy, RoleVariables};
 
 pub(super) const KEY: &str = "AWS_ACCESS_KEY_ID";
 pub(super) const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 pub(super) const TOKEN: &str = "AWS_SESSION_TOKEN";
-pub(super) const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
-const INSTANCE_METADATA: &str = "http://169.254.169.254";
-const CONTAINER_METADATA: &str = "http://169.254.170.2";
 
 /// The caller's variables and working directory.
 pub(super) struct Environment<'a>(pub(super) &'a StoreOptions);
@@ -89,51 +86,32 @@ impl Environment<'_> {
     }
 
     pub(super) fn instance_role(&self) -> Result<CredentialSource> {
-        let disabled = self.get("AWS_EC2_METADATA_DISABLED");
-        require!(!disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")), InvalidArgument,
-            "AWS_EC2_METADATA_DISABLED forbids --credential-source instance"; "unset it, or use other credentials");
-        let endpoint = self.first(&["AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT"]);
-        Ok(CredentialSource::Instance {
-            endpoint: endpoint.unwrap_or_else(|| INSTANCE_METADATA.to_owned()),
+        RoleVariables(&|name| self.get(name)).instance().with_context(|| {
+            error!(InvalidArgument, "AWS_EC2_METADATA_DISABLED forbids --credential-source instance";
+                "unset it, or use other credentials")
         })
     }
 
     pub(super) fn container_role(&self) -> Result<CredentialSource> {
-        let endpoint = match self.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
-            Some(path) => format!("{CONTAINER_METADATA}/{}", path.trim_start_matches('/')),
-            None => self.require("AWS_CONTAINER_CREDENTIALS_FULL_URI")?,
-        };
-        let token_file = self.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-        Ok(CredentialSource::Container {
-            endpoint,
-            token_file: token_file.map(|path| self.absolute(path)).transpose()?,
-            token: self.get(CONTAINER_TOKEN),
-        })
+        self.complete(RoleVariables(&|name| self.get(name)).container())
     }
 
     pub(super) fn web_identity(&self, access: &Access) -> Result<CredentialSource> {
-        // A token for another provider's store must not be sent to Amazon by default.
-        let endpoint = match (
-            self.first(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"]),
-            &access.endpoint,
-        ) {
-            (Some(endpoint), _) => endpoint,
-            (None, Some(_)) => self.require("AWS_ENDPOINT_URL_STS")?,
-            (None, None) => access.amazon_endpoint("sts"),
-        };
-        Ok(CredentialSource::WebIdentity {
-            endpoint,
-            role: self.require("AWS_ROLE_ARN")?,
-            session: self
-                .get("AWS_ROLE_SESSION_NAME")
-                .unwrap_or_else(|| "borealis".to_owned()),
-            token_file: self.absolute(self.require("AWS_WEB_IDENTITY_TOKEN_FILE")?)?,
-        })
+        self.complete(RoleVariables(&|name| self.get(name)).web_identity(access))
     }
 
-    fn require(&self, name: &str) -> Result<String> {
-        self.get(name).with_context(
-            || error!(InvalidArgument, "this --credential-source needs {name}"; "set that variable for this command"),
-        )
+    /// Reports a missing variable, and makes the path of the token file absolute.
+    fn complete(&self, source: Result<CredentialSource, &str>) -> Result<CredentialSource> {
+        let mut source = source.map_err(
+            |name| error!(InvalidArgument, "this --credential-source needs {name}"; "set that variable for this command"),
+        )?;
+        if let CredentialSource::Container {
+            token_file: Some(path), ..
+        }
+        | CredentialSource::WebIdentity { token_file: path, .. } = &mut source
+        {
+            *path = self.absolute(&path)?;
+        }
+        Ok(source)
     }
 }
