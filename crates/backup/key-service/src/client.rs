@@ -68,8 +68,8 @@ impl Response {
     /// The error for a response that has no particular meaning in the service's protocol.
     pub(crate) fn unexpected(&self) -> KeyError {
         let (kind, what) = match self.status {
-            200..300 => (Unavailable, "does not answer as a key service does"),
-            300..400 => (Unavailable, "redirects the request, and redirects are not followed"),
+            200..=299 => (Unavailable, "does not answer as a key service does"),
+            300..=399 => (Unavailable, "redirects the request, and redirects are not followed"),
             401 | 403 => (Denied, "refuses the credentials"),
             408 | 412 | 429 | 500.. => (Unavailable, "is failing or overloaded"),
             _ => (Invalid, "rejects the request"),

@@ -22,3 +22,6 @@ pub use envelope::KeyEnvelope;
 pub use environment::{Environment, VAULT_TOKEN_VARIABLE};
 pub use error::{KeyError, KeyErrorKind};
 pub use master_key::{KmsKey, MasterKey, VaultKey};
+
+#[cfg(test)]
+mod tests;
